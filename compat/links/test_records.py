@@ -1,21 +1,22 @@
 """The records of linked partitions: divergence, gaps, copies that end at different moments, and the write-back."""
 
 import shutil
+from contextlib import closing
 
 import pytest
 from confluent_kafka import KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
+from disks.nodes import fill, small_disk
 
 from harness import topics
 from harness.bucket import SHORT_INTERVALS, FileBucket
 from links import logs
-from links.clusters import SECONDS
+from links.clusters import SECONDS, ZoologCluster
 from links.steps import commit, committed, eventually, write
 from moving.clients import records_of, results
 from transactions import clients as transactions
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.long]
-UNVERIFIED = {"transaction.partition.verification.enable": "false"}
 PROMOTE = ("promote", "--quiet-period", "0s", "--pause-timeout", "60s", "--yes")
 
 
@@ -185,7 +186,7 @@ def test_a_fail_back_replaces_diverging_records_that_were_uploaded(cluster, tmp_
 
 @pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1", "kafka-3.9.1"])
 def test_records_keep_their_offsets_through_two_promotions_and_demotions(cluster, kind):
-    source, target, expected = cluster(kind, 1, UNVERIFIED), cluster(count=3), []
+    source, target, expected = cluster(kind), cluster(count=3), []
     topics.create(source.kafka, "orders")
     topics.create(source.kafka, "stamped", message_timestamp_type="LogAppendTime", compression_type="lz4")
 
@@ -232,7 +233,7 @@ def test_records_keep_their_offsets_through_two_promotions_and_demotions(cluster
 
 @pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
 def test_a_backlog_of_interleaved_transactions_is_written_back(cluster, kind):
-    source, target = cluster(kind, 1, UNVERIFIED), cluster()
+    source, target = cluster(kind), cluster()
     topics.create(source.kafka, "orders", 4)
     follow(target, source)
     target.link(*PROMOTE)
@@ -270,3 +271,59 @@ def test_a_stray_write_is_reported_even_after_a_restart(cluster, options):
     assert bool(partition(target, "orders")["write_back_lost"]) == (not options)
     assert transactions.committed(source.kafka, "orders") == ["stray"]
     assert target.cli.run("link", "demote", "--yes", code=None).returncode != 0
+
+
+@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
+def test_a_source_log_that_ends_in_a_compaction_gap_can_be_promoted(cluster, kind):
+    source, early, late = cluster(kind), cluster(), cluster(count=3)
+    stop = source.terminate if kind == "zoolog" else lambda it: (source.process(it).terminate(), source.process(it).wait())
+    directory = (source.data if kind == "zoolog" else source.places[1].dirs[0]) / "state-0"
+    topics.create(source.kafka, "state", cleanup_policy="compact")
+    write(source, "state", "kept")
+    stop(1)
+    segment = directory / f"{0:020}.log"
+    kept = segment.read_bytes()
+    source.start()
+    write(source, "state", "removed", "too")
+    follow(early, source)
+    logs.wait_equal(source.kafka, early.kafka, "state")
+    stop(1)
+    # This is what remains if the cleaner removes the last batches before an empty active segment.
+    segment.write_bytes(kept)
+    for suffix in ("log", "index", "timeindex"):
+        (directory / f"{3:020}.{suffix}").touch()
+    for file in directory.glob(".zoolog*"):
+        # Zoolog has recorded that the log has no gaps.
+        file.unlink()
+    segment.with_suffix(".timeindex").write_bytes(b"")
+    source.start()
+    early.link(*PROMOTE, "--no-write-back", "--no-fence")
+    follow(late, source)
+    eventually(lambda: partition(late, "state").get("high_watermark"), 3)
+    late.kill_all()
+    late.start()
+    late.link(*PROMOTE)
+    assert write(late, "state", "next") == [3]
+    late.link("demote", "--yes")
+    assert records_of(source.kafka, "state") == records_of(late.kafka, "state") == [(0, 0, b"kept"), (0, 3, b"next")]
+
+
+def test_the_copy_continues_after_its_disk_was_full(cluster, tmp_path):
+    source, target = cluster(), ZoologCluster()
+    with small_disk(tmp_path / "disk") as disk, closing(target):
+        target.nodes[1].data = disk / "data"
+        target.start()
+        topics.create(source.kafka, "orders")
+        follow(target, source)
+        target.link("forward")
+        write(target, "orders", "before")
+        filler = fill(target.nodes[1])
+        topics.produce(source.kafka, "orders", [("k", "x" * 500_000)] * 10, batch_num_messages=1)
+        eventually(lambda: bool(partition(target, "orders").get("stopped")), True)
+        assert write(target, "orders", "forwarded") == [11]
+        refusal = target.cli.fails(1, "link", "promote", "--yes", "--quiet-period", "0s", "--pause-timeout", "1s")
+        assert "orders-0 is stopped" in refusal and "disk" in refusal
+        filler.unlink()
+        logs.wait_equal(source.kafka, target.kafka, "orders")
+        target.link(*PROMOTE)
+        assert write(target, "orders", "after") == [12]

@@ -9,9 +9,11 @@ from links.clusters import ApacheCluster, ZoologCluster
 from links.steps import cli, commit, committed, eventually, write
 from moving.servers import AUTHORIZER
 from security.authority import PASSWORD, Authority
+from transactions import clients as transactions
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.long]
 LOGIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+PROMOTE = ("link", "promote", "--yes", "--quiet-period", "0s")
 LISTENER_KEYS = ("listeners", "advertised.listeners")
 
 
@@ -28,8 +30,9 @@ def secured(settings, plaintext, store):
     }
 
 
-@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
-def test_a_standby_needs_only_the_documented_rights_and_enforces_the_copied_acls(owned, tmp_path, kind):
+@pytest.fixture
+def secure(owned, tmp_path):
+    """One function starts a secured cluster, and the other writes a user's client properties."""
     authority = Authority(tmp_path)
     store = authority.sign("server")
 
@@ -50,6 +53,12 @@ def test_a_standby_needs_only_the_documented_rights_and_enforces_the_copied_acls
             f'sasl.mechanism=PLAIN\nsasl.jaas.config={LOGIN} username="{user}" password="{user}-{suffix}";\n')
         return str(file)
 
+    return start, properties
+
+
+@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
+def test_a_standby_needs_only_the_documented_rights_and_enforces_the_copied_acls(secure, kind):
+    start, properties = secure
     source, source_address = start(ZoologCluster() if kind == "zoolog" else ApacheCluster(kind))
     standby, address = start(ZoologCluster(3))
     admin, ann, bob = (Zoolog(ZOOLOG_KAFKA=address, ZOOLOG_COMMAND_CONFIG=properties(it)) for it in ("admin", "ann", "bob"))
@@ -87,3 +96,51 @@ def test_a_standby_needs_only_the_documented_rights_and_enforces_the_copied_acls
     standby.kill_all()
     files = [*standby.folder.rglob("*.log"), *standby.folder.rglob("stderr.txt")]
     assert files and not [file for file in files if b"link-secret" in file.read_bytes()]
+
+
+@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
+def test_forwarding_grants_no_rights_and_the_fence_covers_only_the_linked_topics(secure, kind):
+    start, properties = secure
+    source, source_address = start(ZoologCluster() if kind == "zoolog" else ApacheCluster(kind))
+    target, address = start(ZoologCluster())
+    admin, ann, bob = (Zoolog(ZOOLOG_KAFKA=address, ZOOLOG_COMMAND_CONFIG=properties(it)) for it in ("admin", "ann", "bob"))
+    direct = Zoolog(ZOOLOG_KAFKA=source_address, ZOOLOG_COMMAND_CONFIG=properties("ann"))
+    for name in ("orders", "other"):
+        topics.create(source.kafka, name)
+    cli(source)("acl", "create", "--allow", "ann", "--operation", "read,write", "--topic", "*")
+    cli(source)("acl", "create", "--allow", "bob", "--operation", "read", "--topic", "*")
+    acls = cli(source).json("acl", "list")
+    admin("link", "start", "--from", source_address, "--no-tree", "--topics", "orders", "--source-config", properties("admin"))
+    admin("link", "forward")
+    ann("write", "orders", "forwarded")
+    for words in (("write", "orders", "denied"), ("topic", "delete", "orders", "--yes")):
+        assert b"AUTHORIZATION_FAILED" in bob.run(*words, code=None).stderr
+    assert admin.json(*PROMOTE)["fence"] == "acls"
+    assert b"AUTHORIZATION_FAILED" in direct.run("write", "orders", "stray", code=None).stderr
+    direct("write", "other", "unlinked")
+    ann("write", "orders", "promoted")
+    admin("link", "demote", "--yes")
+    direct("write", "orders", "demoted")
+    assert direct("read", "orders").split() == ["forwarded", "promoted", "demoted"]
+    assert cli(source).json("acl", "list") == cli(target).json("acl", "list") == acls
+
+
+@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
+def test_a_promotion_reports_that_it_may_not_disable_transaction_verification(secure, kind):
+    start, properties = secure
+    source, source_address = start(ZoologCluster() if kind == "zoolog" else ApacheCluster(kind))
+    target, address = start(ZoologCluster())
+    admin = Zoolog(ZOOLOG_KAFKA=address, ZOOLOG_COMMAND_CONFIG=properties("admin"))
+    topics.create(source.kafka, "orders")
+    allow = ("acl", "create", "--allow", "link", "--operation")
+    cli(source)(*allow, "all", "--topic", "*", "--group", "*", "--transactional-id", "*")
+    cli(source)(*allow, "describe,describe-configs", "--cluster")
+    options = ("--from", source_address, "--no-tree", "--source-config", properties("link"))
+    assert "cannot prepare the source" in " ".join(admin("link", "check", *options).split())
+    admin("link", "start", *options)
+    assert "transactions cannot be written back" in str(admin.json(*PROMOTE)["warnings"])
+    admin("link", "demote", "--yes")
+    transactions.producer(source.kafka, "writer")
+    assert "--no-write-back" in admin.fails(1, *PROMOTE)
+    assert target.status()["state"] == "forwarding"
+    admin(*PROMOTE, "--no-write-back")

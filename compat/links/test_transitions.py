@@ -1,5 +1,7 @@
 """The commands that change a link's state: what they refuse, how they fence the source, and what an interruption leaves."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
@@ -237,3 +239,17 @@ def test_each_command_requires_its_permission(cluster):
     target.cli("acl", "create", "--allow", "ANONYMOUS", "--operation", "describe", "--cluster")
     assert "CLUSTER_AUTHORIZATION_FAILED" in target.cli.fails(1, "link", "failover", "--yes")
     assert "orders" not in target.link("status", "-o", "json")
+
+
+@pytest.mark.long
+def test_a_new_leader_watches_for_direct_producers_before_a_promotion(cluster):
+    source, target = linked(cluster)
+    target.link("forward")
+    target.kill_all()
+    source.cli("write", "orders", "unseen")
+    target.start()
+    with ThreadPoolExecutor() as pool:
+        refusal = pool.submit(target.cli.fails, 1, "link", "promote", "--yes")
+        wait_until(lambda: refusal.done() or (target.status().get("watched_ms") or 0) > 4000, SECONDS, every=0.3)
+        source.cli("write", "orders", "seen")
+        assert "producer of topic orders" in refusal.result()

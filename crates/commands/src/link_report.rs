@@ -4,6 +4,9 @@ use crate::failure::Failure;
 use crate::output::{Output, note, warn};
 use serde_json::{Value, json};
 
+/// The status shows for how long direct clients have been watched only while that can delay a promotion.
+const QUIET_PERIOD_DEFAULT_MS: i64 = 60_000;
+
 /// Prints the errors and warnings of a report to stderr.
 pub(crate) fn print_notices(report: &Value) {
     items(report, "errors").iter().filter_map(Value::as_str).for_each(|it| note(&format!("error: {it}")));
@@ -34,6 +37,9 @@ pub(crate) fn print_status(out: &mut Output, status: &Value, lists_partitions: b
     for field in ["topic_filter", "throttle_bytes_per_second"].into_iter().filter(|it| !status[it].is_null())
     {
         shown[field] = status[field].clone();
+    }
+    if let Some(ms) = status["watched_ms"].as_i64().filter(|ms| *ms < QUIET_PERIOD_DEFAULT_MS) {
+        shown["direct_clients_watched_seconds"] = seconds(Some(ms));
     }
     if status["tree"].is_object() {
         shown["tree_lag_seconds"] = seconds(status["tree"]["lag_ms"].as_i64());

@@ -488,7 +488,6 @@ impl Node {
         let metadata = Arc::new(controller.clone());
         let coordinators = Coordinators::start(&broker, metadata.clone(), metadata, peers.clone()).await;
         self.coordinators = Some(coordinators.clone());
-        let registry = schema_registry::start(self.ensemble(), &controller, &broker, &coordinators, peers);
         let telemetry = Arc::new(kafka::telemetry::Telemetry::new(self.world.clone()));
         let forwarder = kafka::Forwarder::new(controller.node_id(), broker.clone(), &self.source_connector);
         forwarder.start();
@@ -501,6 +500,7 @@ impl Node {
             connector: self.source_connector.clone(),
             local: self.kafka.link_client(),
         };
+        let registry = schema_registry::start(&context, peers);
         let link = LinkRuntime::start(context, forwarder.clone());
         let serving = kafka::Node {
             world: self.world.clone(),

@@ -33,12 +33,19 @@ impl Code {
     pub(crate) const INVALID_VERSION: Code = Code(42202);
     pub(crate) const INVALID_LEVEL: Code = Code(42203);
     pub(crate) const INVALID_MODE: Code = Code(42204);
-    pub(crate) const NOT_PERMITTED: Code = Code(42205);
+    /// The registry does not accept this change in its current state.
+    pub const NOT_PERMITTED: Code = Code(42205);
     pub(crate) const REFERENCE_EXISTS: Code = Code(42206);
     pub(crate) const INVALID_SUBJECT: Code = Code(42208);
-    pub(crate) const STORE_ERROR: Code = Code(50001);
+    /// The change cannot be stored.
+    pub const STORE_ERROR: Code = Code(50001);
     /// A change may or may not have been applied.
-    pub(crate) const OUTCOME_UNKNOWN: Code = Code(50002);
+    pub const OUTCOME_UNKNOWN: Code = Code(50002);
+
+    /// The code of another registry's response, or its HTTP status if the two disagree.
+    pub fn of_response(status: u16, code: u32) -> Code {
+        if Code(code).status() == status { Code(code) } else { Code(status.into()) }
+    }
 
     /// An error with this code.
     pub fn with(self, message: impl ToString) -> Error {

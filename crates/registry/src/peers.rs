@@ -80,8 +80,11 @@ impl Registry {
         self.call_leader(TOPIC, 0, call).await
     }
 
-    /// Has the leader execute an authorized change.
+    /// Has the leader, or the source of the cluster link, execute an authorized change.
     pub(crate) async fn forward(self: &Arc<Self>, request: &Request) -> Result<String> {
+        if let Some(response) = (self.cluster.forward_to_source)(request.clone()).await? {
+            return Ok(response);
+        }
         let level = self.cluster.controller.view().level;
         level
             .require(ClusterLevel::ELIGIBLE_LEADERS, "Changes to the schema registry")

@@ -11,6 +11,8 @@ use serde::de::DeserializeOwned;
 const SUBJECT_BYTES_MAX: usize = 2_048;
 /// The number of JSON values in a request body. A parsed value is much larger than its text.
 const BODY_VALUES_MAX: usize = 20_000;
+/// The parameters of changes.
+const FORWARDED_FLAGS: [&str; 3] = ["force", "normalize", "permanent"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -174,6 +176,28 @@ impl Request {
             &name.unwrap_or_default(),
         );
         request.check_subject().map(|()| request)
+    }
+
+    /// The method, target and body of a change, for another registry. The path is built from the authorized subject, because
+    /// that registry could parse the client's path differently.
+    ///
+    /// # Errors
+    /// The body is not JSON, or the subject cannot be a path segment.
+    pub fn to_parts(&self) -> Result<(&'static str, String, Option<serde_json::Value>)> {
+        let has_subject = !self.subject.is_empty();
+        let route =
+            ROUTES.iter().find(|it| it.2 == self.operation && it.1.contains("{subject}") == has_subject);
+        let Some((_, pattern, _)) = route.filter(|_| ![".", ".."].contains(&&*self.subject)) else {
+            return Err(Code::INVALID_SUBJECT.with("A change of this subject cannot be forwarded."));
+        };
+        let subject: Vec<_> = self.subject.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        let path = pattern.replace("{version}", &self.version.unwrap_or(LATEST).to_string());
+        let flags = FORWARDED_FLAGS.iter().filter(|it| self.flag(it)).map(|it| format!("{it}=true"));
+        let query: Vec<_> =
+            flags.chain(self.wants_descriptor().then(|| "format=serialized".to_owned())).collect();
+        let target = format!("{}?{}", path.replace("{subject}", &subject.concat()), query.join("&"));
+        let body = (self.method != "DELETE").then(|| self.json()).transpose()?;
+        Ok((self.method, target.trim_end_matches('?').to_owned(), body))
     }
 
     fn check_subject(&self) -> Result<()> {

@@ -8,6 +8,7 @@ use crate::{Access, Code, Error, Request, Result, queries};
 use base::RwLock;
 use broker::Broker;
 use controller::Controller;
+use controller::link::LinkFuture;
 use kafka_wire::ErrorCode;
 use net::Peers;
 use serde_json::json;
@@ -27,6 +28,7 @@ pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 const QUERY_THREADS: usize = 2;
 
 type GroupSize = dyn Fn(&str) -> Result<usize, ErrorCode> + Send + Sync;
+type ForwardToSource = dyn Fn(Request) -> LinkFuture<'static, Result<Option<String>>> + Send + Sync;
 
 /// The parts of a node that the registry uses.
 pub struct Cluster {
@@ -40,6 +42,8 @@ pub struct Cluster {
     pub address_of: Box<dyn Fn(i32) -> Option<net::Address> + Send + Sync>,
     /// The number of members of a group that this node coordinates.
     pub group_size: Box<GroupSize>,
+    /// Executes an authorized change at the source of the cluster link, or returns `None` if this cluster executes it.
+    pub forward_to_source: Box<ForwardToSource>,
 }
 
 /// The registry of a node. It loads nothing and runs no task until it is first used.

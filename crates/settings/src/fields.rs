@@ -236,6 +236,7 @@ settings! {
         abort_timed_out_interval_ms: i32 = "transaction.abort.timed.out.transaction.cleanup.interval.ms",
         remove_expired_interval_ms: i32 = "transaction.remove.expired.transaction.cleanup.interval.ms",
         partition_verification_enable: bool = "transaction.partition.verification.enable",
+        hanging_check_enable: bool = "transaction.hanging.check.enable",
         add_partitions_retry_backoff_max_ms: i32 = "add.partitions.to.txn.retry.backoff.max.ms",
         producer_id_expiration_ms: i32 = "producer.id.expiration.ms",
         producer_id_expiration_check_interval_ms: i32 = "producer.id.expiration.check.interval.ms",

@@ -241,12 +241,17 @@ impl Partition {
         self.written_back.store(offset, Ordering::Release);
     }
 
+    /// The last offset given to [`Partition::set_written_back`].
+    pub fn written_back(&self) -> i64 {
+        self.written_back.load(Ordering::Acquire)
+    }
+
     /// The offset from which `retention.*` must not remove records. A mirror follows the source's log start offset instead.
     /// During a write-back, followers follow their leader's, and a full disk ends the limit.
     pub(crate) fn retention_limit(&self) -> i64 {
         match self.link_mode() {
             LinkMode::Mirror | LinkMode::FailingOver => 0,
-            LinkMode::WriteBack if !self.log.is_disk_full() => self.written_back.load(Ordering::Acquire),
+            LinkMode::WriteBack if !self.log.is_disk_full() => self.written_back(),
             _ => i64::MAX,
         }
     }
@@ -256,7 +261,7 @@ impl Partition {
     pub(crate) fn compaction_limit(&self) -> i64 {
         match self.link_mode() {
             LinkMode::FailingOver => 0,
-            LinkMode::WriteBack if self.is_leader() => self.retention_limit(),
+            LinkMode::WriteBack => self.retention_limit(),
             _ => i64::MAX,
         }
     }

@@ -1,6 +1,7 @@
 //! The states of a cluster link and the payloads of its znodes. They contain no secrets.
 use super::FailoverReport;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// The state of a link.
 ///
@@ -127,6 +128,11 @@ pub struct LinkRecord {
     pub fallback_state: Option<LinkState>,
     /// What was changed at the source so that it refuses the writes of other clients.
     pub fence: Option<SourceFence>,
+    /// The previous cluster-wide values of the source's broker settings that were changed for the write-back.
+    #[serde(default)]
+    pub replaced_settings: BTreeMap<String, Option<String>>,
+    /// Why transactions may not be written back.
+    pub write_back_warning: Option<String>,
     /// The result of the failover.
     pub failover: Option<FailoverReport>,
 }

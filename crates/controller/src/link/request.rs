@@ -120,6 +120,8 @@ pub enum NodeRequest {
     },
     /// Aborts open transactions and raises producer epochs at the source. The response is `null`.
     PrepareDemotion,
+    /// The response has the topic ID, the index and the written-back offset of each compacted partition that the node leads.
+    WrittenBack,
 }
 
 /// The host and port under which the link's client of its own cluster reaches a node.

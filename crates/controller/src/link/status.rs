@@ -21,6 +21,8 @@ pub struct LinkStatus {
     pub tree: Option<TreeStatus>,
     /// The clients that use the source directly.
     pub direct_clients: Vec<DirectClient>,
+    /// Direct writes that are older than this can be missing from that list, because a partition has a new leader.
+    pub watched_ms: Option<u64>,
     /// Current failures, such as an unreachable source.
     pub errors: Vec<String>,
     /// What is not copied, and why.
@@ -37,6 +39,8 @@ pub struct NodeStatus {
     pub tree: Option<TreeStatus>,
     /// The direct clients of the source that this node has detected.
     pub direct_clients: Vec<DirectClient>,
+    /// The shortest time for which it has looked for direct writes in a partition that had earlier records.
+    pub watched_ms: Option<u64>,
     /// The Java hash codes of the member IDs for which this node has recently forwarded a request.
     pub forwarded_members: Vec<i32>,
     /// Current failures.

@@ -3,6 +3,8 @@
 //! A partition's leader records the offsets of the batches that it forwards. Once per interval it reads the source's end offset,
 //! and then the start of each new range that it did not forward. A batch there that is no transaction marker is a direct write.
 //! Copying costs nothing extra, and records that were written before the link started are not mistaken for new ones.
+//!
+//! Invariant: a new leader does not know what its predecessor forwarded, so it reports for how long it has watched.
 use super::Forwarder;
 use super::upstream::{PartitionName, Upstream};
 use broker::{Cursor, CursorError, Fence};
@@ -56,6 +58,8 @@ enum Writer {
 struct PartitionActivity {
     /// The source's end offset when this leader first saw it, and the offset below which everything is examined.
     progress: Option<(i64, i64)>,
+    /// When this leader first saw the source's end offset.
+    since_ms: u64,
     /// The start and end of forwarded ranges.
     forwarded: BTreeMap<i64, i64>,
     /// The CRCs of forwarded batches whose offset is unknown.
@@ -120,7 +124,18 @@ impl Activity {
         times.insert(abs_java_hash(id), now_ms);
     }
 
-    pub(super) fn report(&self, status: &mut NodeStatus) {
+    pub(super) fn report(&self, status: &mut NodeStatus, now_ms: u64) {
+        let watched =
+            status.partitions.iter().filter(|it| is_scanned(&it.topic)).filter_map(|led| {
+                match self.partitions.get(&(led.topic.as_str().into(), led.partition)) {
+                    Some(PartitionActivity { progress: Some((0, _)), .. }) => None,
+                    Some(PartitionActivity { progress: Some(_), since_ms, .. }) => {
+                        Some(now_ms.saturating_sub(*since_ms))
+                    }
+                    _ => Some(0),
+                }
+            });
+        status.watched_ms = watched.min();
         status.forwarded_members.extend(self.members.keys());
         status.direct_clients.extend(self.writers.iter().map(|(writer, at_ms)| {
             let client = DirectClient {
@@ -184,6 +199,10 @@ impl Activity {
     }
 }
 
+fn is_scanned(topic: &str) -> bool {
+    !is_internal_topic(topic) || topic == OFFSETS_TOPIC
+}
+
 /// Looks for direct writes while the source orders the writes.
 pub(super) async fn monitor(forwarder: &Forwarder, upstream: &Upstream) {
     loop {
@@ -213,21 +232,33 @@ pub(super) async fn scan(forwarder: &Forwarder, upstream: &Upstream) {
     let Some(link) = &view.link else { return };
     let mut led: Vec<PartitionName> = Vec::new();
     for topic in view.topics.values() {
-        if link.copies(&topic.name) && (!is_internal_topic(&topic.name) || &*topic.name == OFFSETS_TOPIC) {
+        if link.copies(&topic.name) && is_scanned(&topic.name) {
             let own = (0..).zip(&topic.partitions).filter(|(_, it)| it.leader == forwarder.node_id);
             led.extend(own.map(|(index, _)| (topic.name.clone(), index)));
         }
     }
     upstream.activity.lock().partitions.retain(|name, _| led.binary_search(name).is_ok());
     let ends = upstream.end_offsets(led.clone(), 0).await;
+    let partitions = forwarder.broker.partitions();
+    let copied: Vec<_> =
+        led.iter().map(|it| partitions.get(&it.0, it.1).map_or(0, |it| it.high_watermark())).collect();
     // Afterwards, every forwarded batch below those offsets is recorded.
     forwarder.drain().await;
     // In other states, a previous leader may have forwarded the last batch.
     let lookback = if link.state == LinkState::Following { LOOKBACK_OFFSETS } else { 0 };
-    for (name, end) in led.iter().zip(ends) {
-        if let Some(end) = end.ok().filter(|it| !it.error.is_error() && it.offset >= 0)
-            && let Err(error) = scan_partition(forwarder, upstream, name, end.offset, lookback).await
+    for ((name, end), copied_end) in led.iter().zip(ends).zip(copied) {
+        let source_end = end.ok().filter(|it| !it.error.is_error() && it.offset >= 0).map(|it| it.offset);
+        if let Some(end) = source_end {
+            let mut activity = upstream.activity.lock();
+            let partition = activity.partitions.entry(name.clone()).or_default();
+            if partition.progress.is_none() {
+                (partition.progress, partition.since_ms) = (Some((end, end - lookback)), forwarder.now_ms());
+            }
+        }
+        if let Err(error) = scan_partition(forwarder, upstream, name, source_end.unwrap_or(copied_end)).await
         {
+            // Some ranges were not examined, so the watched time starts again.
+            upstream.activity.lock().partitions.entry(name.clone()).or_default().progress = None;
             tracing::debug!(topic = &*name.0, partition = name.1, %error, "cannot look for direct writes");
         }
     }
@@ -238,17 +269,12 @@ async fn scan_partition(
     forwarder: &Forwarder,
     upstream: &Upstream,
     name: &PartitionName,
-    source_end: i64,
-    lookback: i64,
+    end: i64,
 ) -> Result<(), CursorError> {
     let Some(partition) = forwarder.broker.partitions().get(&name.0, name.1) else { return Ok(()) };
     let fence = Fence::Leader(partition.check_leader(-1).map_err(CursorError::Fenced)?);
-    let gaps = {
-        let mut activity = upstream.activity.lock();
-        let activity = activity.partitions.entry(name.clone()).or_default();
-        activity.progress.get_or_insert((source_end, source_end - lookback));
-        activity.take_gaps(source_end.min(partition.high_watermark()))
-    };
+    let end = end.min(partition.high_watermark());
+    let gaps = upstream.activity.lock().partitions.entry(name.clone()).or_default().take_gaps(end);
     let world = forwarder.broker.world();
     for gap in gaps {
         let offsets = gap.start.max(partition.log_start_offset())..gap.end;

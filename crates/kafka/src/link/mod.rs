@@ -304,7 +304,7 @@ impl LinkComponent for Forwarder {
 
     fn report(&self, status: &mut NodeStatus) {
         if let Some(link) = self.link().filter(|link| link.state.copies()) {
-            self.upstream(&link).activity.lock().report(status);
+            self.upstream(&link).activity.lock().report(status, self.now_ms());
         }
     }
 }

@@ -19,13 +19,14 @@ const TOPIC: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const HOUR_MS: &str = "3600000";
-/// Sources that change the keys: this file, and the tests of TLS, SASL, tiering, the balancer and the schema registry.
-const TESTS: [&str; 8] = [
+/// Sources that change the keys: this file, and the tests of TLS, SASL, tiering, the balancer, links and the schema registry.
+const TESTS: [&str; 9] = [
     include_str!("live_settings.rs"),
     include_str!("dynamic_sasl.rs"),
     include_str!("dynamic_tls.rs"),
     include_str!("tiering.rs"),
     include_str!("../../../../compat/cluster/test_scaling.py"),
+    include_str!("../../../../compat/links/test_way_back.py"),
     include_str!("../../../../compat/schemas/test_failures.py"),
     include_str!("../../../../compat/security/test_inter_node.py"),
     include_str!("../../../../compat/tiered/test_encryption.py"),

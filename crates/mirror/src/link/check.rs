@@ -2,7 +2,7 @@
 //!
 //! Invariants: nothing is changed in either cluster. A temporary failure of the source is an error, never a finding, so it cannot
 //! make a link poll offsets for good.
-use super::LinkContext;
+use super::{LinkContext, schemas};
 use client::Error;
 use client::kafka::{Call, Kafka, Resource, SourceCluster};
 use controller::ClusterView;
@@ -14,7 +14,7 @@ use kafka_wire::messages::{
     DescribeClusterRequest, DescribeConfigsRequest, DescribeDelegationTokenRequest, ListTransactionsRequest,
     MetadataRequest,
 };
-use kafka_wire::{ApiKey, ErrorCode};
+use kafka_wire::{ApiKey, ErrorCode, Str};
 use security::authorizer::AclOperation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +24,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The resource type of topics in DescribeConfigs.
 const OF_TOPIC: i8 = 2;
 const TOPICS_PER_REQUEST: usize = 500;
-const VERIFICATION_KEY: &str = "transaction.partition.verification.enable";
+pub(super) const NO_TREE_DEMOTION: &str = "a link that copies znodes writes nothing back and cannot be demoted. To go back after \
+                                           a promotion, finalize it and run `zoolog link start --failback` at the source";
+pub(super) const VERIFICATION_KEY: &str = "transaction.partition.verification.enable";
 const ALLOW_EVERYONE_KEY: &str = "allow.everyone.if.no.acl.found";
 const NO_AUTHORIZER: &str = "the source has an authorizer and this cluster has none, so any client could use the link's permissions; \
                              set authorizer.class.name here before `zoolog link forward`";
@@ -59,10 +61,14 @@ const TOPIC_OPERATIONS: [(AclOperation, Severity, &str); 3] = [
 ];
 
 /// The same for the cluster.
-const CLUSTER_OPERATIONS: [(AclOperation, &str); 5] = [
+const CLUSTER_OPERATIONS: [(AclOperation, &str); 6] = [
     (AclOperation::Describe, "ACLs are not copied, and some groups may be hidden"),
     (AclOperation::DescribeConfigs, "quotas are not copied"),
     (AclOperation::Create, "clients of this cluster may be unable to create topics before the promotion"),
+    (
+        AclOperation::AlterConfigs,
+        "a promotion cannot prepare the source for transactions that are written back",
+    ),
     (AclOperation::Alter, "a promotion cannot fence the source with ACLs"),
     (
         AclOperation::ClusterAction,
@@ -94,6 +100,17 @@ pub async fn inspect(
         ..Default::default()
     };
     let mut topics = inspection.source.call_any(&request).await?.topics;
+    match schemas::source_registry(context, record).await {
+        Err(reason) => inspection.add(Severity::Warning, reason),
+        Ok(None) if topics.iter().any(|it| name_of(it) == registry::TOPIC) => inspection.add(
+            Severity::Info,
+            format!(
+                "to forward schema registrations, set {} in the link's client properties",
+                schemas::URL_KEY
+            ),
+        ),
+        Ok(_) => {}
+    }
     topics.retain(|topic| {
         !topic.is_internal
             && !is_internal_topic(name_of(topic))
@@ -131,13 +148,23 @@ async fn has_authorizer(source: &Kafka) -> Result<bool, Error> {
     }
 }
 
+/// The transactional IDs that the source lists.
+pub(super) async fn transactional_ids(source: &Kafka) -> Result<Vec<Str>, Error> {
+    let mut ids = Vec::new();
+    for broker in source.cluster_with(&[]).await?.brokers {
+        let listed = optional(source.call(&broker.address, &ListTransactionsRequest::default()).await)?;
+        ids.extend(listed.unwrap_or_default().transaction_states.into_iter().map(|it| it.transactional_id));
+    }
+    Ok(ids)
+}
+
 async fn any_broker(source: &Kafka) -> Result<net::Address, Error> {
     let broker = source.cluster_with(&[]).await?.brokers.pop();
     broker.map(|it| it.address).ok_or_else(|| Error::Missing("running broker".to_owned()))
 }
 
 /// `None` if the source does not support or permit the request.
-fn optional<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
+pub(super) fn optional<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
     match outcome {
         Err(error) if error.is_retriable() => Err(error),
         outcome => Ok(outcome.ok()),
@@ -319,9 +346,9 @@ impl Inspection<'_> {
     fn settings(&mut self, source: &BTreeMap<String, String>) {
         if source.get(VERIFICATION_KEY).is_some_and(|it| it == "true") {
             let message = format!(
-                "to write transactions back after a promotion, set {VERIFICATION_KEY}=false at the source; it needs no restart"
+                "to write transactions back, a promotion sets {VERIFICATION_KEY}=false at the source until the link is demoted or finalized"
             );
-            self.add(Severity::Warning, message);
+            self.add(Severity::Info, message);
         }
         let config = &self.view.broker_config;
         for (key, ours) in [
@@ -351,14 +378,7 @@ impl Inspection<'_> {
             shared,
             "share groups are not copied; stop them before a promotion, and reset their offsets after it",
         );
-        let mut transactional_ids = Vec::new();
-        for broker in self.source.cluster_with(&[]).await?.brokers {
-            let listed =
-                optional(self.source.call(&broker.address, &ListTransactionsRequest::default()).await)?;
-            transactional_ids.extend(
-                listed.unwrap_or_default().transaction_states.into_iter().map(|it| it.transactional_id),
-            );
-        }
+        let transactional_ids = transactional_ids(&self.source).await?;
         // Kafka creates these topics on first use. A source that needs one and does not show it hides it.
         let has_no_offsets_yet = groups.is_empty() && settings.contains_key("offsets.topic.num.partitions");
         let reason = if poll_offsets {

@@ -2,8 +2,8 @@
 use super::LinkContext;
 use super::data::DataLink;
 use super::driver::{Command, Driver, Result, leader_epoch_sum};
-use super::status;
 use super::tree::TreeLink;
+use super::{compaction, status};
 use base::Mutex;
 use bytes::Bytes;
 use controller::admin::AdminError;
@@ -47,7 +47,13 @@ impl LinkRuntime {
         runtime.context.broker.spawn(base::boxed(runtime.clone().copy_records()));
         runtime.context.broker.spawn(base::boxed(runtime.clone().report_problems()));
         runtime.context.broker.spawn(base::boxed(runtime.clone().copy_tree()));
+        runtime.context.broker.spawn(base::boxed(runtime.clone().limit_compaction()));
         runtime
+    }
+
+    async fn limit_compaction(self: Arc<Self>) {
+        let is_wanted = |link: &LinkView, _| link.state == LinkState::Promoted && link.writes_back;
+        self.run_while(is_wanted, |link| compaction::poll_leaders(&self.context, link)).await;
     }
 
     async fn report_problems(self: Arc<Self>) {
@@ -149,6 +155,7 @@ impl LinkRuntime {
         let link = link.ok_or("the link was deleted")?;
         Ok(match request {
             NodeRequest::Status => encode(&self.node_status()),
+            NodeRequest::WrittenBack => encode(&compaction::led_offsets(&self.context)),
             NodeRequest::PrepareDemotion => encode(&self.data()?.prepare_demotion().await?),
             NodeRequest::FailOver { is_dry_run, lag_ms } => {
                 let epochs = leader_epoch_sum(&views.borrow());

@@ -66,11 +66,16 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>)
             "the source is not fenced: it still accepts writes, which are reported but not copied".to_owned(),
         );
     }
+    if link.state == LinkState::Promoted {
+        status.warnings.extend(link.write_back_warning.clone());
+        status.warnings.extend(link.follows_tree.then(|| super::check::NO_TREE_DEMOTION.to_owned()));
+    }
     let mut reported = BTreeMap::new();
     for (node, report) in reports {
         reported.extend(report.partitions.into_iter().map(|it| ((node, it.topic.clone(), it.partition), it)));
         status.tree = status.tree.or(report.tree);
         status.direct_clients.extend(report.direct_clients);
+        status.watched_ms = status.watched_ms.into_iter().chain(report.watched_ms).min();
         status.errors.extend(report.errors);
         status.warnings.extend(report.warnings);
     }
@@ -78,6 +83,9 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>)
         status.held_topics.extend(linked.hold.clone().map(|reason| (name.to_string(), reason)));
         for (index, partition) in (0..).zip(view.topic(name).iter().flat_map(|topic| &topic.partitions)) {
             let report = reported.remove(&(partition.leader, name.to_string(), index));
+            if report.is_none() && link.state.copies() {
+                status.watched_ms = Some(0);
+            }
             status.partitions.push(report.unwrap_or_else(|| PartitionStatus {
                 topic: name.to_string(),
                 partition: index,

@@ -18,4 +18,7 @@ server_rows! { ZOOLOG, Zoolog, WhenSet, Acts;
          its size.";
     "log.set.aside.retention.ms", Long, Some("604800000"), AtLeast(-1), ClusterWide,
         "How long truncated or corrupt data is kept, in milliseconds; -1 sets no limit.";
+    "transaction.hanging.check.enable", Boolean, Some("true"), Any, ClusterWide,
+        "Whether partition leaders end hanging transactions. A cluster link disables this at its source while it \
+         writes records back.";
 }

@@ -102,6 +102,10 @@ impl Transactions {
                 tokio::time::sleep(URGENT_INTERVAL).await;
             };
             let _interval_over = tokio::time::timeout(interval, urgent).await;
+            if !self.is_hanging_check_enabled() {
+                memory.offsets.clear();
+                continue;
+            }
             let (transactions, before) = (self.clone(), std::mem::take(&mut memory.offsets));
             match self.world.workers.blocking(move || transactions.suspects(&before)).await {
                 Ok((offsets, suspects)) => {
@@ -111,6 +115,10 @@ impl Transactions {
                 Err(error) => tracing::error!(%error, "the check for hanging transactions failed"),
             }
         }
+    }
+
+    fn is_hanging_check_enabled(&self) -> bool {
+        self.partitions.view().broker_config.transactions.hanging_check_enable
     }
 
     /// The new [`Memory::offsets`], and the transactions that were already open `before` in partitions whose last stable offset has not moved.
@@ -234,8 +242,8 @@ impl Transactions {
         memory: &mut Memory,
     ) -> Result<(), ErrorCode> {
         let Suspect { partition, open, entry } = suspect;
-        if !self.partitions.lease().holds() {
-            // The marker may be missing only because another broker leads by now.
+        // Without a lease, the marker may be missing only because another broker leads by now.
+        if !self.partitions.lease().holds() || !self.is_hanging_check_enabled() {
             return Ok(());
         }
         let (producer_id, producer_epoch, first_offset) =

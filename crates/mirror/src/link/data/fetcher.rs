@@ -9,12 +9,12 @@ use super::leader::{Connection, FETCH_BYTES_MAX, FETCH_WAIT_MS, OFFSET_MAX, Sour
 use super::replica::{Assigned, Key, Problem};
 use broker::{FollowerSession, MirrorPosition, SessionPartition};
 use client::Error;
-use client::kafka::check;
+use client::kafka::{Resource, check};
 use controller::link::{LinkState, LinkView};
 use kafka_wire::messages::fetch::PartitionData;
 use kafka_wire::messages::{FetchRequest, FetchResponse};
 use kafka_wire::{ErrorCode, Str};
-use log::{Batch, CheckedBatches};
+use log::{Batch, BatchBuilder, CheckedBatches};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +29,8 @@ const PARTITION_BYTES_MAX: i32 = 16 << 20;
 const BLOCKING_BYTES_MIN: usize = 1 << 20;
 /// How often all partitions are visited, and not only those in a response.
 const SCAN_INTERVAL_MS: i64 = 50;
+/// How long a compacted partition must be behind without progress before the source is checked for a gap.
+const GAP_CHECK_INTERVAL_MS: i64 = 2_000;
 /// The pause while there is nothing to fetch, and the longest one for the throttle.
 const IDLE_PAUSE: Duration = Duration::from_millis(50);
 /// The shortest duration of a fetch without records, so that a source that does not wait causes no busy loop.
@@ -107,6 +109,7 @@ impl Fetcher {
         let (connection, index) = (self.leader.connect().await?, Index::of(assignment));
         let (mut changes, mut next_scan_ms, mut confirmed_ms, mut is_complete) =
             (Changes::new(), 0, None, false);
+        let (mut behind, mut next_gap_check_ms) = (BTreeMap::new(), 0);
         while let Some(link) = self.link.link() {
             if self.session.is_empty() || self.link.now_ms() >= next_scan_ms {
                 self.scan(&connection, &link, assignment, confirmed_ms.take()).await?;
@@ -144,6 +147,11 @@ impl Fetcher {
             self.session.on_response(response.session_id);
             // A response that a quota withholds says nothing about the partitions.
             confirmed_ms = (response.throttle_time_ms <= 0).then_some(sent_ms);
+            if sent_ms >= next_gap_check_ms {
+                next_gap_check_ms = sent_ms + GAP_CHECK_INTERVAL_MS;
+                Box::pin(self.skip_final_gaps(&connection, &link, assignment, &mut behind)).await?;
+                next_scan_ms = 0;
+            }
             if bytes == 0 {
                 tokio::time::sleep_until(earliest_end).await;
             }
@@ -181,6 +189,59 @@ impl Fetcher {
             self.leader.note_success();
         }
         Ok(())
+    }
+
+    /// Appends an empty batch where the source's log ends in a compaction gap, so that the copy reaches the same end offset.
+    /// `behind` has the end offsets of the compacted partitions that were behind at the previous call.
+    async fn skip_final_gaps(
+        &self,
+        connection: &Connection,
+        link: &LinkView,
+        assignment: &[Assigned],
+        behind: &mut BTreeMap<Key, i64>,
+    ) -> Result<(), Error> {
+        let (before, mut stalled) = (std::mem::take(behind), Vec::new());
+        for assigned in
+            assignment.iter().filter(|it| it.partition.log().config().cleanup.compact && it.is_compared())
+        {
+            let (at, source_end) = (assigned.position(), assigned.progress.lock().source_end);
+            if let Some(end) = source_end.filter(|end| *end > at.end_offset) {
+                behind.insert(assigned.key(), at.end_offset);
+                stalled.extend(
+                    (before.get(&assigned.key()) == Some(&at.end_offset)).then_some((assigned, at, end)),
+                );
+            }
+        }
+        if stalled.is_empty() {
+            return Ok(());
+        }
+        // Most are only waiting for their turn in a large copy, so one partition is checked at a time.
+        let (assigned, at, end) = stalled[self.link.broker.world().random.u64() as usize % stalled.len()];
+        let sent_ms = self.link.now_ms();
+        if connection.next_headers(&[(assigned.clone(), at.end_offset, 1)]).await? == [Ok(None)]
+            && self.is_compacted_at_source(assigned.partition.topic()).await
+            && let Some(epoch) = connection.epoch_at(assigned, end - 1).await?
+        {
+            let batch =
+                BatchBuilder::new(end - 1).leader_epoch(epoch).build().expect("an empty batch is small");
+            let data = PartitionData {
+                high_watermark: end,
+                records: Some(batch.to_bytes().into()),
+                ..Default::default()
+            };
+            if let Err(problem) = self.append(assigned, link, at, &data, sent_ms).await {
+                self.link.back_off(assigned, problem);
+            }
+        }
+        Ok(())
+    }
+
+    /// The copied configuration can be outdated, and a fetch from tiered storage can be empty without a gap.
+    async fn is_compacted_at_source(&self, topic: &str) -> bool {
+        let settings = self.link.source.kafka().settings(Resource::Topic(topic)).await.unwrap_or_default();
+        let value = |key: &str| settings.iter().find(|it| it.key == key).and_then(|it| it.value.as_deref());
+        value("cleanup.policy").is_some_and(|it| it.contains("compact"))
+            && value("remote.storage.enable") != Some("true")
     }
 
     /// The size limit of the next fetch, or `None` after a pause. A promotion is not throttled, because clients wait for it.
@@ -357,7 +418,6 @@ fn new_batches(data: &PartitionData, mut offset: i64) -> Result<(Vec<Batch>, boo
 #[cfg(test)]
 mod tests {
     use super::*;
-    use log::BatchBuilder;
 
     fn parse(offsets: &[i64], from: i64, high_watermark: i64) -> Result<(usize, bool), String> {
         let batch = |offset: &i64| {

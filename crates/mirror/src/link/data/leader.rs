@@ -7,7 +7,7 @@ use client::kafka::{Call, SourceConnection, check};
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_wire::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use kafka_wire::messages::{FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
+use kafka_wire::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use kafka_wire::{ApiKey, ErrorCode, Str};
 use log::BatchHeader;
 use net::Address;
@@ -24,6 +24,8 @@ pub(super) const OFFSET_MAX: i64 = 1 << 62;
 pub(super) const FETCH_BYTES_MAX: i32 = 32 << 20;
 /// How long the source waits for records.
 pub(super) const FETCH_WAIT_MS: i32 = 500;
+/// A later response without records proves no gap, because Zoolog also sends one after waiting 10 s for its disk.
+const EMPTY_RESPONSE_MAX: Duration = Duration::from_secs(2);
 /// The timeout of a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The first and the longest backoff after a failed request.
@@ -136,7 +138,7 @@ impl Connection {
     pub(super) async fn epoch_ends(
         &self,
         all: &[Assigned],
-        epoch: fn(&Assigned) -> i32,
+        epoch: impl Fn(&Assigned) -> i32,
     ) -> Result<Results<Option<(i32, i64)>>, Error> {
         if self.inner.version(ApiKey::OffsetForLeaderEpoch, i16::MAX).is_err() {
             return Ok(vec![Ok(None); all.len()]);
@@ -165,6 +167,19 @@ impl Connection {
         Ok(all.iter().map(|it| found.take(it)).collect())
     }
 
+    /// The source's leader epoch of an offset beyond the local log; `None` after an error of the partition.
+    pub(super) async fn epoch_at(&self, assigned: &Assigned, offset: i64) -> Result<Option<i32>, Error> {
+        let mut epoch = assigned.conditions.source_epoch;
+        while epoch > assigned.partition.last_record_epoch().unwrap_or(0) {
+            match self.epoch_ends(std::slice::from_ref(assigned), move |_| epoch - 1).await?.pop() {
+                Some(Ok(Some((earlier, end)))) if earlier < epoch && end > offset => epoch = earlier,
+                Some(Ok(_)) => break,
+                _ => return Ok(None),
+            }
+        }
+        Ok(Some(epoch))
+    }
+
     /// Each partition's high watermark and log end offset, in one round trip.
     pub(super) async fn ends(&self, all: &[Assigned]) -> Result<Results<(i64, i64)>, Error> {
         let epoch_ends = self.epoch_ends(all, |it| it.conditions.source_epoch);
@@ -180,14 +195,26 @@ impl Connection {
         &self,
         all: &[(Assigned, BatchHeader)],
     ) -> Result<Results<Option<BatchHeader>>, Error> {
+        let queries: Vec<_> =
+            all.iter().map(|(it, local)| (it.clone(), local.last_offset(), local.size())).collect();
+        let found = self.next_headers(&queries).await?.into_iter().zip(queries);
+        Ok(found.map(|(header, (_, offset, _))| Ok(header?.filter(|it| it.base_offset <= offset))).collect())
+    }
+
+    /// The header of the first batch that ends at or after each offset; `None` if compaction has removed everything from there to
+    /// the high watermark. Each query has the expected size of its batch.
+    pub(super) async fn next_headers(
+        &self,
+        all: &[(Assigned, i64, usize)],
+    ) -> Result<Results<Option<BatchHeader>>, Error> {
         let mut results = vec![Err(ErrorCode::OFFSET_NOT_AVAILABLE); all.len()];
         let mut pending: Vec<usize> = (0..all.len()).collect();
         while !pending.is_empty() {
-            let query = |(it, local): &(Assigned, BatchHeader)| FetchPartition {
+            let query = |(it, offset, size): &(Assigned, i64, usize)| FetchPartition {
                 partition: it.partition.index(),
                 current_leader_epoch: it.conditions.source_epoch,
-                fetch_offset: local.last_offset(),
-                partition_max_bytes: i32::try_from(local.size()).unwrap_or(i32::MAX),
+                fetch_offset: *offset,
+                partition_max_bytes: i32::try_from(*size).unwrap_or(i32::MAX),
                 ..Default::default()
             };
             let queries = pending.iter().map(|index| (&all[*index].0, query(&all[*index])));
@@ -200,22 +227,26 @@ impl Connection {
                 topics,
                 ..Default::default()
             };
+            let sent = tokio::time::Instant::now();
             let response = self.send(request).await?;
             check(response.error_code, None, "Fetch")?;
             let mut found = Found::default();
             for topic in &response.responses {
                 for it in &topic.partitions {
                     let header = it.records.as_ref().and_then(|it| BatchHeader::parse(&it.to_bytes()).ok());
-                    found.add(&topic.topic, it.partition_index, it.error_code, header);
+                    found.add(&topic.topic, it.partition_index, it.error_code, (header, it.high_watermark));
                 }
             }
+            let is_exhausted = is_exhausted(&response) && sent.elapsed() < EMPTY_RESPONSE_MAX;
             // Only a response's first batch may exceed its limit, so larger batches take further requests.
             let before = pending.len();
             pending.retain(|index| {
-                let (assigned, local) = &all[*index];
-                let Some(result) = found.take(assigned).transpose() else { return true };
-                results[*index] =
-                    result.map(|it| Some(it).filter(|it| it.base_offset <= local.last_offset()));
+                let (assigned, offset, _) = &all[*index];
+                let may_be_gap = is_exhausted && assigned.partition.log().config().cleanup.compact;
+                results[*index] = match found.take(assigned) {
+                    Ok((None, high_watermark)) if !may_be_gap || high_watermark <= *offset => return true,
+                    result => result.map(|(header, _)| header),
+                };
                 false
             });
             if pending.len() == before {
@@ -224,6 +255,17 @@ impl Connection {
         }
         Ok(results)
     }
+}
+
+/// Whether a response has no batch, although neither a quota nor an error has withheld any.
+fn is_exhausted(response: &FetchResponse) -> bool {
+    let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
+    response.throttle_time_ms <= 0
+        && partitions.all(|it| {
+            !it.error_code.is_error()
+                && it.preferred_read_replica < 0
+                && it.records.as_ref().is_none_or(|it| it.is_empty())
+        })
 }
 
 /// Groups the entries of a request. Those of one topic must be adjacent.

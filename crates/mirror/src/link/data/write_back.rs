@@ -35,6 +35,8 @@ const ROUND_BYTES_MAX: usize = 16 << 20;
 const PARTITION_BYTES_MAX: usize = 1 << 20;
 /// The maximum number of pipelined requests.
 const PIPELINE_MAX: usize = 256;
+/// The size of a batch with a transaction marker.
+const MARKER_BYTES: usize = 78;
 /// The source authorizes transactional batches by the request's transactional ID.
 const TRANSACTIONAL_ID: &str = "zoolog-link";
 
@@ -128,7 +130,7 @@ impl WriteBack {
 
     /// Finds where each partition ends at the source. Unless that is the expected offset, the last batches are compared.
     async fn locate(&self, connection: &Connection, link: &LinkView, due: &[Assigned]) -> Result<(), Error> {
-        let (mut last_batches, mut their_ends) = (Vec::new(), Vec::new());
+        let (mut last_batches, mut their_ends, mut after_cut) = (Vec::new(), Vec::new(), Vec::new());
         for (assigned, ends) in due.iter().zip(connection.ends(due).await?) {
             let outcome = async {
                 let ends @ (_, end) = ends?;
@@ -138,6 +140,9 @@ impl WriteBack {
                     || (assigned.is_compared() && assigned.progress.lock().written_end == end)
                 {
                     self.note_prefix(assigned, ends);
+                } else if let Some(&cut) = cut.filter(|cut| !link.writes_back && **cut < end) {
+                    let next = assigned.progress.lock().written_end.max(cut);
+                    after_cut.extend((next < ends.0).then(|| (assigned.clone(), next, MARKER_BYTES)));
                 } else if end > assigned.position().end_offset {
                     // A leader that was replaced lacks what its successor has written back.
                     if !assigned.partition.may_serve() {
@@ -157,6 +162,15 @@ impl WriteBack {
                 Ok(())
             };
             outcome.await.unwrap_or_else(|problem| self.link.back_off(assigned, problem));
+        }
+        // Without a write-back, the source aborts the transactions that were open at the cut. Its markers are no stray writes.
+        let headers = connection.next_headers(&after_cut).await?;
+        for ((assigned, offset, _), header) in after_cut.iter().zip(headers) {
+            match header {
+                Ok(Some(it)) if it.is_control() => self.note_prefix(assigned, (offset + 1, offset + 1)),
+                Ok(_) | Err(ErrorCode::OFFSET_OUT_OF_RANGE) => note_stray_write(assigned, *offset),
+                Err(code) => self.link.back_off(assigned, code.into()),
+            }
         }
         let headers = connection.headers(&last_batches).await?;
         for (((assigned, local), ends), header) in last_batches.iter().zip(their_ends).zip(headers) {

@@ -7,7 +7,7 @@ use super::{Result, SOURCE_TIMEOUT};
 use crate::link::LinkContext;
 use crate::link::sync::PROBE_TOPIC;
 use client::Error;
-use client::kafka::{Kafka, check};
+use client::kafka::{Broker, Kafka, check};
 use controller::link::{LinkView, SourceFence, node_address};
 use controller::view::is_internal_topic;
 use kafka_wire::ErrorCode;
@@ -112,7 +112,7 @@ async fn set_acls(source: &Kafka, acls: &[AclBinding], are_wanted: bool) -> Resu
     };
     source.with_retries(change).await?;
     until_all_brokers(source, |broker| async move {
-        let shown = source.at(broker).acls().await?;
+        let shown = source.at(broker.address).acls().await?;
         Ok(acls.iter().all(|acl| shown.binary_search(acl).is_ok() == are_wanted))
     })
     .await
@@ -150,7 +150,7 @@ async fn set_size_limits(
     }
     let (query, limits) = (&query, &limits);
     until_all_brokers(source, |broker| async move {
-        Ok(source.call(&broker, query).await?.results.iter().all(|result| {
+        Ok(source.call(&broker.address, query).await?.results.iter().all(|result| {
             let is_zero =
                 result.configs.iter().any(|it| it.name == SIZE_KEY && it.value.as_deref() == Some("0"));
             result.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
@@ -160,13 +160,14 @@ async fn set_size_limits(
     .await
 }
 
-async fn until_all_brokers<F: Future<Output = Result<bool, Error>>>(
+/// Waits until every broker of the source shows a change.
+pub(super) async fn until_all_brokers<F: Future<Output = Result<bool, Error>>>(
     source: &Kafka,
-    shows: impl Fn(Address) -> F,
+    shows: impl Fn(Broker) -> F,
 ) -> Result<()> {
     let waiting = source.with_retries(|| async {
         for broker in source.cluster_with(&[]).await?.brokers {
-            while !shows(broker.address.clone()).await? {
+            while !shows(broker.clone()).await? {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }

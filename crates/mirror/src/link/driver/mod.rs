@@ -1,7 +1,7 @@
 //! The driver: the task on the controller's node that changes the link's state and copies the source's metadata.
 //!
 //! `start`, `promote`, `demote` and `failover` have the transitions. `cut` compares the end offsets of the two clusters, `fence`
-//! stops the source's clients, and `hand_back` returns the groups to the source.
+//! stops the source's clients, `transaction_checks` prepares it for the write-back, and `hand_back` returns the groups to it.
 //!
 //! Invariants: the driver can be cancelled at any point. The record alone determines what the next driver does: it completes a
 //! start, a failover or a finalization, and rolls back a promotion or a demotion. Metadata is not copied from a fenced source.
@@ -12,6 +12,7 @@ mod fence;
 mod hand_back;
 mod promote;
 mod start;
+mod transaction_checks;
 
 pub(super) use failover::leader_epoch_sum;
 
@@ -231,6 +232,15 @@ impl Driver {
         let link = self.change(&link, |it| it.state = LinkState::Finalizing).await?;
         if link.follows_tree {
             self.runtime.tree.release(false).await?;
+        }
+        if !link.is_restored {
+            // The source may already be shut down.
+            let restored =
+                tokio::time::timeout(SOURCE_TIMEOUT, transaction_checks::restore(&self.source(&link), &link))
+                    .await;
+            if let Err(error) = restored.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+                transaction_checks::warn_not_restored(&link, &error.to_string());
+            }
         }
         self.context.controller.delete_link(&link).await?;
         self.reset();

@@ -3,10 +3,10 @@
 //! Invariants: one compare-and-set decides the promotion, and any failure before it returns the writes to the source. The record
 //! names a fence before the source gets it, so the next driver can remove it.
 use super::cut::{POLL_INTERVAL, can_keep_transactions, name_of, pause_limit};
-use super::{Driver, Result, fence, listed, require_copying};
+use super::{Driver, Result, SYNC_INTERVAL, fence, listed, require_copying, transaction_checks};
 use crate::link::status;
 use client::kafka::{Kafka, check};
-use controller::link::{DirectClient, LinkState, LinkView, PromoteOptions, SourceFence};
+use controller::link::{DirectClient, LinkState, LinkStatus, LinkView, PromoteOptions, SourceFence};
 use controller::view::is_internal_topic;
 use kafka_wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use std::sync::Arc;
@@ -15,6 +15,8 @@ use tokio::time::{Instant, timeout};
 
 /// The highest lag at which writes are paused for a promotion or a demotion.
 const LAG_MAX_MS: i64 = 5_000;
+/// How long a promotion waits for new partition leaders. It exceeds the default quiet period.
+const WATCH_WAIT_MAX: Duration = Duration::from_secs(70);
 /// The states of a transaction whose markers have not all been written.
 const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 
@@ -36,7 +38,11 @@ impl Driver {
             .change(&link, |it| (it.fallback_state, it.writes_back) = (Some(it.state), writes_back))
             .await?;
         let (state, mut obstacle) = (link.state.as_str(), String::new());
-        let reason = match timeout(limit, self.switch(link, fence, options.quiet_ms, &mut obstacle)).await {
+        let switched = match self.disable_transaction_checks(link).await {
+            Ok(link) => timeout(limit, self.switch(link, fence, options.quiet_ms, &mut obstacle)).await,
+            Err(error) => Ok(Err(error)),
+        };
+        let reason = match switched {
             Ok(Ok(link)) => {
                 let link = self.change(&link, |it| it.state = LinkState::Promoted).await?;
                 self.reset();
@@ -90,11 +96,16 @@ impl Driver {
             fence::set(&self.context, &source, &link, true).await?;
         }
         let cut = self.find_cut(&link, obstacle).await;
+        // A delayed request can have begun a transaction that has no records yet.
+        if !can_keep_transactions && self.has_open_transactions(&link, obstacle).await {
+            return Err(obstacle.clone().into());
+        }
         // Only the complete copy shows the last writes of direct clients. A node looks for them before it confirms.
         UNCONFIRMED.clone_into(obstacle);
         self.confirm(&link).await?;
         let status = status::collect(&self.context, &link).await;
         refuse_recent(&status.direct_clients, quiet_ms)?;
+        require_watched(&status, quiet_ms)?;
         "the cut has not been stored".clone_into(obstacle);
         self.store_cut(&link, cut).await?;
         if link.follows_tree {
@@ -118,8 +129,8 @@ impl Driver {
             }
         };
         let advice =
-            if link.copies_coordinators { "; with --no-write-back they can continue here" } else { "" };
-        *obstacle = format!("transactions are still open ({}){advice}", listed(&open));
+            if link.copies_coordinators { ", or add --no-write-back to let them continue here" } else { "" };
+        *obstacle = format!("transactions are still open ({}); raise --pause-timeout{advice}", listed(&open));
         !open.is_empty()
     }
 
@@ -159,8 +170,18 @@ impl Driver {
         }
     }
 
-    async fn refuse_direct_clients(&self, link: &LinkView, quiet_ms: u64) -> Result<()> {
-        refuse_recent(&status::direct_clients(&self.context, link).await?, quiet_ms)
+    /// Also waits, without pausing writes, until new partition leaders have watched the source for the quiet period.
+    async fn refuse_direct_clients(&mut self, link: &LinkView, quiet_ms: u64) -> Result<()> {
+        let deadline = Instant::now() + WATCH_WAIT_MAX;
+        loop {
+            let watched = require_watched(&status::collect(&self.context, link).await, quiet_ms);
+            refuse_recent(&status::direct_clients(&self.context, link).await?, quiet_ms)?;
+            if watched.is_ok() || Instant::now() >= deadline {
+                return watched;
+            }
+            tokio::time::sleep(Duration::from_millis(quiet_ms).min(SYNC_INTERVAL)).await;
+            self.copy_metadata(link).await?;
+        }
     }
 
     /// The steps after the decision. `fallback_state` stays set until they are done.
@@ -191,7 +212,9 @@ impl Driver {
             self.runtime.tree.cancel_cut(&source, link.generation).await?;
         }
         fence::set(&self.context, &source, &link, false).await?;
+        transaction_checks::restore(&source, &link).await?;
         self.change(&link, |it| {
+            (it.replaced_settings, it.write_back_warning) = Default::default();
             (it.state, it.fence, it.fallback_state, it.writes_back) = (state, None, None, false)
         })
         .await
@@ -217,6 +240,15 @@ async fn open_transactions(source: &Kafka, link: &LinkView) -> Result<Vec<String
         open.extend(ids.into_iter().map(String::from));
     }
     Ok(open)
+}
+
+fn require_watched(status: &LinkStatus, quiet_ms: u64) -> Result<()> {
+    let Some(watched_ms) = status.watched_ms.filter(|it| *it < quiet_ms) else { return Ok(()) };
+    Err(format!(
+        "a new partition leader has looked for direct clients for only {:?}; retry later, or shorten --quiet-period",
+        Duration::from_millis(watched_ms)
+    )
+    .into())
 }
 
 fn refuse_recent(clients: &[DirectClient], quiet_ms: u64) -> Result<()> {

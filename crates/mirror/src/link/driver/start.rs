@@ -56,6 +56,11 @@ impl LinkRuntime {
         check_source_link(&source, &own_id).await?;
         self.check_local_topics(&record, &cluster).await?;
         record.follows_tree = !options.no_tree && self.tree.probe(&source).await?;
+        if record.follows_tree {
+            let message =
+                format!("{}. A link with --no-tree can be demoted", crate::link::check::NO_TREE_DEMOTION);
+            findings.push(Finding { severity: Severity::Info, message });
+        }
         if record.follows_tree && !options.failback && self.tree.has_own_znodes() {
             return Err("this cluster has znodes of its own; keep them with --no-tree, or set them aside with --failback".into());
         }

@@ -1,0 +1,146 @@
+"""What must not end the write-back or disturb a demotion: open transactions, the source's settings, compaction and new topics."""
+
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+
+import pytest
+from confluent_kafka import Consumer, TopicCollection
+from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType
+
+from harness import topics
+from links import logs
+from links.clusters import SECONDS
+from links.steps import cli, eventually, write
+from moving.clients import records_of, results
+from transactions import clients as transactions
+
+pytestmark = pytest.mark.timeout(600)
+KINDS = ["zoolog", pytest.param("kafka-4.3.1", marks=pytest.mark.long)]
+PROMOTE = ("promote", "--quiet-period", "0s", "--pause-timeout", "60s", "--yes")
+FREQUENT_CHECKS = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 20}
+CHECKS = ("transaction.partition.verification.enable", "transaction.hanging.check.enable")
+
+
+def forward(source, target, **config):
+    topics.create(source.kafka, "orders", **config)
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("forward")
+
+
+def checks(one):
+    admin = AdminClient({"bootstrap.servers": one.kafka})
+    (entries,) = results(admin.describe_configs([ConfigResource(ResourceType.BROKER, "1")]))
+    return {key: (entry.value, entry.source) for key, entry in entries.items() if key in CHECKS}
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_transactions_end_before_a_promotion_and_can_stay_open_after_it(cluster, kind):
+    source, target = cluster(kind, settings=FREQUENT_CHECKS), cluster()
+    cli(source)("config", "set", f"{CHECKS[0]}=true")
+    forward(source, target)
+    writer, before = transactions.producer(target.kafka, "writer"), checks(source)
+    transactions.begin(writer, "orders", "forwarded")
+    assert "still open" in target.cli.fails(1, "link", *PROMOTE[:3], "--pause-timeout", "1s", "--yes")
+    assert checks(source) == before
+    with ThreadPoolExecutor() as pool:
+        promotion = pool.submit(target.link, *PROMOTE)
+        eventually(lambda: target.status()["state"], "draining")
+        writer.produce("orders", "draining")
+        writer.commit_transaction(SECONDS)
+        promotion.result()
+    assert {value for value, _ in checks(source).values()} == {"false"}
+    transactions.begin(writer, "orders", "promoted")
+    # The source has many opportunities to abort the transaction.
+    for _ in range(5):
+        write(target, "orders", "plain")
+        logs.wait_equal(source.kafka, target.kafka, "orders", epochs=False)
+    writer.commit_transaction(SECONDS)
+    target.link("demote", "--yes")
+    assert transactions.committed(source.kafka, "orders") == ["forwarded", "draining", "promoted"] + ["plain"] * 5
+    assert checks(source) == before
+    target.link(*PROMOTE)
+    target.link("finalize", "--yes")
+    assert checks(source) == before
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_source_aborts_a_transaction_that_crosses_the_promotion_which_is_no_stray_write(cluster, kind):
+    source, target = cluster(kind, settings=FREQUENT_CHECKS), cluster()
+    forward(source, target)
+    writer = transactions.producer(target.kafka, "writer", 15_000)
+    transactions.begin(writer, "orders", "before")
+    target.link(*PROMOTE, "--no-write-back", "--no-fence")
+    writer.produce("orders", "after")
+    writer.commit_transaction(SECONDS)
+
+    def status():
+        (found,) = (it for it in target.status()["partitions"] if it["topic"] == "orders")
+        return found["source_end_offset"], found["has_stray_write"]
+
+    # The source's marker takes the offset that a write-back would need for the second record.
+    eventually(status, (2, False))
+    assert [transactions.committed(it.kafka, "orders") for it in (source, target)] == [[], ["before", "after"]]
+    write(source, "orders", "stray")
+    eventually(status, (None, True))
+
+
+@pytest.mark.long
+def test_followers_compact_only_what_is_written_back(cluster):
+    source, target = cluster(), cluster(count=3, settings={"log.cleaner.backoff.ms": 50})
+    config = {"cleanup_policy": "compact", "min_cleanable_dirty_ratio": 0, "internal_segment_bytes": 300}
+    topics.create(source.kafka, "orders", **config)
+    topics.create(target.kafka, "unlinked", copies=3, **config)
+    target.link("start", "--from", source.kafka, "--no-tree", "--topics", "orders")
+    target.link(*PROMOTE)
+    source.kill_all()
+
+    def replicas_with_first_record(topic):
+        try:
+            return sum(b"value-0" in (it.data / f"{topic}-0" / f"{0:020}.log").read_bytes() for it in target.nodes.values())
+        except FileNotFoundError:
+            return None
+
+    for name in ("orders", "unlinked"):
+        topics.produce(target.kafka, name, [("key", f"value-{it}") for it in range(20)], batch_num_messages=1)
+    eventually(lambda: replicas_with_first_record("unlinked"), 0)
+    assert replicas_with_first_record("orders") == 3
+    leader = AdminClient({"bootstrap.servers": target.kafka}).list_topics(timeout=SECONDS).topics["orders"].partitions[0].leader
+    target.terminate(leader)
+    target.start_node(leader)
+    source.start()
+    eventually(lambda: replicas_with_first_record("orders"), 0)
+    target.link("demote", "--yes")
+    assert records_of(source.kafka, "orders")[-1] == (0, 19, b"value-19")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_group_uses_a_topic_that_has_another_id_at_the_source(cluster, kind):
+    source, target = cluster(kind), cluster()
+    forward(source, target)
+    target.link(*PROMOTE)
+    topics.create(target.kafka, "new", 2)
+    write(target, "new", "promoted")
+    target.link("demote", "--yes")
+    admins = [AdminClient({"bootstrap.servers": it.kafka}) for it in (source, target)]
+    assert len({str(results(it.describe_topics(TopicCollection(["new"])))[0].topic_id) for it in admins}) == 2
+    settings, read, lost = {"group.id": "billing", "group.protocol": "consumer", "auto.offset.reset": "earliest"}, [], []
+
+    def join(one):
+        consumer = Consumer(settings | {"bootstrap.servers": one.kafka})
+        consumer.subscribe(["new"], on_lost=lambda _, partitions: lost.extend(partitions))
+        return closing(consumer)
+
+    def poll(*members):
+        read.extend(record.value() for it in members for record in it.consume(10, 0.1))
+        return [len(it.assignment()) for it in members], sorted(read)
+
+    with join(target) as moved:
+        eventually(lambda: poll(moved), ([2], [b"promoted"]))
+        with join(source) as direct:
+            eventually(lambda: poll(moved, direct), ([1, 1], [b"promoted"]))
+            for index in range(2):
+                write(target, "new", index, partition=index)
+            eventually(lambda: poll(moved, direct), ([1, 1], [b"0", b"1", b"promoted"]))
+    assert not lost

@@ -1,0 +1,112 @@
+//! Disables the source's checks of transactions during a write-back, because its coordinators do not know those transactions.
+//!
+//! Invariant: the link's record has the previous value of a key before the source gets the new one, so any driver can restore it.
+use super::fence::until_all_brokers;
+use super::{Driver, Result};
+use crate::link::check::{VERIFICATION_KEY, optional, transactional_ids};
+use client::Error;
+use client::kafka::{Kafka, Resource, Setting, Source};
+use controller::link::LinkView;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Only Zoolog has this key, and describes it only if it is set.
+const HANGING_CHECK_KEY: &str = "transaction.hanging.check.enable";
+const DISABLED: &str = "false";
+
+/// Cluster-wide dynamic broker settings; `None` if a key has no such value.
+type Values = BTreeMap<String, Option<String>>;
+
+impl Driver {
+    /// If the source does not permit this, only a source without transactional producers can be written back to.
+    pub(super) async fn disable_transaction_checks(&mut self, link: Arc<LinkView>) -> Result<Arc<LinkView>> {
+        if !link.writes_back {
+            return Ok(link);
+        }
+        let source = self.source(&link);
+        let (link, outcome) = match enabled_checks(&source).await {
+            Ok(previous) => {
+                let disabled = previous.keys().map(|key| (key.clone(), Some(DISABLED.to_owned()))).collect();
+                (
+                    self.change(&link, |it| it.replaced_settings = previous).await?,
+                    apply(&source, &disabled).await,
+                )
+            }
+            Err(error) => (link, Err(error.into())),
+        };
+        let refusal = match outcome {
+            Err(error) if is_refusal(&*error) => error,
+            outcome => return outcome.map(|()| link),
+        };
+        let reason = format!(
+            "transactions cannot be written back unless the source has {VERIFICATION_KEY}=false, and the link cannot ensure \
+             that: {refusal}. Allow it DescribeConfigs and AlterConfigs on the source cluster"
+        );
+        if !transactional_ids(&source).await?.is_empty() {
+            return Err(format!("{reason}, or add --no-write-back").into());
+        }
+        self.change(&link, |it| (it.replaced_settings, it.write_back_warning) = (Values::new(), Some(reason)))
+            .await
+    }
+}
+
+/// Restores the settings that the record names. A refusal is only logged, because it would otherwise block every later command.
+pub(super) async fn restore(source: &Kafka, link: &LinkView) -> Result<()> {
+    match apply(source, &link.replaced_settings).await {
+        Err(error) if is_refusal(&*error) => {
+            warn_not_restored(link, &error.to_string());
+            Ok(())
+        }
+        outcome => Ok(outcome.map_err(|error| format!("cannot restore the source's settings: {error}"))?),
+    }
+}
+
+pub(super) fn warn_not_restored(link: &LinkView, reason: &str) {
+    tracing::warn!(
+        keys = ?link.replaced_settings.keys(), reason,
+        "cannot restore broker settings of the link's source; reset them there if that cluster stays in use"
+    );
+}
+
+fn is_refusal(error: &(dyn std::error::Error + 'static)) -> bool {
+    matches!(error.downcast_ref(), Some(error @ Error::Kafka { .. }) if !error.is_retriable())
+}
+
+fn cluster_value(settings: &[Setting], key: &str) -> Option<String> {
+    settings.iter().find(|it| it.key == key && it.source == Source::Cluster)?.value.clone()
+}
+
+/// The current values of the checks that any broker performs.
+async fn enabled_checks(source: &Kafka) -> Result<Values, Error> {
+    let (is_zoolog, mut enabled) = (optional(source.link_status().await)?.is_some(), Values::new());
+    for broker in source.cluster_with(&[]).await?.brokers {
+        let settings = source.settings(Resource::Broker(broker.id)).await?;
+        for key in [VERIFICATION_KEY, HANGING_CHECK_KEY] {
+            let setting = settings.iter().find(|it| it.key == key);
+            if setting.map_or(is_zoolog, |it| it.value.as_deref() != Some(DISABLED)) {
+                if setting.is_some_and(|it| it.source == Source::Broker) {
+                    let reason =
+                        format!("broker {} of the source has its own dynamic {key}; remove it", broker.id);
+                    return Err(Error::Settings(reason));
+                }
+                enabled.insert(key.to_owned(), cluster_value(&settings, key));
+            }
+        }
+    }
+    Ok(enabled)
+}
+
+/// Changes the settings, and waits until every broker has applied them.
+async fn apply(source: &Kafka, values: &Values) -> Result<()> {
+    if values.is_empty() {
+        return Ok(());
+    }
+    source.change_settings(Resource::Cluster, &Vec::from_iter(values.clone())).await?;
+    until_all_brokers(source, |broker| async move {
+        let settings = source.at(broker.address).settings(Resource::Broker(broker.id), false).await?;
+        let is_overridden =
+            |key: &str| settings.iter().any(|it| it.key == key && it.source == Source::Broker);
+        Ok(values.iter().all(|(key, value)| is_overridden(key) || cluster_value(&settings, key) == *value))
+    })
+    .await
+}
