@@ -191,11 +191,6 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         ("group.share.min.record.lock.duration.ms", "1000"),
         ("group.share.record.lock.duration.ms", "1000"),
         ("group.share.max.delivery.count.limit", "25"),
-        // A link needs this at its source to write transactions back.
-        (
-            "transaction.partition.verification.enable",
-            if parts.settings.has_two_clusters && node < nodes { "false" } else { "true" },
-        ),
         ("unclean.leader.election.enable", "false"),
     ];
     let throttle = parts.settings.balancer_throttle.map(|rate| rate.to_string());
@@ -233,8 +228,8 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
     });
     let expiry =
         EXPIRY_INTERVALS.into_iter().filter(|_| parts.settings.expires_often).map(|key| (key, "200"));
-    // The timestamps of the workload can be years behind the clocks of linked clusters.
-    let expiry = expiry.chain(parts.settings.has_two_clusters.then_some(("log.retention.ms", "-1")));
+    let retention = [("log.initial.task.delay.ms", "200"), ("log.retention.check.interval.ms", "200")];
+    let expiry = expiry.chain(retention.into_iter().filter(|_| parts.settings.has_two_clusters));
     let read = BrokerConfig::from_file(pairs.into_iter().chain(balancer).chain(expiry).chain(tiering));
     let (config, _warnings) = read.expect("the simulator's settings are right");
     config

@@ -25,7 +25,7 @@ use tokio::sync::{Notify, mpsc};
 use uuid::Uuid;
 
 /// The initial wall-clock time, in milliseconds since the Unix epoch.
-const WALL_MS: i64 = 1_700_000_000_000;
+pub(super) const WALL_MS: i64 = 1_700_000_000_000;
 
 /// Kafka's listener.
 const LISTENER: &str = "PLAINTEXT";

@@ -15,6 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const GROUP: &str = "group";
+/// A topic with one partition, whose records are deleted as soon as retention may do so.
+pub(super) const EXPIRING_TOPIC: &str = "expiring";
 /// The errors that Kafka's clients hide from the application.
 const RETRIED: [ErrorCode; 14] = [
     ErrorCode::NOT_LEADER_OR_FOLLOWER,
@@ -38,6 +40,7 @@ const RETRIED: [ErrorCode; 14] = [
 pub(super) enum Target {
     Controller,
     Leader(i32),
+    ExpiringLeader,
     Group,
     Transaction(&'static str),
 }
@@ -50,6 +53,8 @@ pub(super) struct Client {
     /// Its cluster, unless it uses those that [`Records::clusters`] names.
     pub(super) cluster: Option<usize>,
     pub(super) timeout: Duration,
+    /// The timestamp of its records.
+    pub(super) timestamp_ms: i64,
     pub(super) routes: BTreeMap<(usize, Target), usize>,
     /// How many requests it has repeated. The first attempt of such a request may still arrive.
     pub(super) retries: u64,
@@ -71,7 +76,11 @@ impl Client {
         let coordinator = |key: &str, key_type| {
             (FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() }.into(), 3)
         };
-        let topics = Some(vec![MetadataRequestTopic { name: Some(TOPIC.into()), ..Default::default() }]);
+        let (topic, target) = match target {
+            Target::ExpiringLeader => (EXPIRING_TOPIC, Target::Leader(0)),
+            _ => (TOPIC, target),
+        };
+        let topics = Some(vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }]);
         let (request, version) = match target {
             Target::Group => coordinator(GROUP, 0),
             Target::Transaction(id) => coordinator(id, 1),

@@ -129,6 +129,7 @@ impl Simulation {
             records: self.records.clone(),
             cluster,
             timeout: Duration::from_millis(2_500),
+            timestamp_ms: super::process::WALL_MS + self.hosts.plan.settings.wall_skew_ms[0],
             routes: BTreeMap::new(),
             retries: 0,
             timeouts: 0,

@@ -71,6 +71,8 @@ pub(super) struct Records {
     /// The IDs of idempotent producers.
     pub(super) producer_ids: BTreeSet<i64>,
     pub(super) values: u64,
+    /// Whether retention has deleted records.
+    pub(super) has_expired_records: bool,
 }
 
 impl Records {

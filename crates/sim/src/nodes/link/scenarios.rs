@@ -1,6 +1,6 @@
 //! The operator's procedures: a failover with a fail-back, and a migration with a way back.
 use super::Simulation;
-use super::client::{Target, error_of};
+use super::client::{EXPIRING_TOPIC, Target, error_of};
 use super::records::{Log, Record, check_agreement, committed_values};
 use super::workload::Producer;
 use super::znodes::{self, Written};
@@ -8,7 +8,8 @@ use crate::nodes::kafka::{PARTITIONS, TOPIC, create_topic};
 use crate::nodes::network::address;
 use crate::nodes::node::DATA;
 use controller::link::{FailoverReport, LinkRequest, LinkState, PromoteOptions, StartOptions};
-use kafka_wire::ErrorCode;
+use kafka_wire::messages::create_topics::CreatableTopicConfig;
+use kafka_wire::{ErrorCode, Request};
 use std::path::Path;
 
 /// The cluster that is active at first, and the other one.
@@ -93,14 +94,27 @@ impl Simulation {
 
     fn start_source(&mut self) -> Result<(), String> {
         let (request, version) = create_topic(self.hosts.plan.nodes, self.hosts.plan.settings.durable);
+        let mut expiring = request.clone();
+        if let Request::CreateTopics(creation) = &mut expiring {
+            let topic = &mut creation.topics[0];
+            (topic.name, topic.num_partitions) = (EXPIRING_TOPIC.into(), 1);
+            topic
+                .configs
+                .push(CreatableTopicConfig { name: "retention.bytes".into(), value: Some("0".into()) });
+        }
+        self.create_at_source(&request, version)?;
+        self.create_at_source(&expiring, version)?;
+        self.start_applications(&[OLD])
+    }
+
+    fn create_at_source(&mut self, request: &Request, version: i16) -> Result<(), String> {
         self.until("the topic exists", |simulation| {
             let request = request.clone();
             let response = simulation.with_client(OLD, |mut client| async move {
                 client.try_send(Target::Controller, request, version).await
             })?;
             Ok(response.is_some_and(|it| error_of(&it) == ErrorCode::TOPIC_ALREADY_EXISTS))
-        })?;
-        self.start_applications(&[OLD])
+        })
     }
 
     /// Starts a link, and waits until every partition and the tree have begun to follow.
@@ -110,7 +124,11 @@ impl Simulation {
         let no_tree = options.no_tree;
         self.change(
             cluster,
-            &LinkRequest::Start(StartOptions { source: servers.join(","), ..options }),
+            &LinkRequest::Start(StartOptions {
+                source: servers.join(","),
+                delete_delay_ms: Some(300),
+                ..options
+            }),
             Some(LinkState::Following),
         )?;
         self.until("everything is being copied", |simulation| {
@@ -256,6 +274,9 @@ impl Simulation {
         self.change(active, &LinkRequest::Finalize, None)?;
         (self.hosts.faults_until_ms, self.znode_clusters) = (0, &[]);
         self.stop_applications()?;
+        if !self.records.lock().has_expired_records {
+            return Err("retention has deleted no records".to_owned());
+        }
         let (logs, mut other) = (self.check_logs(active)?, self.logs(1 - active)?);
         // The former source ends the transactions that were open at the cut by itself.
         for log in &mut other {

@@ -1,5 +1,5 @@
 //! The Kafka applications of two linked clusters. An error that an application would see fails the run.
-use super::client::{Client, GROUP, Target};
+use super::client::{Client, EXPIRING_TOPIC, GROUP, Target};
 use super::records::{Record, Transaction};
 use crate::nodes::kafka::{PARTITIONS, TOPIC};
 use kafka_wire::Response;
@@ -17,14 +17,15 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     Idempotent,
+    Expiring,
     TransactionsV1,
     TransactionsV2,
     Consumer,
 }
 
 impl Role {
-    pub(super) const ALL: [Role; 4] =
-        [Role::Idempotent, Role::TransactionsV1, Role::TransactionsV2, Role::Consumer];
+    pub(super) const ALL: [Role; 5] =
+        [Role::Idempotent, Role::Expiring, Role::TransactionsV1, Role::TransactionsV2, Role::Consumer];
 }
 
 #[derive(Default)]
@@ -53,12 +54,13 @@ impl Client {
             let restarts = self.records.lock().restarts;
             let result = match role {
                 Role::Idempotent => self.produce_records().await,
+                Role::Expiring => self.produce_expiring_records().await,
                 Role::TransactionsV1 => self.run_transactions("v1", false).await,
                 Role::TransactionsV2 => self.run_transactions("v2", true).await,
                 Role::Consumer => self.consume(&mut consumed).await,
             };
-            let may_restart =
-                role != Role::Idempotent && (restarts % 2 == 1 || self.records.lock().restarts > restarts);
+            let may_restart = !matches!(role, Role::Idempotent | Role::Expiring)
+                && (restarts % 2 == 1 || self.records.lock().restarts > restarts);
             if result.is_ok() || !may_restart {
                 self.require(result);
                 self.records.lock().rounds.remove(&self.id);
@@ -122,22 +124,7 @@ impl Client {
             };
             self.send(Target::Transaction(name), request.into(), 3).await?;
         }
-        let builder =
-            BatchBuilder::new(0).producer(producer.id, producer.epoch, producer.sequences[index as usize]);
-        let mut builder = if producer.name.is_some() { builder.transactional() } else { builder };
-        let no_headers: [RecordHeader<'_>; 0] = [];
-        builder
-            .append(1_700_000_000_000, None, Some(value.as_bytes()), &no_headers)
-            .expect("the record is small");
-        let records = Some(builder.build().expect("the record is small").to_bytes());
-        let partition_data = vec![PartitionProduceData { index, records }];
-        let topic_data = vec![TopicProduceData { name: TOPIC.into(), partition_data, ..Default::default() }];
-        let request = ProduceRequest {
-            transactional_id: producer.name.map(Into::into),
-            acks: -1,
-            timeout_ms: 1_000,
-            topic_data,
-        };
+        let request = self.produce_request(producer, TOPIC, index, &value);
         if let Response::Produce(it) =
             self.send(Target::Leader(index), request.into(), if producer.is_v2 { 12 } else { 9 }).await?
         {
@@ -148,6 +135,47 @@ impl Client {
         }
         producer.sequences[index as usize] += 1;
         Ok(())
+    }
+
+    fn produce_request(&self, producer: &Producer, topic: &str, index: i32, value: &str) -> ProduceRequest {
+        let builder =
+            BatchBuilder::new(0).producer(producer.id, producer.epoch, producer.sequences[index as usize]);
+        let mut builder = if producer.name.is_some() { builder.transactional() } else { builder };
+        let no_headers: [RecordHeader<'_>; 0] = [];
+        builder
+            .append(self.timestamp_ms, None, Some(value.as_bytes()), &no_headers)
+            .expect("the record is small");
+        let records = Some(builder.build().expect("the record is small").to_bytes());
+        let partition_data = vec![PartitionProduceData { index, records }];
+        let topic_data = vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
+        ProduceRequest {
+            transactional_id: producer.name.map(Into::into),
+            acks: -1,
+            timeout_ms: 1_000,
+            topic_data,
+        }
+    }
+
+    /// Retention on either side must neither stop the link nor let an offset be used twice.
+    async fn produce_expiring_records(&mut self) -> Result<(), String> {
+        let (mut producer, mut last_offset) = (self.init(None, false).await?, -1);
+        loop {
+            let request = self.produce_request(&producer, EXPIRING_TOPIC, 0, "expiring");
+            if let Response::Produce(it) = self.send(Target::ExpiringLeader, request.into(), 9).await? {
+                let result = &it.responses[0].partition_responses[0];
+                if result.base_offset <= last_offset {
+                    return Err(format!(
+                        "{EXPIRING_TOPIC} has assigned {result:?} after offset {last_offset}"
+                    ));
+                }
+                last_offset = result.base_offset;
+                self.records.lock().has_expired_records |= result.log_start_offset > 0;
+            }
+            producer.sequences[0] += 1;
+            if !self.continues(200).await {
+                return Ok(());
+            }
+        }
     }
 
     async fn produce_records(&mut self) -> Result<(), String> {
