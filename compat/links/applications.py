@@ -2,7 +2,7 @@
 
 A client is named LIBRARY-ROLE. A `producer` writes numbered records to `input`. `classic` and `consumer` read them in the
 group with that name and protocol. A `pipeline` copies them in transactions, and `streams` counts them, each into the topic
-with its own name.
+with its own name. `recovering` is a pipeline that works around librdkafka's faults after a broker failure; see README.md.
 """
 
 import subprocess
@@ -26,6 +26,8 @@ from harness.waiting import wait_until
 SECONDS = 180.0
 PARTITIONS = 4
 JARS = "streams-4.3.1"
+# Closing an idle connection makes librdkafka resume a stalled lookup of the group coordinator.
+CLOSE_IDLE = {"connections.max.idle.ms": 5000}
 
 
 def read_committed(servers: str, topic: str) -> list[Any]:
@@ -62,7 +64,7 @@ class Librdkafka(threading.Thread):
     def run(self) -> None:
         """Runs until the client is stopped or fails."""
         try:
-            {"producer": self._produce, "pipeline": self._copy}.get(self.role, self._consume)()
+            {"producer": self._produce, "pipeline": self._copy, "recovering": self._copy}.get(self.role, self._consume)()
         except (KafkaException, AssertionError) as error:
             self.events["error"].append(repr(error))
         self.events["stopped"].append("")
@@ -94,20 +96,31 @@ class Librdkafka(threading.Thread):
                     self._note(record.error(), record)
 
     def _copy(self) -> None:
-        producer = Producer(self.settings | {"transactional.id": self.name})
+        producer = Producer(self.settings | {"transactional.id": self.name} | (CLOSE_IDLE if self.role == "recovering" else {}))
         producer.init_transactions(SECONDS)
         with self._consumer({"group.id": self.name, "enable.auto.commit": False}) as consumer:
             while not self.stopping.is_set():
                 if records := consumer.consume(1000, 0.1):
-                    producer.begin_transaction()
-                    for record in records:
-                        assert not record.error(), record.error()
-                        producer.produce(self.name, record.value(), record.key(), record.partition())
-                    ends = {it.partition(): TopicPartition("input", it.partition(), it.offset() + 1) for it in records}
-                    producer.send_offsets_to_transaction(list(ends.values()), consumer.consumer_group_metadata(), SECONDS)
-                    time.sleep(0.3)
-                    producer.commit_transaction(SECONDS)
+                    while not self._transact(producer, consumer, records):
+                        producer.abort_transaction(SECONDS)
                     self.events["progress"].append("")
+
+    def _transact(self, producer: Any, consumer: Any, records: list[Any]) -> bool:
+        """Returns false if the transaction must be aborted and repeated."""
+        producer.begin_transaction()
+        for record in records:
+            assert not record.error(), record.error()
+            producer.produce(self.name, record.value(), record.key(), record.partition())
+        ends = {it.partition(): TopicPartition("input", it.partition(), it.offset() + 1) for it in records}
+        try:
+            producer.send_offsets_to_transaction(list(ends.values()), consumer.consumer_group_metadata(), SECONDS)
+        except KafkaException as error:
+            if self.role == "recovering" and error.args[0].name() == "_DESTROY_BROKER":
+                return False
+            raise
+        time.sleep(0.3)
+        producer.commit_transaction(SECONDS)
+        return True
 
 
 class Applications:
@@ -117,7 +130,7 @@ class Applications:
         self.names, self.runs = names, 0
         self.events: dict[str, dict[str, list[str]]] = {name: defaultdict(list) for name in names}
         self.threads: dict[str, Librdkafka] = {}
-        self.transactional = self.in_roles("pipeline", "streams")
+        self.transactional = self.in_roles("pipeline", "recovering", "streams")
         self.topics = ["input", *self.transactional]
         admin = AdminClient({"bootstrap.servers": servers})
         for created in admin.create_topics([NewTopic(it, PARTITIONS) for it in self.topics]).values():

@@ -22,7 +22,6 @@ GROUPS = {
     "group.consumer.min.heartbeat.interval.ms": 1000,
     "group.consumer.heartbeat.interval.ms": 1000,
 }
-SOURCE = GROUPS | {"transaction.partition.verification.enable": "false"}
 
 
 def supported(kind, names):
@@ -46,7 +45,7 @@ def promote(target, *options):
 
 def moved(cluster, owned, kind, count, names, *options):
     """Two clusters with a forwarding link, and clients that have moved."""
-    source, target = cluster(kind, count, SOURCE), cluster("zoolog", count, GROUPS)
+    source, target = cluster(kind, count, GROUPS), cluster("zoolog", count, GROUPS)
     applications = owned(Applications(source.kafka, supported(kind, names)))
     applications.progress()
     link(source, target, *options)
@@ -62,7 +61,7 @@ def moved(cluster, owned, kind, count, names, *options):
     pytest.param("kafka-3.9.1", 3, LIBRDKAFKA + JAVA, id="kafka-3.9", marks=long),
 ])
 def test_clients_move_are_promoted_and_go_back(cluster, owned, kind, count, names):
-    source, target = cluster(kind, count, SOURCE), cluster("zoolog", count, GROUPS)
+    source, target = cluster(kind, count, GROUPS), cluster("zoolog", count, GROUPS)
     applications = owned(Applications(source.kafka, supported(kind, names)))
     applications.progress()
     assert "continue through a promotion" in target.link("check", "--from", source.kafka, "--no-tree")
@@ -129,7 +128,7 @@ def test_with_polled_offsets_only_transactional_producers_restart(cluster, owned
 @pytest.mark.parametrize("how", ["kill", "freeze"])
 @pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
 def test_leaders_and_the_controller_fail_while_forwarding_and_after_promotion(cluster, owned, kind, how):
-    source, target, applications = moved(cluster, owned, kind, 3, ["librdkafka-producer", *JAVA[:4]])
+    source, target, applications = moved(cluster, owned, kind, 3, ["librdkafka-producer", "librdkafka-recovering", *JAVA[:4]])
 
     def metadata(side):
         return AdminClient({"bootstrap.servers": side.kafka, "log_level": 0}).list_topics(timeout=SECONDS)
@@ -160,7 +159,7 @@ def test_leaders_and_the_controller_fail_while_forwarding_and_after_promotion(cl
 @long
 def test_a_kafka_and_its_zookeeper_move_together(cluster, owned):
     ensemble = owned(Ensemble(3)).start()
-    source = cluster("kafka-3.9.1", 1, SOURCE | {"zookeeper.session.timeout.ms": 100_000}, zookeeper=ensemble.hosts)
+    source = cluster("kafka-3.9.1", 1, GROUPS | {"zookeeper.session.timeout.ms": 100_000}, zookeeper=ensemble.hosts)
     workload = owned(Workload(ensemble.hosts))
     applications = owned(Applications(source.kafka, supported("kafka-3.9.1", LIBRDKAFKA)))
     with applications.undisturbed():
