@@ -1,11 +1,12 @@
 //! Loads batches into the page cache before a fetch reads them, and verifies them in the same pass.
 //!
-//! Invariant: corruption is not reported here. The corrupt batch stays untrusted, so the fetch finds it.
+//! Invariant: corruption is not reported here. The corrupt batch is untrusted afterwards, even if it is new, so the fetch finds it.
 use crate::error::LogError;
 use crate::header::HEADER_SIZE;
 use crate::partition_log::Log;
 use crate::read::ReadLimits;
 use crate::segment::Segment;
+use crate::trusted::Trusted;
 use crate::verify::VerifiedScan;
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ impl Log {
         self.check_open()?;
         let Some(segment) = self.segment_at(offset) else { return Ok(None) };
         // The search for the last batch comes afterwards, because a jump would interrupt the kernel's read-ahead.
-        let verified = match segment.locate(offset)? {
+        let verified = match segment.locate(offset).inspect_err(|_| self.revoke_trust(&segment))? {
             Some(first) => self.verify_ahead(&segment, first.position, max_bytes)?,
             None => 0,
         };
@@ -31,9 +32,16 @@ impl Log {
         Ok((run.size > 0).then_some((run.next_offset, run.size)))
     }
 
+    /// What came from the disk may differ from what was written or verified earlier, so fetches must verify it.
+    fn revoke_trust(&self, segment: &Segment) {
+        *segment.trusted.lock() = Trusted::new(segment.size(), self.world.clock.monotonic_ms());
+        self.tail.lock().forget_through(segment.base_offset);
+    }
+
     /// Verifies the batches that begin in the `max_bytes` from `start` on, and marks them as trusted. Returns their end.
     fn verify_ahead(&self, segment: &Segment, start: u64, max_bytes: usize) -> Result<u64, LogError> {
-        let mut scan = VerifiedScan::new(segment, start..segment.size(), self.end_offset_of(segment));
+        let size = segment.size();
+        let mut scan = VerifiedScan::new(segment, start..size, self.end_offset_of(segment));
         let mut end = start;
         while end - start < max_bytes as u64
             && let Ok(Some((position, batch))) = scan.step()
@@ -44,6 +52,9 @@ impl Log {
             }
             self.integrity.note_read(batch.header());
             end = scan.position();
+        }
+        if end < size && end - start < max_bytes as u64 {
+            self.revoke_trust(segment);
         }
         segment.trusted.lock().add_verified(start..end, self.world.clock.monotonic_ms());
         Ok(end)

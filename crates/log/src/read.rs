@@ -1,7 +1,7 @@
 //! Reading: locates the batches for a fetch response, and returns either their bytes or a file range for zero-copy sending.
 //!
 //! A read returns complete batches of one segment. Locating them reads no bodies: nothing at the tail, and elsewhere only the
-//! indexes and the headers between two index entries. Batches are then verified, unless they were just written or prefetched. A
+//! indexes and the headers between two index entries. Batches are then verified, unless they were just written or verified. A
 //! read ends before a corrupt batch, and fails if it starts with one.
 use crate::batch::Batch;
 use crate::checked::CheckedBatches;
@@ -248,7 +248,8 @@ impl Log {
     fn is_trusted(&self, run: &Run) -> bool {
         let (positions, now_ms) =
             (run.position..run.position + run.size as u64, self.world.clock.monotonic_ms());
-        run.segment.trusted.lock().contains(positions, run.segment.size(), now_ms)
+        self.corrupt_offset().is_none()
+            && run.segment.trusted.lock().contains(positions, run.segment.size(), now_ms)
     }
 
     /// Shortens a run to its intact batches. Unless it is lent, it keeps the bytes that were verified.
@@ -275,6 +276,10 @@ impl Log {
             drop(batch);
             // The read that starts at a corrupt batch reports it.
             next = scan.step().unwrap_or(None);
+        }
+        if has_zero_copy_handles {
+            let now_ms = self.world.clock.monotonic_ms();
+            segment.trusted.lock().add_verified(run.position..run.position + run.size as u64, now_ms);
         }
         run.chunks = (bytes.len() >= run.size).then(|| vec![bytes.slice(..run.size)]);
         Ok(())

@@ -1,10 +1,13 @@
 //! The parts of a segment that a fetch may send without verifying them: what this process has just written, and what
-//! a prefetch has just verified. Those bytes are still in the page cache, or have only just reached the disk.
+//! a prefetch or another fetch has just verified.
+//!
+//! Invariant: trust always expires, and reading a trusted range does not prolong it. That a page is cached proves nothing: the
+//! kernel's read-ahead or another process may have loaded it from the disk again since it was verified.
 use std::ops::Range;
 
 /// How long written bytes are trusted at most.
 const WRITTEN_MS: u64 = 5 * 60_000;
-/// How long verified bytes are trusted at most. It only has to cover the time until they are fetched.
+/// How long verified bytes are trusted at most. Pages that were read this recently are the last to be evicted.
 const VERIFIED_MS: u64 = 2_000;
 /// The number of verified ranges of a segment. Each sequential reader needs one or two.
 const VERIFIED_RANGES_MAX: usize = 8;

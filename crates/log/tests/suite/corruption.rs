@@ -305,3 +305,70 @@ fn new_batches_of_an_old_segment_are_trusted_for_five_minutes() {
     bench.advance(1);
     assert_eq!(sent_until(&log, 1), Some(2));
 }
+
+/// Corrupts a byte of the first segment on the disk, and evicts the segment from the page cache.
+fn corrupt_on_disk(bench: &Bench, position: usize) {
+    let path = bench.log_path().join(log_file(0));
+    flip(&path, position);
+    let file = bench.world.disk.open(&path, base::OpenMode::ReadWrite).unwrap();
+    file.sync_data().unwrap();
+    file.forget(0, 0);
+}
+
+#[test]
+fn fetches_share_a_verification_for_two_seconds_and_do_not_prolong_it() {
+    let bench = lending();
+    let log = bench.open();
+    append_large(&log, 3);
+    bench.advance(300_000);
+    assert_eq!(sent_until(&log, 0), Some(3));
+    corrupt_on_disk(&bench, 30_000);
+    // Another program loads the pages again, so that no fetch misses the page cache.
+    std::fs::read(bench.log_path().join(log_file(0))).unwrap();
+    for _ in 0..4 {
+        assert_eq!(sent_until(&log, 0), Some(3), "the batches are not read a second time");
+        bench.advance(500);
+    }
+    assert_eq!([0, 1].map(|offset| sent_until(&log, offset)), [Some(1), None]);
+}
+
+#[test]
+fn old_batches_that_the_kernel_has_read_ahead_are_verified() {
+    let bench = lending();
+    let log = bench.open();
+    append_large(&log, 4);
+    bench.advance(300_000);
+    assert_eq!(sent_until(&log, 0), Some(4));
+    bench.advance(2_000);
+    corrupt_on_disk(&bench, 50_000);
+    log.preload(0, 1).unwrap();
+    assert_eq!([0, 1, 2].map(|offset| sent_until(&log, offset)), [Some(2), Some(2), None]);
+}
+
+#[test]
+fn a_new_batch_that_a_preload_finds_corrupt_is_not_sent() {
+    // With and without the tail cache.
+    for bench in [Bench { world: World::system(), ..Bench::new() }, lending()] {
+        let log = bench.open();
+        append_large(&log, 4);
+        corrupt_on_disk(&bench, 50_000);
+        log.preload(0, usize::MAX).unwrap();
+        assert_eq!([0, 1, 2].map(|offset| sent_until(&log, offset)), [Some(2), Some(2), None]);
+    }
+}
+
+#[test]
+fn corruption_that_a_preload_or_the_scrub_finds_overrides_a_recent_verification() {
+    for is_scrubbed in [false, true] {
+        let bench = lending();
+        let log = bench.open();
+        append_large(&log, 3);
+        log.preload(0, usize::MAX).unwrap();
+        corrupt_on_disk(&bench, 30_000);
+        match is_scrubbed {
+            true => assert!(scrub(&log).is_err()),
+            false => assert!(log.preload(0, usize::MAX).is_ok()),
+        }
+        assert_eq!([0, 1].map(|offset| sent_until(&log, offset)), [Some(1), None]);
+    }
+}
