@@ -518,50 +518,26 @@ impl ViewBuilder {
         assignment: &TopicAssignment,
         last: Option<&PartitionView>,
     ) -> Result<PartitionView, CoordinatorError> {
-        // As in `refresh_state`, a deleted or unparsable state leaves the last known values.
         let mut partition = match last {
-            Some(last) => PartitionView { replicas: replicas.to_vec(), partition_epoch: -1, ..last.clone() },
+            Some(last) => PartitionView { replicas: replicas.to_vec(), ..last.clone() },
             None => PartitionView::unelected(replicas.to_vec()),
         };
         partition.adding = assignment.adding_replicas.get(&index).cloned().unwrap_or_default();
         partition.removing = assignment.removing_replicas.get(&index).cloned().unwrap_or_default();
         partition.move_reason = assignment.move_reason(index);
         show_replicas(&mut partition, &self.view.brokers, topic, index);
-        self.read_state(topic, index, &mut partition).await?;
+        apply_state(&mut partition, self.read("partition state", &layout::state_path(topic, index)).await?);
         Ok(partition)
     }
 
     /// Reads one state again and leaves the rest of the topic as it is.
     async fn refresh_state(&mut self, name: &str, index: i32) -> Result<(), CoordinatorError> {
-        let Some(before) = self.view.partition(name, index) else { return Ok(()) };
-        // A deleted or unparsable state leaves the last known values, and the controller rewrites it.
-        let mut partition = PartitionView { partition_epoch: -1, ..before.clone() };
-        self.read_state(name, index, &mut partition).await?;
+        let state = self.read("partition state", &layout::state_path(name, index)).await?;
         if let Some(topic) = self.view.topics.get_mut(name)
             && let Some(place) = usize::try_from(index).ok().filter(|index| *index < topic.partitions.len())
         {
             // The topic is copied once per published view, however many of its states change in between.
-            Arc::make_mut(topic).partitions[place] = partition;
-        }
-        Ok(())
-    }
-
-    async fn read_state(
-        &self,
-        topic: &str,
-        index: i32,
-        partition: &mut PartitionView,
-    ) -> Result<(), CoordinatorError> {
-        let path = layout::state_path(topic, index);
-        if let Some((state, stat)) = self.read::<PartitionState>("partition state", &path).await? {
-            partition.leader = state.leader;
-            partition.leader_epoch = state.leader_epoch;
-            partition.isr = state.isr;
-            partition.partition_epoch = stat.version;
-            partition.state_zxid = stat.mzxid.0;
-            partition.created_zxid = stat.czxid.0;
-            partition.recovering = state.leader_recovery_state != 0;
-            partition.evidence = state.evidence;
+            apply_state(&mut Arc::make_mut(topic).partitions[place], state);
         }
         Ok(())
     }
@@ -692,6 +668,20 @@ impl ViewBuilder {
             }
         }
     }
+}
+
+/// A deleted or unparsable state leaves the last known values, and the controller rewrites it.
+fn apply_state(partition: &mut PartitionView, state: Option<(PartitionState, tree::Stat)>) {
+    partition.partition_epoch = -1;
+    let Some((state, stat)) = state else { return };
+    partition.leader = state.leader;
+    partition.leader_epoch = state.leader_epoch;
+    partition.isr = state.isr;
+    partition.partition_epoch = stat.version;
+    partition.state_zxid = stat.mzxid.0;
+    partition.created_zxid = stat.czxid.0;
+    partition.recovering = state.leader_recovery_state != 0;
+    partition.evidence = state.evidence;
 }
 
 fn report(error: &LayoutError) {

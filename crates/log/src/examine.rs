@@ -96,6 +96,7 @@ pub struct Examined {
     gapless: bool,
     /// Whether a batch that was read follows a gap, so that the log was once compacted.
     has_gaps: bool,
+    has_gaps_file: bool,
     /// The segments whose batches were scanned, which rebuilt their indexes.
     checked: BTreeSet<i64>,
     /// Those of them that contain an abort marker.
@@ -135,7 +136,10 @@ impl Log {
         trust: Trust,
         wrong_epoch_at: Option<i64>,
     ) -> Result<Examined, LogError> {
-        let (stored_epochs, has_corrupt_epochs) = match load_epochs(&options) {
+        let mut names = file_names(&options)?;
+        let has_file = |wanted: &str| names.iter().any(|(_, name)| name == wanted);
+        let epochs = if has_file(EPOCHS_FILE) { load_epochs(&options) } else { Ok(LeaderEpochs::default()) };
+        let (stored_epochs, has_corrupt_epochs) = match epochs {
             Err(error @ LogError::BadFile { .. }) => {
                 tracing::error!(%error, "rebuilding the leader epoch checkpoint from the log");
                 (LeaderEpochs::default(), true)
@@ -157,6 +161,7 @@ impl Log {
             damage: None,
             gapless: trust != Trust::Flushed,
             has_gaps: false,
+            has_gaps_file: has_file(GAPS_FILE),
             checked: BTreeSet::new(),
             aborting: BTreeSet::new(),
             control_offsets: Vec::new(),
@@ -167,10 +172,9 @@ impl Log {
             extent_markers: Vec::new(),
             orphaned_indexes: BTreeSet::new(),
         };
-        let mut names = examined.names()?;
         if names.iter().any(|(_, name)| name.ends_with(SWAP_SUFFIX)) {
             examined.finish_swaps(names)?;
-            names = examined.names()?;
+            names = file_names(&examined.options)?;
         }
         examined.find_files(names)?;
         examined.read_segments(trust)?;
@@ -191,11 +195,18 @@ fn indexes_are_sane(segment: &Segment, end_offset: i64) -> Result<bool, LogError
         }))
 }
 
+fn file_names(options: &LogOptions) -> Result<Vec<(PathBuf, String)>, LogError> {
+    let dir = &options.dir;
+    let entries = options.world.disk.read_dir(dir).map_err(|error| LogError::io("listing", dir, error))?;
+    let named = |path: PathBuf| {
+        let name = path.file_name()?.to_str()?.to_owned();
+        Some((path, name))
+    };
+    Ok(entries.into_iter().filter(|entry| !entry.is_dir).filter_map(|entry| named(entry.path)).collect())
+}
+
 fn load_epochs(options: &LogOptions) -> Result<LeaderEpochs, LogError> {
     let (disk, path) = (&options.world.disk, options.dir.join(EPOCHS_FILE));
-    if !disk.exists(&path) {
-        return Ok(LeaderEpochs::default());
-    }
     let content =
         disk.read_file(&path, EPOCHS_BYTES_MAX).map_err(|error| LogError::io("reading", &path, error))?;
     let text = String::from_utf8(content).map_err(|error| LogError::bad_file(&path, error))?;
@@ -280,17 +291,6 @@ impl Examined {
         Ok(())
     }
 
-    fn names(&self) -> Result<Vec<(PathBuf, String)>, LogError> {
-        let dir = &self.options.dir;
-        let entries =
-            self.options.world.disk.read_dir(dir).map_err(|error| LogError::io("listing", dir, error))?;
-        let named = |path: PathBuf| {
-            let name = path.file_name()?.to_str()?.to_owned();
-            Some((path, name))
-        };
-        Ok(entries.into_iter().filter(|entry| !entry.is_dir).filter_map(|entry| named(entry.path)).collect())
-    }
-
     /// Finishes the swaps of compactions whose result was complete when the process stopped.
     fn finish_swaps(&self, names: Vec<(PathBuf, String)>) -> Result<(), LogError> {
         let (world, dir) = (&self.options.world, &self.options.dir);
@@ -328,7 +328,7 @@ impl Examined {
         while let Step::Found(found) = scan.step().map_err(open)? {
             next = found.header.next_offset();
         }
-        for (path, name) in self.names()? {
+        for (path, name) in file_names(&self.options)? {
             if let Some((kind, other)) = FileKind::parse(&name)
                 && (base..next).contains(&other)
                 && (kind != FileKind::Producers || other != base)
@@ -428,8 +428,7 @@ impl Examined {
 
     /// Whether there is any sign of compaction.
     pub(crate) fn may_have_gaps(&self) -> bool {
-        let LogOptions { config, world, dir, .. } = &self.options;
-        config.cleanup.compact || self.has_gaps || world.disk.exists(&dir.join(GAPS_FILE))
+        self.options.config.cleanup.compact || self.has_gaps || self.has_gaps_file
     }
 
     /// Scans a segment. Returns its end position and the next expected offset.
@@ -446,7 +445,7 @@ impl Examined {
             next_base,
             recorded_ends: self.recorded_ends(),
             wrong_epoch_at: self.wrong_epoch_at,
-            allows_gaps: self.options.world.disk.exists(&self.options.dir.join(GAPS_FILE)),
+            allows_gaps: self.has_gaps_file,
         };
         let (mut position, mut offset) = (0, segment.base_offset);
         loop {
@@ -548,7 +547,13 @@ impl Examined {
         let last = self.segments.last_key_value().map(|(base, _)| *base);
         for base in &self.checked {
             let Some(segment) = self.segments.get(base) else { continue };
-            segment.keep_check()?;
+            if Some(*base) == last && segment.size() == 0 {
+                // No startup trusts these indexes before the segment is sealed, which rewrites them.
+                segment.offset_index.clear_lazily();
+                segment.time_index.clear_lazily();
+            } else {
+                segment.keep_check()?;
+            }
             if Some(*base) != last {
                 segment.seal()?;
             } else if segment.length()? > segment.size() {

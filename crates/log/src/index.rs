@@ -94,6 +94,8 @@ struct State<E> {
     last: Option<E>,
     /// The file's content is obsolete: the next write truncates it first.
     needs_rewrite: bool,
+    /// The index is empty, whatever its file contains. The file is truncated when it is opened.
+    truncates_on_open: bool,
     /// The cached first entry of each block that a search has visited, by block number, so that later searches read only one
     /// block.
     fences: Vec<Option<E>>,
@@ -125,6 +127,10 @@ impl<E: IndexEntry> Index<E> {
             return Ok(file.clone());
         }
         let file = self.disk.open(&self.path, OpenMode::ReadWrite)?;
+        if state.truncates_on_open && file.length()? > 0 {
+            file.set_len(0)?;
+        }
+        state.truncates_on_open = false;
         if !state.needs_rewrite {
             state.written = file.length()? / E::SIZE as u64;
             state.last = match state.written {
@@ -204,9 +210,11 @@ impl<E: IndexEntry> Index<E> {
         }
     }
 
-    /// As [`Index::write`], but a full disk is no error.
+    /// As [`Index::write`], but it also does a deferred rewrite, and a full disk is no error.
     pub(crate) fn write_if_space(&self) -> io::Result<()> {
-        self.write_pending_if_space(&mut self.state.lock()).map(drop)
+        let mut state = self.state.lock();
+        state.needs_rewrite |= state.truncates_on_open;
+        self.write_pending_if_space(&mut state).map(drop)
     }
 
     /// Writes the buffered entries to the file.
@@ -338,6 +346,13 @@ impl<E: IndexEntry> Index<E> {
         state.note_cut();
     }
 
+    /// Discards all entries, but defers the rewrite of the file until the index is first used.
+    pub(crate) fn clear_lazily(&self) {
+        let mut state = self.state.lock();
+        *state = State { truncates_on_open: true, cuts: state.cuts, ..State::new() };
+        state.note_cut();
+    }
+
     /// Closes the file until it is used again. Not for an index whose file may be renamed.
     pub(crate) fn release(&self) -> io::Result<()> {
         let mut state = self.state.lock();
@@ -357,6 +372,7 @@ impl<E: IndexEntry> State<E> {
             pending: Vec::new(),
             last: None,
             needs_rewrite: false,
+            truncates_on_open: false,
             fences: Vec::new(),
             cuts: 0,
         }

@@ -461,3 +461,26 @@ fn a_truncated_segment_may_be_closed_at_a_lower_offset() {
         assert!(!bench.files().iter().any(|name| name.contains("segment_end")), "{:?}", bench.files());
     }
 }
+
+#[test]
+fn stale_indexes_of_an_empty_segment_are_truncated_at_first_use_instead_of_at_startup() {
+    for is_appended_to in [false, true] {
+        let bench = Bench::without_tail();
+        drop(bench.open());
+        // A power loss took the batches, but not their index entries.
+        let segment = bench.log_path().join(crate::damage::log_file(0));
+        let indexes = ["index", "timeindex"].map(|extension| segment.with_extension(extension));
+        indexes.iter().for_each(|path| std::fs::write(path, [1; 48]).unwrap());
+        let lengths = || indexes.each_ref().map(|path| std::fs::metadata(path).unwrap().len());
+        let log = bench.open();
+        assert_eq!(lengths(), [48, 48]);
+        if is_appended_to {
+            log.append(batch(&["a"]), 0, AppendOrigin::Client).unwrap();
+            log.roll().unwrap();
+            assert_eq!(lengths(), [0, 12], "a startup may trust the indexes of a closed segment");
+            assert_eq!(log.offset_for_timestamp(0).unwrap().map(|found| found.offset), Some(0));
+        }
+        log.close().unwrap();
+        assert_eq!(lengths(), [0, if is_appended_to { 12 } else { 0 }]);
+    }
+}
