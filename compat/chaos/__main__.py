@@ -108,6 +108,8 @@ def run(options):
     shutil.rmtree(folder, ignore_errors=True)
     report = Report(options.seed, options.nodes)
     cluster = Cluster(options.nodes, SETTINGS, proxied=True, folder=folder)
+    # With a delay, followers pipeline their fetches.
+    cluster.proxy.delay = 0.005 if options.seed % 2 else 0.0
     try:
         cluster.start()
         load = Load(cluster, options.plant)

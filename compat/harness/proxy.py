@@ -7,6 +7,7 @@ with lost packets that TCP sends again, what was held goes on when the rule ends
 """
 
 import asyncio
+import contextlib
 import socket
 import threading
 from concurrent.futures import ProcessPoolExecutor
@@ -16,6 +17,7 @@ from harness.sockets import owner
 
 CLIENT = "client"
 CHUNK = 64 * 1024
+CHUNKS_IN_TRANSIT = 64
 
 
 class Direction:
@@ -25,10 +27,30 @@ class Direction:
         self.proxy, self.source, self.target = proxy, source, target
         self.reader, self.writer = reader, writer
 
+    async def chunks(self):
+        """The bytes of the source."""
+        while data := await self.reader.read(CHUNK):
+            yield data
+
+    async def delayed(self):
+        """The bytes of the source, each after the proxy's delay."""
+        loop, queue = self.proxy.loop, asyncio.Queue(CHUNKS_IN_TRANSIT)
+
+        async def receive():
+            with contextlib.suppress(OSError):
+                async for data in self.chunks():
+                    await queue.put((loop.time() + self.proxy.delay, data))
+            await queue.put(None)
+
+        self.proxy._begin(receive())
+        while item := await queue.get():
+            await asyncio.sleep(item[0] - loop.time())
+            yield item[1]
+
     async def copy(self):
         """Until the source ends or either side breaks."""
         try:
-            while data := await self.reader.read(CHUNK):
+            async for data in self.delayed() if self.proxy.delay and CLIENT not in (self.source, self.target) else self.chunks():
                 await self.proxy.passage(self.source, self.target)
                 self.writer.write(data)
                 await self.writer.drain()
@@ -47,6 +69,8 @@ class Proxy:
         """`processes` returns {process id: node id} of the nodes as of now."""
         self.processes = processes
         self.rules = set()
+        # The one-way delay between nodes in seconds, for new connections.
+        self.delay = 0.0
         self.changed = None
         self.loop = asyncio.new_event_loop()
         # By node: [address of the node's own door, port of ours, the socket that listens while the node is there].

@@ -417,7 +417,9 @@ impl Broker {
         let opened = self.sessions.open(&mut request, self.world.clock.monotonic_ms());
         let (context, wanted) = match opened {
             Ok(opened) => opened,
-            Err(error) => return FetchReply { error, session_id: 0, partitions: Vec::new() },
+            Err(error) => {
+                return FetchReply { error, session_id: 0, partitions: Vec::new(), for_follower: None };
+            }
         };
         let fetched = fetch(resolve, &wanted, limits).await;
         if !may_have(&fetched) {
@@ -425,6 +427,12 @@ impl Broker {
         }
         let now = self.world.clock.monotonic_ms();
         self.sessions.close(context, wanted, fetched, now, || self.world.random.u64() as i32)
+    }
+
+    /// Whether a follower pipelines its fetches, which means that a commit takes a considerable round trip.
+    #[inline]
+    pub fn has_distant_followers(&self) -> bool {
+        self.replica_sessions.has_pipelines()
     }
 
     fn fetch_limits(&self, request: &FetchRequest) -> FetchLimits {

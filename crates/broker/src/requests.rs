@@ -5,6 +5,7 @@ use crate::ErrorCode;
 use bytes::Bytes;
 use ensemble::Identities;
 use kafka_wire::Records;
+use kafka_wire::messages::fetch::{FetchTiming, PipelinedFetch, ReadPosition};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -130,6 +131,8 @@ pub struct FetchRequest {
     pub rack_id: Arc<str>,
     /// The follower that sent this fetch; `None` for a consumer. The front end must authorize it.
     pub replica: Option<Replica>,
+    /// Set if the response to a follower continues the previous one instead of starting at the fetch offsets.
+    pub pipelined: Option<PipelinedFetch>,
     /// The fetch session; 0 for none.
     pub session_id: i32,
     /// The session epoch: -1 for no session or to close it, and 0 to open one.
@@ -182,7 +185,7 @@ pub struct History {
 }
 
 /// The reply to fetch.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct FetchReply {
     /// The session-level error code.
     pub error: ErrorCode,
@@ -190,6 +193,19 @@ pub struct FetchReply {
     pub session_id: i32,
     /// The partitions. Within a session, only those that changed.
     pub partitions: Vec<FetchedPartition>,
+    /// The additional fields for a follower with a session.
+    pub for_follower: Option<Box<FollowerReply>>,
+}
+
+/// What a follower needs to pipeline its fetches.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct FollowerReply {
+    /// When the fetch completed, and how long it waited.
+    pub timing: FetchTiming,
+    /// For a pipelined fetch, where each partition of the reply was read.
+    pub read_positions: Vec<ReadPosition>,
+    /// Whether the follower must send a plain fetch next.
+    pub ends_pipeline: bool,
 }
 
 /// One partition of the reply to fetch.

@@ -143,6 +143,7 @@ impl NodeConfig {
             retry_backoff_ms: ms(quorum.retry_backoff_ms),
             fetch_max_bytes: quorum.fetch_max_bytes.unsigned_abs(),
             fetch_snapshot_max_bytes: quorum.fetch_snapshot_max_bytes.unsigned_abs(),
+            pipelines_fetches: self.broker.replication.pipelines_fetches,
         }
     }
 }

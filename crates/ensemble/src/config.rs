@@ -127,6 +127,8 @@ pub struct ClusterConfig {
     pub fetch_max_bytes: u32,
     /// `controller.quorum.fetch.snapshot.max.bytes`.
     pub fetch_snapshot_max_bytes: u32,
+    /// `replica.fetch.pipelining.enable`.
+    pub pipelines_fetches: bool,
 }
 
 impl ClusterConfig {
@@ -149,6 +151,7 @@ impl ClusterConfig {
             retry_backoff_ms: 20,
             fetch_max_bytes: 1 << 20,
             fetch_snapshot_max_bytes: 1 << 20,
+            pipelines_fetches: true,
         }
     }
 

@@ -34,6 +34,8 @@ impl ClusterLevel {
     pub const FULL_REPLICAS: ClusterLevel = ClusterLevel(4);
     /// Version 0.3.0: cluster links. An older leader would accept writes to a linked topic.
     pub const LINKS: ClusterLevel = ClusterLevel(4);
+    /// Version 0.3.0: distant followers keep several fetches in flight. An older leader would send the same records for each.
+    pub const PIPELINED_FETCHES: ClusterLevel = ClusterLevel(4);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::TIMELINES;
 

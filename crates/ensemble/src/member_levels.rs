@@ -91,14 +91,14 @@ impl MemberLevels {
     }
 }
 
-impl Ensemble {
-    /// The lowest level among the voters and observers. Takes the tree's read lock.
-    pub fn ensemble_level(&self) -> ClusterLevel {
-        let (core, shared) = (&self.core, self.core.state.read());
-        let level = match core.levels.recorded(&shared.tree) {
-            _ if core.replica.is_standalone() => ClusterLevel::LATEST,
+impl Core {
+    /// See [`Ensemble::ensemble_level`].
+    pub(crate) fn ensemble_level(&self) -> ClusterLevel {
+        let shared = self.state.read();
+        let level = match self.levels.recorded(&shared.tree) {
+            _ if self.replica.is_standalone() => ClusterLevel::LATEST,
             Some(recorded) => recorded,
-            None if voters(&shared).eq([core.config.node_id]) => ClusterLevel::LATEST,
+            None if voters(&shared).eq([self.config.node_id]) => ClusterLevel::LATEST,
             None => UNREPORTED,
         };
         level.max(UNREPORTED).min(self.level_limit())
@@ -106,9 +106,14 @@ impl Ensemble {
 
     /// The lower of this node's level and its leader's.
     fn level_limit(&self) -> ClusterLevel {
-        ClusterLevel(self.core.levels.leader.load(Relaxed))
-            .max(UNREPORTED)
-            .min(self.core.config.supported_level)
+        ClusterLevel(self.levels.leader.load(Relaxed)).max(UNREPORTED).min(self.config.supported_level)
+    }
+}
+
+impl Ensemble {
+    /// The lowest level among the voters and observers. Takes the tree's read lock.
+    pub fn ensemble_level(&self) -> ClusterLevel {
+        self.core.ensemble_level()
     }
 
     /// Waits for a limited time until every voter's level is recorded. Clients detect features once per session, so
@@ -121,9 +126,10 @@ impl Ensemble {
         };
         let mut applied = self.core.state.subscribe();
         let known = async {
-            while self.ensemble_level() < self.level_limit() && !is_known() && applied.changed().await.is_ok()
-            {
-            }
+            while self.ensemble_level() < self.core.level_limit()
+                && !is_known()
+                && applied.changed().await.is_ok()
+            {}
         };
         // A voter that is down must not prevent the start.
         let _in_time = tokio::time::timeout(START_TIMEOUT, known).await;

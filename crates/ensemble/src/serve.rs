@@ -6,6 +6,7 @@ use crate::order::{ForwardRejection, Forwarded, LeaderDecision, decode_leader_re
 use crate::replica::{Correction, ErrorResponder, QuorumRequest};
 use crate::state::Owner;
 use crate::timeline::Timeline;
+use kafka_wire::messages::fetch::FetchTiming;
 use kafka_wire::messages::forwarded::{ForwardedResults, ForwardedWrites};
 use kafka_wire::messages::node_query::{self, NodeQuery, NodeReport};
 use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse};
@@ -89,6 +90,7 @@ impl Ensemble {
 }
 
 async fn serve_quorum(core: &Arc<Core>, request: Request, version: i16) -> Result<Response, ErrorCode> {
+    let begun_us = core.world.clock.monotonic_us();
     let parsed = core.replica.parse(request)?;
     let room = parsed.room();
     let (waiting, correction) = hand_over(core, parsed)?;
@@ -97,6 +99,9 @@ async fn serve_quorum(core: &Arc<Core>, request: Request, version: i16) -> Resul
     let mut response = core.replica.complete(&core.log, version, reply, room)?;
     if let Some(correction) = correction {
         correction.apply(&mut response);
+    }
+    if let Response::Fetch(fetch) = &mut response {
+        fetch.timing = FetchTiming::between(begun_us, core.world.clock.monotonic_us());
     }
     Ok(response)
 }

@@ -84,6 +84,20 @@ impl Peer {
         }
     }
 
+    /// A copy for Produce and Fetch handlers that run while the connection reads further requests.
+    pub(crate) fn duplicate(&self) -> Peer {
+        Peer {
+            host: self.host.clone(),
+            listener: self.listener.clone(),
+            subject: self.subject.clone(),
+            identities: self.identities.clone(),
+            software: Software::default(),
+            share_connection: OnceLock::new(),
+            unserved_since_ms: None,
+            ..*self
+        }
+    }
+
     /// Records the authenticated subject. Nodes are super users by static configuration only, because they vote before the tree
     /// is loaded.
     pub(crate) fn set_subject(&mut self, subject: Subject) {

@@ -129,6 +129,14 @@ impl Log {
         }
     }
 
+    /// The offset at which [`Log::read`] would end, without reading the records. `None` if it would return nothing.
+    pub fn read_end(&self, offset: i64, limits: ReadLimits) -> Result<Option<i64>, LogError> {
+        Ok(self
+            .find(offset, limits, 0, false)?
+            .filter(|(run, _)| run.size > 0)
+            .map(|(run, _)| run.next_offset))
+    }
+
     /// Like [`Log::read`], but parsed. A batch that a concurrent truncation has cut off is left out.
     pub fn read_batches(&self, offset: i64, limits: ReadLimits) -> Result<Vec<Batch>, LogError> {
         self.parse_read(offset, self.read(offset, limits)?.into_bytes())

@@ -46,11 +46,15 @@ pub enum CoveragePoint {
     Repair,
     /// A flush failed.
     FailedFlush,
+    /// A follower acknowledged entries while later ones were unflushed.
+    PartialAcknowledgement,
+    /// A leader ended a pipeline of fetches.
+    PipelineEnded,
 }
 
 impl CoveragePoint {
     /// All coverage points.
-    pub const ALL: [CoveragePoint; 18] = [
+    pub const ALL: [CoveragePoint; 20] = [
         CoveragePoint::Leader,
         CoveragePoint::LostLeader,
         CoveragePoint::VoteGranted,
@@ -69,6 +73,8 @@ impl CoveragePoint {
         CoveragePoint::SnapshotInstalled,
         CoveragePoint::Repair,
         CoveragePoint::FailedFlush,
+        CoveragePoint::PartialAcknowledgement,
+        CoveragePoint::PipelineEnded,
     ];
 
     /// Its name in reports.
@@ -92,6 +98,8 @@ impl CoveragePoint {
             CoveragePoint::SnapshotInstalled => "snapshots installed",
             CoveragePoint::Repair => "repairs",
             CoveragePoint::FailedFlush => "failed flushes",
+            CoveragePoint::PartialAcknowledgement => "partial acknowledgements",
+            CoveragePoint::PipelineEnded => "pipelined fetches rejected",
         }
     }
 
@@ -102,6 +110,9 @@ impl CoveragePoint {
             Response::Vote(reply) if is_vote && reply.vote_granted => &[CoveragePoint::VoteGranted],
             Response::Vote(_) if is_vote => &[CoveragePoint::VoteRefused],
             Response::Fetch(reply) if reply.diverging_epoch.is_some() => &[CoveragePoint::Divergence],
+            Response::Fetch(reply) if reply.error == ErrorCode::InvalidFetchSessionEpoch => {
+                &[CoveragePoint::PipelineEnded]
+            }
             Response::AddVoter(reply) if is_done(reply) => {
                 &[CoveragePoint::ChangeDone, CoveragePoint::VoterAdded]
             }

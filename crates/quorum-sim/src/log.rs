@@ -154,6 +154,12 @@ impl LogView for VirtualLog {
         self.flushed
     }
 
+    /// An entry counts as one byte.
+    fn read_end(&self, offset: i64, max_bytes: u32) -> Option<i64> {
+        let end = self.end_offset();
+        (end.min(offset + i64::from(max_bytes.max(1)))..=end).find(|offset| self.is_edge(*offset))
+    }
+
     fn snapshot(&self) -> Option<LogOffset> {
         self.snapshot
     }
@@ -191,6 +197,10 @@ impl LogView for View<'_> {
 
     fn flushed(&self) -> i64 {
         self.flushed
+    }
+
+    fn read_end(&self, offset: i64, max_bytes: u32) -> Option<i64> {
+        self.log.read_end(offset, max_bytes)
     }
 
     fn snapshot(&self) -> Option<LogOffset> {

@@ -55,11 +55,17 @@ pub enum Mutant {
     UnconvertedVoteCounts,
     /// A converted replica ignores the epoch that its old server had accepted.
     AcceptedEpochIgnored,
+    /// A leader takes a pipelined fetch as the acknowledgement of everything that it has to send.
+    SentCountsAsAcknowledged,
+    /// A pipelined fetch names the follower's log end instead of its flushed offset.
+    PipelineAcknowledgesUnflushed,
+    /// A follower appends the entries of a response although earlier ones are missing.
+    GapUnnoticed,
 }
 
 impl Mutant {
     /// Every planted bug.
-    pub const ALL: [Mutant; 18] = [
+    pub const ALL: [Mutant; 21] = [
         Mutant::CommitOlderEpoch,
         Mutant::AcknowledgeBeforeFlush,
         Mutant::VoteNotDurable,
@@ -78,6 +84,9 @@ impl Mutant {
         Mutant::StaleLeaderAppends,
         Mutant::UnconvertedVoteCounts,
         Mutant::AcceptedEpochIgnored,
+        Mutant::SentCountsAsAcknowledged,
+        Mutant::PipelineAcknowledgesUnflushed,
+        Mutant::GapUnnoticed,
     ];
 
     /// Whether it only affects converted replicas, which only the model checker has.
@@ -106,6 +115,9 @@ impl Mutant {
             Mutant::StaleLeaderAppends => "stale-leader-appends",
             Mutant::UnconvertedVoteCounts => "unconverted-vote-counts",
             Mutant::AcceptedEpochIgnored => "accepted-epoch-ignored",
+            Mutant::SentCountsAsAcknowledged => "sent-counts-as-acknowledged",
+            Mutant::PipelineAcknowledgesUnflushed => "pipeline-acknowledges-unflushed",
+            Mutant::GapUnnoticed => "gap-unnoticed",
         }
     }
 
@@ -164,6 +176,24 @@ impl Mutant {
                 vote.converted_ensemble = Some(Conversion::new(voters, 0).ensemble);
                 Event::Response { from, correlation, response: Response::Vote(vote) }
             }
+            (
+                Mutant::SentCountsAsAcknowledged,
+                Event::Request { correlation, request: Request::Fetch(mut fetch) },
+            ) => {
+                if fetch.pipelined.is_some_and(|pipelined| pipelined.sequence > 1) {
+                    fetch.fetch_offset = node.disk.log.end_offset();
+                }
+                Event::Request { correlation, request: Request::Fetch(fetch) }
+            }
+            (
+                Mutant::GapUnnoticed,
+                Event::Response { from, correlation, response: Response::Fetch(mut fetch) },
+            ) => {
+                if let Some(range) = &mut fetch.records {
+                    range.base_offset = range.base_offset.min(node.disk.log.end_offset());
+                }
+                Event::Response { from, correlation, response: Response::Fetch(fetch) }
+            }
             (_, event) => event,
         }
     }
@@ -203,6 +233,7 @@ impl Mutant {
                 actions.into_iter().filter(|action| !lost(action)).collect()
             }
             Mutant::TwoVotes | Mutant::PreVoteIgnored => self.grant(node, event, actions),
+            Mutant::PipelineAcknowledgesUnflushed => acknowledge_log_end(node, actions),
             Mutant::CommitOlderEpoch => commit_older(node, committed, now, actions),
             Mutant::TruncateToHighWatermark => truncate_to_high_watermark(node, actions),
             Mutant::TwoChanges | Mutant::ChangeBeforeOwnEpoch => {
@@ -287,6 +318,15 @@ fn commit_older(node: &Node, committed: i64, now: Millis, mut actions: Vec<Actio
     let majority = flushed.get(node.quorum.voters().majority() - 1).copied().unwrap_or(-1);
     if majority > committed {
         actions.push(Action::HighWatermark(majority));
+    }
+    actions
+}
+
+fn acknowledge_log_end(node: &Node, mut actions: Vec<Action>) -> Vec<Action> {
+    for action in &mut actions {
+        if let Action::Send { request: Request::Fetch(fetch), .. } = action {
+            fetch.fetch_offset = node.disk.log.end_offset();
+        }
     }
     actions
 }

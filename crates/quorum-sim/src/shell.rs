@@ -170,6 +170,10 @@ impl<A: Environment> Shell<'_, A> {
             }
             Action::HighWatermark(offset) => self.committed(offset)?,
             Action::Send { to, correlation, request } => {
+                if matches!(&request, Request::Fetch(fetch) if fetch.fetch_offset < node.disk.log.end_offset())
+                {
+                    self.around.note(node, CoveragePoint::PartialAcknowledgement);
+                }
                 self.around.send(node, to, correlation, request)?;
             }
             Action::Reply { correlation, response } => self.around.reply(node, correlation, response)?,

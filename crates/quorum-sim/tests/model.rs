@@ -35,6 +35,18 @@ fn three_voters() {
 }
 
 #[test]
+fn pipelined_fetches() {
+    exhaust("a pipeline");
+}
+
+#[test]
+fn bugs_in_pipelined_fetches_are_caught() {
+    is_caught(Mutant::SentCountsAsAcknowledged, Invariant::NoLostFlush);
+    is_caught(Mutant::PipelineAcknowledgesUnflushed, Invariant::NoLostFlush);
+    is_caught(Mutant::GapUnnoticed, Invariant::LogMatching);
+}
+
+#[test]
 fn converted_majorities() {
     exhaust("a converted majority");
     exhaust("a converted majority and an empty disk");

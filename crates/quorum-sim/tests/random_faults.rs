@@ -40,6 +40,9 @@ fn planted_bugs_are_found() {
         Mutant::DamagedVotes,
         Mutant::NoDivergenceCheck,
         Mutant::CommitReportedLate,
+        Mutant::SentCountsAsAcknowledged,
+        Mutant::PipelineAcknowledgesUnflushed,
+        Mutant::GapUnnoticed,
     ];
     for mutant in planted {
         assert!(sweep(0, SEEDS, 2, Some(mutant)).broken.is_some(), "{} gets through", mutant.name());

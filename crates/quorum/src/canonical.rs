@@ -11,6 +11,9 @@ use crate::role::Role;
 /// New requests get correlation IDs above this one, so that they cannot collide with renamed ones.
 const FIRST_NEW_REQUEST: u64 = 1 << 40;
 
+/// The distance between the correlation IDs of consecutive pipelined fetches.
+const PIPELINE_STEP: u64 = 1 << 20;
+
 /// The correlation IDs that [`Quorum::canonicalize`] renamed, as (old, new).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Renamed {
@@ -54,7 +57,18 @@ impl Quorum {
             Role::Prospective(election) | Role::Candidate(election) => {
                 election.deadline = time(election.deadline)
             }
-            Role::Follower(follower) => follower.deadline = time(follower.deadline),
+            Role::Follower(follower) => {
+                follower.deadline = time(follower.deadline);
+                let oldest = number_of_request(Peer::Node(self.vote.leader.unwrap_or(0)), Kind::Fetch);
+                let in_flight = follower.pipeline.iter_mut().flat_map(|pipeline| &mut pipeline.in_flight);
+                for (position, correlation) in (0..).zip(in_flight) {
+                    let number = oldest + position * PIPELINE_STEP;
+                    if position > 0 {
+                        renamed.requests.push((*correlation, number));
+                    }
+                    *correlation = number;
+                }
+            }
             Role::Resigned(resigned) => resigned.deadline = time(resigned.deadline),
             Role::Leader(leader) => {
                 leader.since = time(leader.since);
@@ -62,7 +76,7 @@ impl Quorum {
                 for progress in leader.replicas.values_mut() {
                     progress.last_fetch = progress.last_fetch.map(&time);
                     progress.last_caught_up = None;
-                    progress.leader_end = 0;
+                    (progress.leader_end, progress.leader_end_at) = (0, None);
                 }
                 for moment in leader.announced.values_mut() {
                     *moment = time(*moment);
@@ -71,6 +85,14 @@ impl Quorum {
                     renamed.in_flight.push((parked.correlation, number));
                     parked.correlation = number;
                     parked.deadline = time(parked.deadline);
+                }
+                for pipeline in leader.pipelines.values_mut() {
+                    for correlation in &mut pipeline.parked {
+                        let number = renamed.in_flight.len() as u64 + 1;
+                        renamed.in_flight.push((std::mem::replace(correlation, number), number));
+                    }
+                    pipeline.deadline = time(pipeline.deadline);
+                    pipeline.paced_until = pipeline.paced_until.map(&time);
                 }
                 if let Some(change) = &mut leader.change {
                     if let Some((correlation, _)) = &mut change.request {

@@ -1,6 +1,7 @@
 //! The core's configuration. Invariant: the timeouts of a [`Config`] that passed `validate` cannot starve each other.
 
 use crate::conversion::Conversion;
+use crate::pipeline::FetchWindow;
 use crate::voters::{Endpoint, ReplicaId, VoterSet};
 
 /// A replica's startup configuration. Durations are in milliseconds, and the names follow `controller.quorum.*`.
@@ -30,6 +31,8 @@ pub struct Config {
     pub fetch_max_wait_ms: u64,
     /// `controller.quorum.fetch.max.bytes`: the maximum size of a fetch response.
     pub fetch_max_bytes: u32,
+    /// The fetches that a follower keeps in flight, until [`crate::Event::FetchWindow`] changes it.
+    pub fetch_window: FetchWindow,
     /// `controller.quorum.fetch.snapshot.max.bytes`: the maximum size of a snapshot chunk.
     pub fetch_snapshot_max_bytes: u32,
     /// `controller.quorum.auto.join.enable`: an observer that has caught up requests to become a voter. Does not apply if
@@ -65,6 +68,7 @@ impl Config {
             fetch_max_wait_ms: 500,
             fetch_max_bytes: 1024 * 1024,
             fetch_snapshot_max_bytes: 1024 * 1024,
+            fetch_window: FetchWindow::SINGLE,
             auto_join: false,
             follows_files: false,
             by_request: false,

@@ -4,7 +4,7 @@
 
 use crate::message::{Peer, Request, Response};
 use crate::voters::VoterSet;
-use crate::{LogOffset, VoteState};
+use crate::{FetchWindow, LogOffset, VoteState};
 
 /// The state on a replica's disk at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -66,6 +66,8 @@ pub enum Event {
     EpochSeen(i32),
     /// These nodes run a release whose leader ignores configuration files, so its followers must request their own votes.
     LegacyNodes(Vec<i32>),
+    /// The round-trip time to the leader has changed. The window must be a single fetch unless the leader supports pipelining.
+    FetchWindow(FetchWindow),
     /// A request arrived. Every request gets an [`crate::Action::Reply`] with its correlation ID, immediately or later.
     Request {
         /// The shell's correlation ID for the request.

@@ -1,6 +1,6 @@
 //! The follower role: fetching, truncating, installing a snapshot, and finding the leader.
 //!
-//! Invariants: a fetch is sent only when everything appended is flushed, because its offset is the acknowledgement. The log is
+//! Invariants: a fetch offset is always flushed, because it is the acknowledgement. The log is
 //! never truncated below the high watermark. No election starts while a snapshot replaces the log.
 
 use crate::action::{Action, Fatal};
@@ -9,6 +9,7 @@ use crate::message::{
     BeginQuorumEpochRequest, CurrentLeader, EndQuorumEpochRequest, ErrorCode, FetchRequest, FetchResponse,
     FetchSnapshotRequest, FetchSnapshotResponse, Peer, QuorumEpochResponse, RecordRange, Request, Response,
 };
+use crate::pipeline::FollowerPipeline;
 use crate::quorum::{Quorum, Step};
 use crate::requests::Kind;
 use crate::role::{Role, Unattached};
@@ -38,6 +39,7 @@ pub(crate) struct Follower {
     pub(crate) download: Option<Download>,
     /// Whether the leader knows this replica's configured voters.
     pub(crate) has_reported: bool,
+    pub(crate) pipeline: Option<FollowerPipeline>,
 }
 
 impl Follower {
@@ -49,6 +51,7 @@ impl Follower {
             leader_high_watermark: None,
             download: None,
             has_reported: false,
+            pipeline: None,
         }
     }
 }
@@ -138,9 +141,10 @@ impl Quorum {
             };
         }
         let to = Peer::Node(leader);
-        match follower.download {
-            Some(download) => self.fetch_snapshot(to, download, step),
-            None => self.fetch(to, step),
+        if let Some(download) = follower.download {
+            self.fetch_snapshot(to, download, step);
+        } else if !self.fill_pipeline(to, step) {
+            self.fetch(to, step);
         }
         self.request_membership(to, step);
     }
@@ -168,7 +172,12 @@ impl Quorum {
         {
             return;
         }
-        let request = Request::Fetch(FetchRequest {
+        let correlation = self.requests.open(to, Kind::Fetch, self.fetch_deadline(step.now));
+        step.push(Action::Send { to, correlation, request: Request::Fetch(self.plain_fetch(end)) });
+    }
+
+    pub(crate) fn plain_fetch(&self, end: LogOffset) -> FetchRequest {
+        FetchRequest {
             replica: self.config.local,
             current_leader_epoch: self.vote.epoch,
             fetch_offset: end.offset,
@@ -176,10 +185,12 @@ impl Quorum {
             high_watermark: self.high_watermark,
             max_wait_ms: self.config.fetch_max_wait_ms,
             max_bytes: self.config.fetch_max_bytes,
-        });
-        let deadline = step.now.plus(self.config.fetch_max_wait_ms + self.config.request_timeout_ms);
-        let correlation = self.requests.open(to, Kind::Fetch, deadline);
-        step.push(Action::Send { to, correlation, request });
+            pipelined: None,
+        }
+    }
+
+    pub(crate) fn fetch_deadline(&self, now: Millis) -> Millis {
+        now.plus(self.config.fetch_max_wait_ms + self.config.request_timeout_ms)
     }
 
     fn fetch_snapshot(&mut self, to: Peer, download: Download, step: &mut Step<'_>) {
@@ -199,20 +210,22 @@ impl Quorum {
     }
 
     pub(crate) fn on_fetch_response(&mut self, from: Peer, response: FetchResponse, step: &mut Step<'_>) {
-        if !self.accept_from_leader(from, response.leader, response.error, step) {
+        if self.on_pipelined_response(from, &response, step)
+            || !self.accept_from_leader(from, response.leader, response.error, step)
+        {
             return;
         }
         if let Some(diverging) = response.diverging_epoch {
             self.truncate(diverging, step);
         } else if let Some(snapshot_id) = response.snapshot_id {
             self.begin_download(from, snapshot_id, step);
-        } else {
-            self.take_entries(from, response.records, response.high_watermark, step);
+        } else if self.take_entries(from, response.records, response.high_watermark, step) {
+            self.open_pipeline();
         }
     }
 
     /// Whether a response is from the current leader and has no error, which shows that the leader is alive.
-    fn accept_from_leader(
+    pub(crate) fn accept_from_leader(
         &mut self,
         from: Peer,
         leader: CurrentLeader,
@@ -248,18 +261,19 @@ impl Quorum {
         }
     }
 
-    fn take_entries(
+    /// Returns false if the entries do not continue the log.
+    pub(crate) fn take_entries(
         &mut self,
         from: Peer,
         records: Option<RecordRange>,
         high_watermark: i64,
         step: &mut Step<'_>,
-    ) {
+    ) -> bool {
         let end = step.log.end().offset;
         if let Some(range) = records {
             if range.base_offset != end || range.end_offset <= end {
                 self.requests.back_off(from, Kind::Fetch, step.now.plus(self.config.retry_backoff_ms));
-                return;
+                return false;
             }
             step.push(Action::AppendFetched { range });
             step.log_changes = true;
@@ -270,6 +284,7 @@ impl Quorum {
         if records.is_none() {
             self.follow_high_watermark(step);
         }
+        true
     }
 
     /// Adopts the leader's high watermark up to the local log end, which is safe because the log is a prefix of the leader's.

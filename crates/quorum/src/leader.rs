@@ -1,7 +1,7 @@
 //! The leader role: acknowledgements, the high watermark, serving and parking fetches, check-quorum, and resigning.
 //!
 //! Invariants: an acknowledgement is a flushed offset, including the leader's own. The high watermark advances only past an entry
-//! of this epoch. A leader steps down if no majority fetches. At most one fetch per replica is parked.
+//! of this epoch. A leader steps down if no majority fetches. At most one plain fetch per replica is parked.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,7 @@ use crate::message::{
     FetchResponse, FetchSnapshotRequest, FetchSnapshotResponse, Peer, RecordRange, ReplicaState, Request,
     Response,
 };
+use crate::pipeline::LeaderPipeline;
 use crate::quorum::{Quorum, Step};
 use crate::requests::Kind;
 use crate::role::{Resigned, Role};
@@ -35,8 +36,9 @@ pub(crate) struct Progress {
     pub(crate) end_offset: Option<i64>,
     pub(crate) last_fetch: Option<Millis>,
     pub(crate) last_caught_up: Option<Millis>,
-    /// The leader's log end offset at the replica's last fetch.
+    /// The leader's log end offset at an earlier fetch of the replica, and the time of that fetch.
     pub(crate) leader_end: i64,
+    pub(crate) leader_end_at: Option<Millis>,
 }
 
 /// A fetch that waits for new entries or a new high watermark.
@@ -56,6 +58,7 @@ pub(crate) struct Leader {
     pub(crate) since: Millis,
     pub(crate) replicas: BTreeMap<ReplicaId, Progress>,
     pub(crate) parked: BTreeMap<ReplicaId, Parked>,
+    pub(crate) pipelines: BTreeMap<ReplicaId, LeaderPipeline>,
     /// When this epoch was last announced to each voter.
     pub(crate) announced: BTreeMap<i32, Millis>,
     pub(crate) change: Option<Change>,
@@ -85,6 +88,7 @@ impl Leader {
             since,
             replicas: BTreeMap::new(),
             parked: BTreeMap::new(),
+            pipelines: BTreeMap::new(),
             announced: BTreeMap::new(),
             change: None,
             configured: own.into_iter().collect(),
@@ -151,6 +155,7 @@ impl Quorum {
             return self.resign(step);
         }
         self.expire_parked(step);
+        self.poll_pipelines(step);
         self.follow_files(step);
         self.poll_change(step);
         self.announce_epoch(step);
@@ -158,6 +163,7 @@ impl Quorum {
 
     pub(crate) fn leader_deadline(&self, leader: &Leader) -> Millis {
         let parked = leader.parked.values().map(|parked| parked.deadline);
+        let parked = parked.chain(leader.pipelines.values().map(LeaderPipeline::next_tick));
         let announce = self.voters().iter().filter(|voter| voter.replica.id != self.config.local.id);
         let announce = announce.map(|voter| self.next_announcement(leader, voter.replica));
         let change = leader.change.as_ref().map(|change| change.deadline);
@@ -244,9 +250,15 @@ impl Quorum {
 
     pub(crate) fn on_fetch(&mut self, correlation: u64, request: FetchRequest, step: &mut Step<'_>) {
         if let Err(error) = self.validate_fetch(&request, step.now) {
+            self.end_pipeline(request.replica, step);
             return self.reply_fetch_error(correlation, error, step);
         }
-        match position(step.log, request.fetch_offset, request.last_fetched_epoch) {
+        let position = position(step.log, request.fetch_offset, request.last_fetched_epoch);
+        if let (Position::Valid, Some(pipelined)) = (&position, request.pipelined) {
+            return self.on_pipelined_fetch(correlation, &request, pipelined, step);
+        }
+        self.end_pipeline(request.replica, step);
+        match position {
             Position::Diverging(diverging_epoch) => {
                 let diverging_epoch = Some(diverging_epoch);
                 let response = FetchResponse { diverging_epoch, ..self.empty_fetch(step.log) };
@@ -330,15 +342,20 @@ impl Quorum {
     }
 
     /// Treats a fetch that matches the log as the acknowledgement of everything below its offset.
-    fn acknowledge(&mut self, request: &FetchRequest, step: &mut Step<'_>) {
+    pub(crate) fn acknowledge(&mut self, request: &FetchRequest, step: &mut Step<'_>) {
         let end = step.log.end().offset;
         let high_watermark = self.high_watermark;
         let Role::Leader(leader) = &mut self.role else { return };
         let progress = leader.replicas.entry(request.replica).or_default();
         if request.fetch_offset >= high_watermark.max(progress.leader_end.min(end)) {
             progress.last_caught_up = Some(step.now);
+        } else if request.pipelined.is_some() && request.fetch_offset >= progress.leader_end {
+            progress.last_caught_up = progress.last_caught_up.max(progress.leader_end_at);
         }
-        progress.leader_end = end;
+        // Under constant load, a pipelined fetch never reaches the log end that its predecessor saw.
+        if request.pipelined.is_none() || request.fetch_offset >= progress.leader_end {
+            (progress.leader_end, progress.leader_end_at) = (end, Some(step.now));
+        }
         progress.end_offset = Some(request.fetch_offset);
         self.advance_high_watermark(step);
     }
@@ -365,12 +382,12 @@ impl Quorum {
         }
     }
 
-    fn reply_fetch_error(&self, correlation: u64, error: ErrorCode, step: &mut Step<'_>) {
+    pub(crate) fn reply_fetch_error(&self, correlation: u64, error: ErrorCode, step: &mut Step<'_>) {
         let response = FetchResponse { error, ..self.empty_fetch(step.log) };
         step.reply(correlation, Response::Fetch(response));
     }
 
-    fn empty_fetch(&self, log: &dyn LogView) -> FetchResponse {
+    pub(crate) fn empty_fetch(&self, log: &dyn LogView) -> FetchResponse {
         FetchResponse {
             error: ErrorCode::None,
             leader: self.current_leader(),
@@ -482,7 +499,8 @@ impl Quorum {
 
     /// Whether a fetch is parked here.
     pub fn has_parked_fetch(&self) -> bool {
-        matches!(&self.role, Role::Leader(leader) if !leader.parked.is_empty())
+        let Role::Leader(leader) = &self.role else { return false };
+        !leader.parked.is_empty() || leader.pipelines.values().any(|pipeline| !pipeline.parked.is_empty())
     }
 
     /// Whether a flush can advance the commit now. It cannot while the leader has flushed more than the followers that a majority
@@ -574,6 +592,9 @@ impl Quorum {
         self.contact = Some(self.majority_contact(&leader).min(step.now));
         for parked in leader.parked.values() {
             self.reply_fetch_error(parked.correlation, ErrorCode::NotLeaderOrFollower, step);
+        }
+        for pipeline in leader.pipelines.values() {
+            self.reject_parked(pipeline, ErrorCode::NotLeaderOrFollower, step);
         }
         if let Some(change) = leader.change {
             self.reply_change(

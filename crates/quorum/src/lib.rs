@@ -3,7 +3,7 @@
 //! The core does no I/O, reads no clock and has no random source, so that a simulator or a model checker runs the production
 //! code. It only makes decisions. A shell (the `ensemble` crate) reads and writes the log, keeps the vote file, and maps the
 //! [`message`]s to the Kafka protocol and sends them. Replication is pull-based: followers fetch, and the fetch offset
-//! acknowledges everything below it.
+//! acknowledges everything below it. A distant follower keeps several fetches in flight: see [`FetchWindow`].
 //!
 //! # Roles
 //!
@@ -63,7 +63,7 @@
 //! | a granted vote's `Reply`; `Send` of a vote request | the vote and its epoch | `PersistVote` ahead in the list |
 //! | `AppendControl` and `BecameLeader` of an epoch | the vote for oneself | `PersistVote` of the candidate |
 //! | any response in a new epoch | the epoch | `PersistVote` ahead in the list |
-//! | the next `Send` of a fetch | everything appended | the view's `flushed`, which must have reached `end` |
+//! | `Send` of a fetch | everything below its offset | the view's `flushed` |
 //! | the leader's own acknowledgement | its entries | the view's `flushed` |
 //! | `HighWatermark` | the entries on a majority | the two lines above |
 //! | `Reply` to a change of the voters | its record on a majority of the *new* set | `HighWatermark` |
@@ -91,6 +91,7 @@ mod log_view;
 mod membership;
 pub mod message;
 mod offset;
+mod pipeline;
 mod quorum;
 mod requests;
 mod role;
@@ -108,6 +109,7 @@ pub use leader::MAX_REPLICAS;
 pub use log_view::LogView;
 pub use message::Peer;
 pub use offset::{LogOffset, Millis};
+pub use pipeline::{FetchWindow, MAX_FETCH_WINDOW};
 pub use quorum::Quorum;
 pub use role::RoleName;
 pub use vote::VoteState;

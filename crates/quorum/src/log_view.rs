@@ -17,6 +17,10 @@ pub trait LogView {
     /// Everything below this offset survives a crash. That includes what recovery found at startup, once it is synced.
     fn flushed(&self) -> i64;
 
+    /// Where the batches end that a fetch of `max_bytes` gets at `offset`, which is below `end()`. `None` if that cannot be
+    /// determined without waiting for the disk.
+    fn read_end(&self, offset: i64, max_bytes: u32) -> Option<i64>;
+
     /// The newest complete snapshot, if there is one. It must exist when `start().offset > 0`.
     fn snapshot(&self) -> Option<LogOffset>;
 

@@ -26,6 +26,8 @@ pub enum ErrorCode {
     RequestTimedOut,
     /// 42 INVALID_REQUEST.
     InvalidRequest,
+    /// 71 INVALID_FETCH_SESSION_EPOCH: the leader has ended the pipeline of this fetch.
+    InvalidFetchSessionEpoch,
     /// 74 FENCED_LEADER_EPOCH: the request's epoch is over.
     FencedLeaderEpoch,
     /// 76 UNKNOWN_LEADER_EPOCH: the request's epoch is ahead of the receiver.
@@ -45,11 +47,12 @@ pub enum ErrorCode {
 }
 
 impl ErrorCode {
-    const KNOWN: [(i16, ErrorCode); 11] = [
+    const KNOWN: [(i16, ErrorCode); 12] = [
         (0, ErrorCode::None),
         (6, ErrorCode::NotLeaderOrFollower),
         (7, ErrorCode::RequestTimedOut),
         (42, ErrorCode::InvalidRequest),
+        (71, ErrorCode::InvalidFetchSessionEpoch),
         (74, ErrorCode::FencedLeaderEpoch),
         (76, ErrorCode::UnknownLeaderEpoch),
         (98, ErrorCode::SnapshotNotFound),
@@ -167,6 +170,18 @@ pub struct FetchRequest {
     pub max_wait_ms: u64,
     /// The maximum response size in bytes.
     pub max_bytes: u32,
+    /// Set if the response continues the previous one instead of starting at `fetch_offset`.
+    pub pipelined: Option<Pipelined>,
+}
+
+/// The parameters of a pipelined fetch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Pipelined {
+    /// Its number within the pipeline, from 1.
+    pub sequence: u64,
+    /// The minimum interval between responses once half of the largest window is used. Without it, many small writes would use up
+    /// the window at the start of each round trip, and the later ones would wait.
+    pub interval_ms: u64,
 }
 
 /// Entries by their offsets; the bytes stay with the shell.

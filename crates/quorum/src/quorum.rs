@@ -16,7 +16,7 @@ use crate::message::{CurrentLeader, ErrorCode, Peer, Request, Response};
 use crate::requests::{Kind, Requests};
 use crate::role::{Role, RoleName, Unattached};
 use crate::voters::{ReplicaId, VoterHistory, VoterSet};
-use crate::{LogOffset, Millis, VoteState};
+use crate::{FetchWindow, LogOffset, Millis, VoteState};
 
 /// More role changes than one step can need. Exceeding it means that two roles alternate forever.
 const MAX_ROLE_CHANGES_PER_STEP: u32 = 16;
@@ -245,6 +245,11 @@ impl Quorum {
         }
     }
 
+    /// The fetches that this replica keeps in flight as a follower.
+    pub fn fetch_window(&self) -> FetchWindow {
+        self.config.fetch_window
+    }
+
     /// When the next `Event::Tick` is due.
     pub fn next_tick(&self) -> Millis {
         self.timer
@@ -288,15 +293,21 @@ impl Quorum {
             Event::Recalled { committed } => self.recall(committed, step),
             Event::EpochSeen(epoch) => drop(self.learn(CurrentLeader { id: None, epoch }, step)),
             Event::LegacyNodes(ids) => self.legacy_nodes = ids,
+            Event::FetchWindow(window) => self.config.fetch_window = window,
             Event::Request { correlation, request } => self.on_request(correlation, request, step),
             Event::Response { from, correlation, response } => {
                 if let Some(kind) = self.requests.close(from, correlation) {
                     self.on_response(from, kind, response, step);
+                } else if self.is_pipelined(from, correlation) {
+                    // An earlier fetch or its response is lost or late.
+                    self.abandon_pipeline(from);
                 }
             }
             Event::RequestFailed { to, correlation, failure } => {
                 if let Some(kind) = self.requests.close(to, correlation) {
                     self.on_failure(to, kind, failure, step);
+                } else if self.is_pipelined(to, correlation) {
+                    self.on_failure(to, Kind::Fetch, failure, step);
                 }
             }
             Event::Resign => self.resign(step),
@@ -347,6 +358,7 @@ impl Quorum {
             (Kind::EndEpoch, Response::EndQuorumEpoch(_)) => self.on_end_epoch_response(from),
             (Kind::Fetch, Response::Fetch(response)) => self.on_fetch_response(from, response, step),
             (Kind::Fetch, Response::FetchSnapshot(response)) => {
+                self.abandon_pipeline(from);
                 self.on_fetch_snapshot_response(from, response, step);
             }
             (
@@ -362,6 +374,9 @@ impl Quorum {
     }
 
     fn on_failure(&mut self, to: Peer, kind: Kind, failure: Failure, step: &mut Step<'_>) {
+        if kind == Kind::Fetch {
+            self.abandon_pipeline(to);
+        }
         self.requests.back_off(to, kind, step.now.plus(self.config.retry_backoff_ms));
         match (kind, failure) {
             (Kind::Fetch, Failure::Refused) => self.on_leader_refused(to, step),

@@ -1,6 +1,7 @@
 //! Tracks in-flight requests.
 //!
-//! Invariants: there is at most one per peer and kind. A response counts only if its correlation ID is in flight, so a late or
+//! Invariants: there is at most one per peer and kind, which for a pipeline is its oldest fetch.
+//! A response counts only if its correlation ID is in flight, so a late or
 //! duplicate response from an earlier role or epoch is never mistaken for a current one.
 
 use std::collections::BTreeMap;
@@ -48,9 +49,20 @@ impl Requests {
 
     /// Records a sent request and returns its correlation ID.
     pub(crate) fn open(&mut self, peer: Peer, kind: Kind, deadline: Millis) -> u64 {
+        let correlation = self.next_correlation();
+        self.expect(peer, kind, correlation, deadline);
+        correlation
+    }
+
+    /// An unused correlation ID.
+    pub(crate) fn next_correlation(&mut self) -> u64 {
         self.next += 1;
-        self.slots.insert((peer, kind), Slot::Out { correlation: self.next, deadline });
         self.next
+    }
+
+    /// Starts to wait for the response to a request.
+    pub(crate) fn expect(&mut self, peer: Peer, kind: Kind, correlation: u64, deadline: Millis) {
+        self.slots.insert((peer, kind), Slot::Out { correlation, deadline });
     }
 
     /// Completes the request with this correlation ID. Returns `None` if it is not in flight.

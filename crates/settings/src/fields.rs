@@ -152,6 +152,7 @@ settings! {
         fetchers: i32 = "num.replica.fetchers",
         fetch_max_bytes: i32 = "replica.fetch.max.bytes",
         fetch_min_bytes: i32 = "replica.fetch.min.bytes",
+        pipelines_fetches: bool = "replica.fetch.pipelining.enable",
         fetch_response_max_bytes: i32 = "replica.fetch.response.max.bytes",
         fetch_wait_max_ms: i32 = "replica.fetch.wait.max.ms",
         fetch_backoff_ms: i32 = "replica.fetch.backoff.ms",

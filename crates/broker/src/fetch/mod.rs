@@ -308,6 +308,8 @@ struct Outcome {
     complete: bool,
     /// Whether a limit or the end of a segment cut the read short.
     cut: bool,
+    /// The offset after the records, unless there are none or the last batch is incomplete.
+    next_offset: Option<i64>,
     /// Whether there was nothing left to read.
     at_end: bool,
     /// Whether the records are not in the page cache.
@@ -331,7 +333,7 @@ fn read_one(
     match read.and_then(|source| source.read(request, limits, portion, fresh)) {
         Err(error) => {
             let result = refused(request, source.as_ref().ok(), error, limits);
-            Outcome { result, complete: true, cut: false, at_end: false, is_cold: false }
+            Outcome { result, complete: true, cut: false, next_offset: None, at_end: false, is_cold: false }
         }
         Ok(read) => to_outcome(request, read, limits),
     }
@@ -373,6 +375,7 @@ fn to_outcome(request: &FetchPartition, read: PartitionRead, limits: &FetchLimit
         complete: read.diverging.is_some() || read.preferred.is_some(),
         cut,
         is_cold: read.is_cold,
+        next_offset: read.next_offset,
         at_end: !any && request.fetch_offset >= read.until,
         result: FetchedPartition {
             topic: request.topic.clone(),

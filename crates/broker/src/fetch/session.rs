@@ -136,7 +136,7 @@ impl FetchContext {
             FetchContext::Sessionless | FetchContext::Full { .. } => 0,
             FetchContext::Incremental(Incremental { id, .. }) => *id,
         };
-        FetchReply { error: ErrorCode::NONE, session_id, partitions: Vec::new() }
+        FetchReply { error: ErrorCode::NONE, session_id, partitions: Vec::new(), for_follower: None }
     }
 }
 
@@ -228,7 +228,7 @@ impl FetchSessions {
                 id
             }
         };
-        FetchReply { error: ErrorCode::NONE, session_id, partitions: fetched }
+        FetchReply { error: ErrorCode::NONE, session_id, partitions: fetched, for_follower: None }
     }
 
     fn create(
@@ -322,6 +322,7 @@ mod tests {
             takes_files: false,
             identities: Default::default(),
             rack_id: "".into(),
+            pipelined: None,
             replica: None,
             session_id: id,
             session_epoch: epoch,

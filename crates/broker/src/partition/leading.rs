@@ -130,6 +130,15 @@ impl Partition {
         if must_wait { Err(ErrorCode::OFFSET_NOT_AVAILABLE) } else { Ok(()) }
     }
 
+    /// Records that `offset`, which a follower has just acknowledged, includes the whole log as of `at_ms`.
+    pub(crate) fn note_caught_up(&self, id: i32, offset: i64, at_ms: u64) {
+        if let Some(follower) =
+            self.leadership.write().followers.get_mut(&id).filter(|it| it.log_end == offset)
+        {
+            follower.caught_up_ms = follower.caught_up_ms.max(Some(at_ms));
+        }
+    }
+
     /// Proposes to remove lagging replicas, and resends a proposal that is still pending.
     pub(crate) fn check_lag(&self) {
         if self.log.offline_reason().is_some() {

@@ -92,6 +92,10 @@ impl PeerBrokers {
         })
     }
 
+    pub(crate) fn now_us(&self) -> u64 {
+        self.clock.monotonic_us()
+    }
+
     /// Installs a newer cluster view.
     pub(crate) fn show(&self, view: Arc<ClusterView>) {
         let selects = match view.broker_config.value("replica.selector.class") {

@@ -1,7 +1,7 @@
 //! The follower's side of a fetch session (KIP-227). It tracks what the leader has cached, so that only changes are sent.
 //!
 //! Invariants: the leader's session contains exactly `known`, unless a request was lost, after which the session restarts. At
-//! most two requests are in flight, the second only to make the leader complete the first immediately. For each, the fetch
+//! most two plain requests are in flight, the second only to make the leader complete the first immediately. For each, the fetch
 //! positions that its response refers to are known.
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
 use std::collections::BTreeMap;
@@ -112,6 +112,17 @@ impl FollowerSession {
             self.id = id;
             self.epoch = 1;
         }
+    }
+
+    /// Whether the newest request, which has replaced these entries, only acknowledges records.
+    pub(crate) fn has_only_advanced(&self, replaced: &Replaced) -> bool {
+        replaced.0.iter().all(|(key, before)| {
+            before.as_ref().zip(self.known.get(key)).is_some_and(|(before, now)| {
+                (before.leader_epoch, before.max_bytes) == (now.leader_epoch, now.max_bytes)
+                    && before.offset <= now.offset
+                    && !now.is_sampled
+            })
+        })
     }
 
     /// A partition's parameters in a request. `later` is what the following request replaced, if there is one.

@@ -21,7 +21,7 @@ use net::{Address, CallError, Lane, PendingCall, Transport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::watch;
@@ -63,6 +63,10 @@ pub struct Shared {
     pub broken: Mutex<BTreeMap<i32, Arc<Mutex<Option<String>>>>>,
     /// How many bytes of records each connection transfers per millisecond, if that is limited.
     pub bytes_per_ms: Mutex<Option<usize>>,
+    /// The delay of each request and each response.
+    pub one_way_delay: Mutex<Duration>,
+    /// Whether the next response with records arrives without them.
+    pub loses_next_records: AtomicBool,
     order: Mutex<Lanes>,
 }
 
@@ -123,6 +127,8 @@ impl TestCluster {
             reported: Mutex::default(),
             broken: Mutex::default(),
             bytes_per_ms: Mutex::default(),
+            one_way_delay: Mutex::default(),
+            loses_next_records: AtomicBool::new(false),
             order: Mutex::default(),
         });
         let dir = |id| (id, tempfile::tempdir().expect("a temporary directory"));
@@ -543,8 +549,16 @@ impl Transport for TestTransport {
         let (from, to, address) = (self.from, i32::from(to.port), to.clone());
         let shared = self.shared.clone();
         let lock = shared.order.lock().entry((from, to, lane)).or_default().clone();
+        let delay = *shared.one_way_delay.lock();
+        let arrival = tokio::time::Instant::now() + delay;
         let reply = tokio::spawn(async move {
-            let _turn = lock.lock().await;
+            let turn = lock.lock().await;
+            if !delay.is_zero() {
+                tokio::time::sleep_until(arrival).await;
+            }
+            // The front end reads on while a pipelined fetch waits.
+            let _turn =
+                matches!(&request, Request::Fetch(fetch) if fetch.pipelined.sequence == 0).then_some(turn);
             let lost = |reason: &str| CallError::Lost { to: address.clone(), reason: reason.to_owned() };
             let is_cut = || shared.cut.lock().contains(&(from, to));
             let Request::Fetch(request) = request else { return Err(lost("no fetch")) };
@@ -564,9 +578,15 @@ impl Transport for TestTransport {
             if tokio::time::timeout(timeout, reached).await.is_err() {
                 return Err(lost("cut"));
             }
-            let response = serve(&broker, request).await;
+            let mut response = serve(&broker, request).await;
             let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let bytes: usize = partitions.filter_map(|it| it.records.as_ref()).map(|it| it.len()).sum();
+            if bytes > 0 && shared.loses_next_records.swap(false, Ordering::Relaxed) {
+                response.responses.clear();
+            }
+            if !delay.is_zero() {
+                tokio::time::sleep(delay).await;
+            }
             let transfer_ms = shared.bytes_per_ms.lock().map_or(0, |rate| bytes / rate);
             if transfer_ms > 0 {
                 tokio::time::sleep(Duration::from_millis(transfer_ms as u64)).await;
@@ -613,6 +633,7 @@ async fn serve(broker: &Broker, request: kafka_wire::messages::FetchRequest) -> 
             takes_files: false,
             identities: Default::default(),
             rack_id: "".into(),
+            pipelined: Some(request.pipelined.clone()).filter(|it| it.sequence > 0),
             replica: Some(Replica {
                 id: request.replica_state.replica_id,
                 epoch: request.replica_state.replica_epoch,
@@ -624,8 +645,16 @@ async fn serve(broker: &Broker, request: kafka_wire::messages::FetchRequest) -> 
             forgotten: forgotten.collect(),
         })
         .await;
-    let mut response =
-        FetchResponse { error_code: reply.error, session_id: reply.session_id, ..Default::default() };
+    let crate::FollowerReply { timing, read_positions, ends_pipeline } =
+        *reply.for_follower.take().unwrap_or_default();
+    let mut response = FetchResponse {
+        error_code: reply.error,
+        timing,
+        read_positions,
+        ends_pipeline,
+        session_id: reply.session_id,
+        ..Default::default()
+    };
     response.histories = crate::take_histories(&mut reply.partitions);
     for partition in reply.partitions {
         let TopicKey::Id(topic_id) = partition.topic else { panic!("requested by ID") };
@@ -663,6 +692,7 @@ pub fn consumer_fetch(offset: i64, rack: &str, allows_follower: bool) -> FetchRe
         takes_files: false,
         identities: Default::default(),
         rack_id: rack.into(),
+        pipelined: None,
         replica: None,
         session_id: 0,
         session_epoch: -1,

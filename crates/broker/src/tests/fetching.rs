@@ -34,6 +34,7 @@ fn request(partitions: Vec<FetchPartition>) -> FetchRequest {
         takes_files: false,
         identities: Default::default(),
         rack_id: "".into(),
+        pipelined: None,
         replica: None,
         session_id: 0,
         session_epoch: -1,

@@ -26,6 +26,8 @@ mod partition;
 #[cfg(test)]
 mod partitions;
 #[cfg(test)]
+mod pipelining;
+#[cfg(test)]
 mod replication;
 #[cfg(test)]
 mod takeover;

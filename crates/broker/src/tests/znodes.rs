@@ -141,6 +141,7 @@ fn fetch(topic: TopicKey, offset: i64, max_wait_ms: i32) -> FetchRequest {
         takes_files: false,
         identities: Default::default(),
         rack_id: "".into(),
+        pipelined: None,
         replica: None,
         session_id: 0,
         session_epoch: -1,

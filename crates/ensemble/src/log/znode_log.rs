@@ -705,6 +705,11 @@ impl LogView for ZnodeLog {
         self.log.flushed_offset()
     }
 
+    fn read_end(&self, offset: i64, max_bytes: u32) -> Option<i64> {
+        let limits = ReadLimits { max_bytes: max_bytes as usize, at_least_one: true, until: i64::MAX };
+        base::page_cache::only(|| self.log.read_end(offset, limits))?.ok()?
+    }
+
     fn snapshot(&self) -> Option<LogOffset> {
         self.newest_snapshot()
     }

@@ -2,6 +2,7 @@
 //!
 //! A voter that fetches again has received the previous response, and was following this leader at that time. A majority of such
 //! responses proves that no other leader was elected before they were sent, regardless of clocks.
+//! A pipelined fetch does not imply that, so it states the time of the last response that its sender has received.
 use quorum::{ReplicaId, VoterSet};
 
 /// The responses that voters are known to have received from this leader.
@@ -27,7 +28,13 @@ impl Confirmed {
         }
     }
 
-    /// Records that a response is sent to a voter.
+    /// Records a pipelined fetch, whose sender has received the response that was sent at `sent_ms`.
+    pub(super) fn has_received(&mut self, replica: ReplicaId, sent_ms: u64) {
+        self.on_response_sent(replica, sent_ms);
+        self.fetches(replica);
+    }
+
+    /// Records that the response to a plain fetch is sent to a voter.
     pub(super) fn on_response_sent(&mut self, replica: ReplicaId, now_ms: u64) {
         match self.voters.iter_mut().find(|contact| contact.replica.id == replica.id) {
             Some(contact) if contact.replica == replica => contact.responded_ms = now_ms,

@@ -5,6 +5,7 @@ use crate::config::ClusterConfig;
 use crate::log::ZnodeLog;
 use crate::replica::catch_up_throttle::FetchProgress;
 use crate::replica::driver::{QuorumDriver, Received};
+use crate::replica::pipelining::{ResponseOrder, Sample};
 use crate::replica::wire::{self, QuorumResponse};
 use crate::replica::{Consensus, Replica, comparison};
 use kafka_wire::{ErrorCode, Records};
@@ -181,6 +182,8 @@ pub(crate) struct Call {
     at: Address,
     correlation: u64,
     calling: PendingCall,
+    sent_us: u64,
+    order: Option<ResponseOrder>,
 }
 
 /// The result of a request.
@@ -189,6 +192,8 @@ pub(crate) struct Ended {
     at: Address,
     correlation: u64,
     response: Result<Result<Taken, ErrorCode>, CallError>,
+    sample: Option<Sample>,
+    _order: Option<ResponseOrder>,
 }
 
 impl Call {
@@ -199,8 +204,20 @@ impl Call {
         log: &ZnodeLog,
         applied: impl FnOnce() -> watch::Receiver<i64>,
     ) -> Ended {
-        let Call { to, at, correlation, calling } = self;
-        let response = calling.await.map(wire::parse_response).map(|parsed| parsed.map(Taken::of));
+        let Call { to, at, correlation, calling, sent_us, mut order } = self;
+        let response = calling.await;
+        let sample = match &response {
+            Ok(kafka_wire::Response::Fetch(fetch)) => Some(Sample {
+                sent_us,
+                received_us: replica.world.clock.monotonic_us(),
+                at_leader: fetch.timing.clone(),
+            }),
+            _ => None,
+        };
+        let response = response.map(wire::parse_response).map(|parsed| parsed.map(Taken::of));
+        if let Some(order) = &mut order {
+            order.wait().await;
+        }
         if let Ok(Ok(Taken { response, batches: Some(batches) })) = &response
             && let Response::Fetch(fetch) = &response.response
         {
@@ -212,7 +229,7 @@ impl Call {
             let progress = FetchProgress { end, entries, high_watermark: fetch.high_watermark };
             replica.throttle(progress, applied).await;
         }
-        Ended { to, at, correlation, response }
+        Ended { to, at, correlation, response, sample, _order: order }
     }
 }
 
@@ -238,19 +255,23 @@ impl Replica {
             _ => (Lane::Quorum, config.request_timeout_ms),
         };
         let needs_comparison = matches!(&request, Request::Fetch(fetch) if consensus.compared_with != Some((to, fetch.current_leader_epoch)));
+        let pipelined = if let Request::Fetch(fetch) = &request { fetch.pipelined } else { None };
         let (version, mut request) =
             wire::request(self.cluster_id.read().as_deref(), config.advertised.as_ref(), request);
-        if needs_comparison {
+        let order = pipelined.map(|pipelined| consensus.pipelining.attach(&mut request, pipelined));
+        // The identity describes the log end, which may be beyond the offset of a pipelined fetch.
+        if needs_comparison && order.is_none() {
             comparison::attach(&mut request, log.identity());
         }
         let (peers, at) = (peers.clone(), address.clone());
         let call = move || peers.call(&address, lane, version, request, Duration::from_millis(time_limit));
+        let sent_us = self.world.clock.monotonic_us();
         let calling = match lane {
-            // Only one fetch is in flight, so it cannot be reordered. Sending it from the task wakes one thread instead of two.
-            Lane::ZnodeFetch => Box::pin(async move { call().await }),
+            // No fetch follows a plain one before its response. Sending it from the task wakes one thread instead of two.
+            Lane::ZnodeFetch if order.is_none() => Box::pin(async move { call().await }),
             _ => call(),
         };
-        Ok(Call { to, at, correlation, calling })
+        Ok(Call { to, at, correlation, calling, sent_us, order })
     }
 
     /// The other voters, with their reachability as of the last request.
@@ -353,7 +374,8 @@ impl Replica {
 impl QuorumDriver<'_> {
     /// Converts the result of a request into an event for the quorum.
     pub(crate) fn on_call_ended(&mut self, ended: Ended) -> Result<Event, String> {
-        let Ended { to, at, correlation, response } = ended;
+        // The next response may proceed from here on, because it needs the lock that the caller holds.
+        let Ended { to, at, correlation, response, sample, .. } = ended;
         let consensus = &mut *self.consensus;
         consensus.links.note(to, response.is_ok());
         match (to, &response) {
@@ -396,6 +418,12 @@ impl QuorumDriver<'_> {
         if let Response::Fetch(fetch) = &mut response.response {
             fetch.records = range_of(&batches);
             self.examine_response(to, fetch);
+            if let Some(sample) = sample
+                && fetch.error == quorum::message::ErrorCode::None
+                && fetch.leader.epoch == self.quorum().epoch()
+            {
+                self.record_fetch(sample, &batches, fetch.high_watermark);
+            }
         }
         self.received = Received { batches, piece: response.records, has_fork: response.has_fork };
         Ok(Event::Response { from: to, correlation, response: response.response })
@@ -461,7 +489,14 @@ mod tests {
         let mut turn = replica.turn(&log);
         turn.consensus.links.learn([(2, at(2))]);
         let silence = CallError::Lost { to: at(1), reason: "the request timed out".to_owned() };
-        let ended = Ended { to: Peer::Node(2), at: at(1), correlation: u64::MAX, response: Err(silence) };
+        let ended = Ended {
+            to: Peer::Node(2),
+            at: at(1),
+            correlation: u64::MAX,
+            response: Err(silence),
+            sample: None,
+            _order: None,
+        };
         turn.on_call_ended(ended).unwrap();
         drop(turn);
         assert!(replica.may_have_other_address(2, &at(2)), "its process may live where it is silent");

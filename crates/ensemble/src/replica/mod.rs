@@ -7,7 +7,8 @@
 //!
 //! `driver` runs a step. `links` tracks addresses and outgoing requests. `serving` responds to other nodes, and `wire` translates
 //! to and from Kafka messages. `comparison` detects forked logs, and `install` installs another node's snapshot.
-//! `catch_up_throttle` limits how fast this node catches up, and `learners` counts how other nodes do.
+//! `catch_up_throttle` limits how fast this node catches up, and `learners` counts how other nodes do. `pipelining` sizes the
+//! fetch window.
 //!
 //! The quorum lock is taken before all other locks of the ensemble, and is held for a step and all its actions.
 mod catch_up_throttle;
@@ -17,6 +18,7 @@ mod driver;
 mod install;
 mod learners;
 mod links;
+mod pipelining;
 mod serving;
 mod vote_file;
 mod wire;
@@ -44,7 +46,7 @@ use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use tokio::sync::{oneshot, watch};
 
 /// One node's replica in the quorum.
@@ -67,6 +69,8 @@ pub(crate) struct Replica {
     timer: watch::Sender<u64>,
     /// Until when the problem of a second ensemble lasts, in monotonic milliseconds.
     second_ensemble_until_ms: AtomicU64,
+    /// Whether the configuration and the ensemble level allow pipelined fetches.
+    may_pipeline: AtomicBool,
     consensus: Mutex<Consensus>,
 }
 
@@ -88,6 +92,7 @@ struct Consensus {
     learners: Learners,
     /// The leader, with its epoch, that has accepted this node's log as a prefix of its own.
     compared_with: Option<(Peer, i32)>,
+    pipelining: pipelining::Pipelining,
     next_correlation: u64,
     /// The snapshot that is being fetched.
     receiver: Option<SnapshotReceiver>,
@@ -98,7 +103,7 @@ struct Consensus {
 /// A request that awaits the core's response.
 struct Waiting {
     reply: oneshot::Sender<Response>,
-    /// The fetching replica, if the request is a fetch.
+    /// The fetching replica, if the request is a plain fetch.
     fetcher: Option<ReplicaId>,
 }
 
@@ -144,6 +149,7 @@ impl Replica {
             confirmed: Confirmed::default(),
             learners: Learners::default(),
             compared_with: None,
+            pipelining: Default::default(),
             next_correlation: 0,
             receiver: None,
             shutdown: None,
@@ -160,6 +166,7 @@ impl Replica {
             measures,
             timer: watch::Sender::new(Millis::NEVER.0),
             second_ensemble_until_ms: AtomicU64::new(0),
+            may_pipeline: AtomicBool::new(false),
             consensus: Mutex::new(consensus),
         })
     }

@@ -15,12 +15,14 @@ pub(crate) struct QuorumRequest {
     pub(super) identity: Option<Box<LogIdentity>>,
     /// The address that a leader advertises.
     leader: Option<(i32, net::Address)>,
+    /// For a pipelined fetch, the time in the last response that its sender has received.
+    received_time_ms: i64,
 }
 
 impl QuorumRequest {
     /// A request from this node to its local quorum.
     pub(crate) fn own(request: message::Request) -> QuorumRequest {
-        QuorumRequest { request, identity: None, leader: None }
+        QuorumRequest { request, identity: None, leader: None, received_time_ms: 0 }
     }
 
     /// Whether this is a fetch, before which all sequenced batches are appended.
@@ -41,9 +43,11 @@ impl Replica {
     /// Parses an incoming request. An error is returned as the response.
     pub(crate) fn parse(&self, request: Request) -> Result<QuorumRequest, ErrorCode> {
         let (leader, identity) = (wire::leader_named_in(&request), comparison::attached(&request));
+        let received_time_ms =
+            if let Request::Fetch(fetch) = &request { fetch.pipelined.received_time_ms } else { 0 };
         let (cluster, request) = wire::parse_request(request).ok_or(ErrorCode::INVALID_REQUEST)?;
         match self.is_of_this_cluster(cluster.as_deref()) {
-            true => Ok(QuorumRequest { request, identity, leader }),
+            true => Ok(QuorumRequest { request, identity, leader, received_time_ms }),
             false => {
                 self.notes_second_ensemble(&self.consensus.lock(), &request, 0);
                 Err(ErrorCode::INCONSISTENT_CLUSTER_ID)
@@ -150,6 +154,17 @@ impl QuorumDriver<'_> {
         consensus.next_correlation += 1;
         consensus.remove_disconnected();
         let fetcher = match &request.request {
+            message::Request::Fetch(fetch) if fetch.pipelined.is_some() => {
+                let now_ms = self.replica.world.clock.monotonic_ms();
+                if consensus.leading == Some(fetch.current_leader_epoch)
+                    && consensus.quorum.voters().contains(fetch.replica)
+                    && let Some(sent_ms) =
+                        u64::try_from(request.received_time_ms).ok().filter(|sent_ms| *sent_ms <= now_ms)
+                {
+                    consensus.confirmed.has_received(fetch.replica, sent_ms);
+                }
+                None
+            }
             message::Request::Fetch(fetch) => {
                 if consensus.leading == Some(fetch.current_leader_epoch) {
                     consensus.confirmed.fetches(fetch.replica);

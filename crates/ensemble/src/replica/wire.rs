@@ -338,6 +338,7 @@ fn parse_fetch(message: FetchRequest) -> Option<(Option<Str>, core::Request)> {
         return None;
     }
     let fetch = core::FetchRequest {
+        pipelined: super::pipelining::attached(&message.pipelined),
         replica: ReplicaId::new(message.replica_state.replica_id, partition.replica_directory_id),
         current_leader_epoch: partition.current_leader_epoch,
         fetch_offset: partition.fetch_offset,

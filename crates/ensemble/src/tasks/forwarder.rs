@@ -3,6 +3,7 @@
 //! Invariants: envelopes are sent in request order, and their responses arrive in that order. At most [`IN_FLIGHT_MAX`] are in
 //! flight. An envelope without a response is resent; the leader uses the request numbers to detect duplicates and gaps.
 use crate::core::Core;
+use crate::level::ClusterLevel;
 use crate::order::{LeaderDecision, Outgoing, decode_decision};
 use crate::tasks::lease;
 use crate::tasks::reports::Reports;
@@ -16,12 +17,15 @@ use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
 /// The maximum number of in-flight envelopes.
-const IN_FLIGHT_MAX: usize = 8;
+const IN_FLIGHT_MAX: usize = 256;
 /// The maximum number of requests in an envelope.
 const FORWARDED_REQUESTS_MAX: usize = 1_000;
-/// The maximum size of an envelope, unless a single request is larger. All in-flight envelopes together fit within a lane's
-/// limit.
+/// The maximum size of an envelope, unless a single request is larger.
 const BYTES_MAX: usize = 4 << 20;
+/// No envelope is sent while this much is in flight, so that all fit within a lane's limit.
+const IN_FLIGHT_BYTES_MAX: usize = 7 * BYTES_MAX;
+/// From this many envelopes in flight on, a node with a near leader waits for a response.
+const IN_FLIGHT_NEAR_MAX: usize = 8;
 /// If the leader responds within this time, it is worth waiting for the response before sending a few more requests.
 const NEAR_MS: u64 = 5;
 /// The maximum number of session reports sent with requests between two heartbeats.
@@ -34,6 +38,7 @@ struct InFlightEnvelope {
     leader_epoch: i32,
     first: i64,
     count: usize,
+    bytes: usize,
     sent_ms: u64,
     /// When the last session report was sent, in this envelope or an earlier one.
     reported_ms: u64,
@@ -45,6 +50,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut flights: VecDeque<InFlightEnvelope> = VecDeque::new();
     let mut pause_until = tokio::time::Instant::now();
     let mut is_near = false;
+    let mut is_distant = false;
     let mut heartbeat = tokio::time::interval(Duration::from_millis(lease::check_interval_ms(&core.config)));
     heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut reports = Reports::new(lease::check_interval_ms(&core.config) / REPORTS_PER_HEARTBEAT);
@@ -63,8 +69,9 @@ pub(crate) async fn run(core: Arc<Core>) {
             }
         }
         let may_send = tokio::time::Instant::now() >= pause_until;
-        while may_send && flights.len() < IN_FLIGHT_MAX {
-            let requested_epoch = flights.back().filter(|_| is_near).map(|last| last.leader_epoch);
+        while may_send && has_room(&flights, is_distant) {
+            let gathers = if is_distant { flights.len() >= IN_FLIGHT_MAX / 2 } else { is_near };
+            let requested_epoch = flights.back().filter(|_| gathers).map(|last| last.leader_epoch);
             let due = core.order.take_due(requested_epoch, FORWARDED_REQUESTS_MAX, BYTES_MAX);
             let Some(outgoing) = due else { break };
             let after = last_sent(&flights, outgoing.leader_epoch);
@@ -81,10 +88,12 @@ pub(crate) async fn run(core: Arc<Core>) {
             () = core.wakes.until_forward() => {}
             () = tokio::time::sleep_until(pause_until), if is_paused => {}
             _ = heartbeat.tick() => {
+                core.replica.allow_pipelining(core.ensemble_level() >= ClusterLevel::PIPELINED_FETCHES);
+                is_distant = core.replica.has_distant_leader();
                 reports.make_due();
                 // The leader could otherwise mistake the node that has the ID for the duplicate, and stop it.
                 let following = core.order.following().filter(|_| !core.replica.is_id_taken());
-                if let Some((_, leader_epoch)) = following.filter(|_| flights.len() < IN_FLIGHT_MAX) {
+                if let Some((_, leader_epoch)) = following.filter(|_| has_room(&flights, is_distant)) {
                     let nothing = Outgoing { leader_epoch, first: 0, requests: Vec::new() };
                     flights.extend(send(&core, &mut reports, nothing, 0));
                 }
@@ -106,6 +115,12 @@ pub(crate) async fn run(core: Arc<Core>) {
             _ = stopping.changed() => {}
         }
     }
+}
+
+/// Whether another envelope may be sent.
+fn has_room(flights: &VecDeque<InFlightEnvelope>, is_distant: bool) -> bool {
+    flights.len() < if is_distant { IN_FLIGHT_MAX } else { IN_FLIGHT_NEAR_MAX }
+        && flights.iter().map(|flight| flight.bytes).sum::<usize>() < IN_FLIGHT_BYTES_MAX
 }
 
 /// The response to the oldest envelope. Never completes while none is in flight.
@@ -182,9 +197,10 @@ fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64)
             return None;
         }
     };
+    let bytes = data.len();
     let envelope = Request::Envelope(EnvelopeRequest { request_data: data, ..Default::default() });
     let calling = core.replica.forward(&address, VERSION, envelope)?;
-    Some(InFlightEnvelope { leader_epoch, first, count, sent_ms, reported_ms, calling })
+    Some(InFlightEnvelope { leader_epoch, first, count, bytes, sent_ms, reported_ms, calling })
 }
 
 /// Handles the response to an envelope. Returns false if there is none.

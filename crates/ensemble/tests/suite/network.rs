@@ -4,6 +4,7 @@ use ensemble::{
     ClusterConfig, ConfiguredVoter, Ensemble, EnsembleConfig, ForcedQuorum, Mode, RunningEnsemble, Timeline,
     TimelineCause,
 };
+use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use kafka_wire::{Request, RequestHeader, Response};
 use net::{Address, CallError, Lane, PendingCall, Transport};
 use std::collections::{HashMap, HashSet};
@@ -87,9 +88,19 @@ fn back_over_the_wire(response: &Response, version: i16) -> Response {
 fn serve(target: Ensemble) -> mpsc::UnboundedSender<Call> {
     let (queue, mut calls) = mpsc::unbounded_channel::<Call>();
     tokio::spawn(async move {
-        while let Some((request, version, reply)) = calls.recv().await {
-            let response = target.serve_peer(request, version).await;
-            let _ = reply.send(back_over_the_wire(&response, version));
+        // Like the front end, this starts requests in order, runs them concurrently, and responds in order.
+        let mut in_flight = FuturesOrdered::new();
+        let target = &target;
+        let start = |(request, version, reply): Call| async move {
+            (reply, back_over_the_wire(&target.serve_peer(request, version).await, version))
+        };
+        loop {
+            tokio::select! {
+                biased;
+                Some((reply, response)) = in_flight.next() => drop(oneshot::Sender::send(reply, response)),
+                Some(call) = calls.recv() => in_flight.push_back(start(call)),
+                else => return,
+            }
         }
     });
     queue

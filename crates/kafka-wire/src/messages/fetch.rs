@@ -20,6 +20,13 @@ messages! {
         znode_epochs: Vec<ZnodeEpoch> [18+] tag 10010 [18+], ignorable;
         last_znode_batch_crc: i64 [18+] tag 10011 [18+] = -1, ignorable;
         log_samples: Vec<PartitionSamples> [17+] tag 10020 [17+], ignorable;
+        pipelined: PipelinedFetch [17+] tag 10070 [17+], ignorable;
+    }
+
+    PipelinedFetch {
+        sequence: i64 [17+];
+        interval_ms: i32 [17+];
+        received_time_ms: i64 [17+];
     }
 
     ZnodeEpoch {
@@ -77,6 +84,19 @@ messages! {
         node_endpoints: Vec<NodeEndpoint> [16+] tag 0 [16+];
         has_znode_fork: bool [18+] tag 10010 [18+], ignorable;
         histories: Vec<PartitionHistory> [17+] tag 10020 [17+], ignorable;
+        timing: FetchTiming [17+] tag 10070 [17+], ignorable;
+        read_positions: Vec<ReadPosition> [17+] tag 10071 [17+], ignorable;
+        ends_pipeline: bool [17+] tag 10072 [17+], ignorable;
+    }
+
+    FetchTiming {
+        time_ms: i64 [17+];
+        held_us: i64 [17+] = -1;
+    }
+
+    ReadPosition {
+        offset: i64 [17+];
+        last_epoch: i32 [17+];
     }
 
     PartitionHistory {
@@ -137,5 +157,13 @@ messages! {
     EpochEndOffset {
         epoch: i32 [12+] = -1;
         end_offset: i64 [12+] = -1;
+    }
+}
+
+impl FetchTiming {
+    /// The timing of a follower's fetch that arrived and completed at these times of the leader's monotonic clock.
+    pub fn between(arrived_us: u64, completed_us: u64) -> FetchTiming {
+        let held_us = completed_us.saturating_sub(arrived_us).cast_signed();
+        FetchTiming { time_ms: (completed_us / 1_000).cast_signed(), held_us }
     }
 }

@@ -4,7 +4,7 @@ use crate::access::Permissions;
 use crate::errors::for_version;
 use crate::quotas::Fetched;
 use base::Mutex;
-use broker::{FetchReply, FetchedPartition, Isolation, Replica, TopicKey};
+use broker::{FetchReply, FetchedPartition, FollowerReply, Isolation, Replica, TopicKey};
 use controller::ClusterView;
 use futures_util::future::{OptionFuture, join_all};
 use kafka_wire::messages::fetch::{
@@ -26,6 +26,8 @@ const REPLICA_STATE_SINCE: i16 = 15;
 const BY_ID_SINCE: i16 = 13;
 /// The first version whose response includes the current leader.
 const LEADER_SINCE: i16 = 16;
+/// A pipelined fetch gets this fraction of the usual share of the response budget, because a whole window can complete at once.
+const PIPELINED_ROOM_DIVISOR: i32 = 16;
 /// The isolation level `read_committed`.
 const READ_COMMITTED: i8 = 1;
 
@@ -79,8 +81,13 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
             }
         }
     }
-    let histories = if is_replica { broker::take_histories(&mut reply.partitions) } else { Vec::new() };
-    FetchResponse { throttle_time_ms, histories, ..to_wire(call, reply) }
+    if !is_replica {
+        return FetchResponse { throttle_time_ms, ..to_wire(call, reply) };
+    }
+    let histories = broker::take_histories(&mut reply.partitions);
+    let FollowerReply { timing, read_positions, ends_pipeline } =
+        *reply.for_follower.take().unwrap_or_default();
+    FetchResponse { histories, timing, read_positions, ends_pipeline, ..to_wire(call, reply) }
 }
 
 /// OFFSET_OUT_OF_RANGE makes a consumer skip or repeat records, and a leader that was replaced a moment ago lacks the newest ones. So the
@@ -213,6 +220,8 @@ fn to_domain(call: &Call<'_>, view: &ClusterView, request: FetchRequest) -> brok
         topic.partitions.iter().map(move |partition| (key.clone(), *partition))
     });
     let room = i32::try_from(call.frontend.budget.fetch_bytes()).unwrap_or(i32::MAX);
+    let pipelined = Some(request.pipelined).filter(|it| it.sequence > 0);
+    let room = if pipelined.is_some() { room / PIPELINED_ROOM_DIVISOR } else { room };
     broker::FetchRequest {
         max_wait_ms: request.max_wait_ms,
         min_bytes: request.min_bytes,
@@ -227,6 +236,7 @@ fn to_domain(call: &Call<'_>, view: &ClusterView, request: FetchRequest) -> brok
         identities: call.peer.identities.clone(),
         rack_id: request.rack_id.as_str().into(),
         replica,
+        pipelined,
         session_id: request.session_id,
         session_epoch: request.session_epoch,
         by_id,

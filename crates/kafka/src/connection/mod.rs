@@ -1,5 +1,5 @@
 //! A connection: reads a request, handles it, writes the response, and only then reads the next request. There are two
-//! exceptions: requests to the ensemble are pipelined, and produce requests that arrive together are handled as a `run`.
+//! exceptions: requests of other nodes can be `pipelined`, and produce requests that arrive together are handled as a `run`.
 //!
 //! Small responses are buffered while more requests are readable, and are flushed together before the connection waits.
 //!
@@ -7,12 +7,13 @@
 //! handler. A client has one request or one run in progress at a time (docs/compatibility/kafka.md, 2.4). Invalid or incomplete
 //! input affects only its own connection. An idle connection is a task and a socket, without buffers.
 mod authentication;
+mod pipelined;
 mod placement;
 mod run;
 
 pub(crate) use placement::{Runtimes, Side, run};
 
-use crate::acceptor::{Acceptor, Refusal, Stage};
+use crate::acceptor::{Acceptor, Stage};
 use crate::api::{self, BadRequest, Inbound};
 use crate::budget::{MemoryPool, RequestShare};
 use crate::dynamic_tls::ListenerTls;
@@ -20,13 +21,12 @@ use crate::exchange::{self, Outcome, Peer};
 use crate::limits::Entry;
 use crate::login::{Admission, Login, LoginFault};
 use crate::meters::{Meter, Phase};
-use crate::outgoing::{Outgoing, SENDS_FILES, SendError, WRITE_SLICES};
+use crate::outgoing::{Outgoing, SENDS_FILES, SendError};
 use crate::quorum;
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::{Either, join};
-use futures_util::stream::FuturesOrdered;
-use futures_util::{FutureExt, StreamExt};
-use kafka_wire::{ApiKey, BadSize, EncodeError, Frames, Piece, RequestHeader};
+use kafka_wire::{ApiKey, BadSize, EncodeError, Frames, Piece};
 use net::Stream;
 use std::io;
 use std::net::SocketAddr;
@@ -52,8 +52,6 @@ const LOGIN_UPFRONT_BYTES: usize = 4 << 10;
 /// A request up to this size is allocated in full up front, so that its bytes are never moved. Producer batches are rarely
 /// larger.
 const UPFRONT_BYTES: usize = 2 << 20;
-/// The maximum number of in-flight ensemble requests per connection. A group of forwarded writes is never larger.
-const IN_FLIGHT_MAX: usize = 1024;
 
 /// A response up to this size is buffered while more requests are pending.
 const HELD_BYTES_EACH: usize = 4 << 10;
@@ -106,10 +104,12 @@ struct Connection {
     held: Held,
     /// Whether it has received a request that is not for the ensemble.
     is_client: bool,
-    /// Whether ensemble requests are in flight, in which case the connection is not idle.
-    has_pending_ensemble_requests: bool,
+    /// Whether pipelined requests are in flight, in which case the connection is not idle.
+    has_pipelined_requests: bool,
     /// Whether it has received an inter-node request on a client listener.
     is_rejected_peer: bool,
+    /// Whether it has received a pipelined fetch.
+    is_distant_follower: bool,
     stages: watch::Receiver<Stage>,
     /// The runtime that serves it; none if the node has only one.
     side: Option<Side>,
@@ -168,12 +168,6 @@ impl Arrived {
     }
 }
 
-/// The next event while ensemble requests are in flight.
-enum Step {
-    Responded(Option<Result<Vec<Bytes>, EncodeError>>),
-    Arrived(Option<Box<Arrived>>),
-}
-
 impl Connection {
     /// Creates a connection; `None` if the client certificate maps to no principal.
     fn new(
@@ -217,8 +211,9 @@ impl Connection {
             provisional_tls,
             held: Held::default(),
             is_client: false,
-            has_pending_ensemble_requests: false,
+            has_pipelined_requests: false,
             is_rejected_peer: false,
+            is_distant_follower: false,
             acceptor,
             stream,
             stages,
@@ -276,8 +271,8 @@ impl Connection {
                     self.moving = Some(Box::new(arrived));
                     return Ok(());
                 }
-                match arrived.is_for_ensemble() {
-                    true => Either::Left(Box::pin(self.serve_ensemble_requests(arrived))),
+                match self.starts_pipeline(&arrived) {
+                    true => Either::Left(Box::pin(self.serve_pipelined(arrived))),
                     false if self.may_begin_run(&arrived) => {
                         Either::Right(Box::pin(self.handle_run(arrived)) as Serving<'_>)
                     }
@@ -285,7 +280,7 @@ impl Connection {
                 }
             };
             match responding {
-                Either::Left(ensemble_requests) => next = ensemble_requests.await?,
+                Either::Left(pipelined) => next = pipelined.await?,
                 Either::Right(responding) => {
                     if !responding.await? {
                         return Ok(());
@@ -394,69 +389,6 @@ impl Connection {
             () = watch_peer(&self.stream, &mut self.frames) => None,
             _ = self.stages.wait_for(|stage| *stage >= Stage::PeersOnly) => None,
         }
-    }
-
-    /// Serves pipelined ensemble requests, responding in order, until none is in flight. If a client request arrives in between,
-    /// it is returned.
-    async fn serve_ensemble_requests(&mut self, first: Arrived) -> Result<Option<Box<Arrived>>, Fault> {
-        self.flush().await?;
-        if self.admit_to_ensemble(first.inbound.header.api) == Admission::Expired {
-            return Err(LoginFault::Expired.into());
-        }
-        let acceptor = self.acceptor.clone();
-        let start = |connection: &mut Connection, Arrived { inbound, share }: Arrived| {
-            let refusal = connection.check_ensemble_request(&inbound.header);
-            Box::pin(exchange::with_ensemble(acceptor.clone(), inbound, refusal, share))
-        };
-        let mut in_flight = FuturesOrdered::new();
-        in_flight.push_back(start(self, first));
-        let mut next = None;
-        loop {
-            self.has_pending_ensemble_requests = !in_flight.is_empty();
-            let reads_on = next.is_none() && in_flight.len() < IN_FLIGHT_MAX;
-            let step = tokio::select! {
-                biased;
-                result = in_flight.next() => Step::Responded(result),
-                arrived = self.next_request(), if reads_on => Step::Arrived(arrived?.map(Box::new)),
-            };
-            match step {
-                Step::Responded(Some(response)) => {
-                    let mut chunks = response?;
-                    let mut count = 1;
-                    // Send other completed responses in the same write.
-                    while chunks.len() < WRITE_SLICES
-                        && let Some(Some(response)) = in_flight.next().now_or_never()
-                    {
-                        chunks.extend(response?);
-                        count += 1;
-                    }
-                    self.held.push(in_memory(chunks));
-                    self.flush().await?;
-                    self.acceptor.counters.requests.fetch_add(count, Relaxed);
-                }
-                Step::Responded(None) => return Ok(next),
-                Step::Arrived(Some(arrived))
-                    if arrived.is_for_ensemble()
-                        && !self.is_misplaced(&arrived)
-                        && self.admit_to_ensemble(arrived.inbound.header.api) == Admission::Served =>
-                {
-                    in_flight.push_back(start(self, *arrived));
-                }
-                Step::Arrived(Some(arrived)) => next = Some(arrived),
-                // The peer disconnected or the node is stopping, so pending responses are dropped.
-                Step::Arrived(None) => return Ok(None),
-            }
-        }
-    }
-
-    /// Why this ensemble request from the peer is rejected, if it is.
-    fn check_ensemble_request(&mut self, header: &RequestHeader) -> Option<Refusal> {
-        let (api, refusal) = (header.api, self.acceptor.refusal_of(&self.peer, header));
-        if refusal == Some(Refusal::WrongListener) && !std::mem::replace(&mut self.is_rejected_peer, true) {
-            let Peer { remote, listener, subject, .. } = &self.peer;
-            tracing::info!(%remote, user = %subject.principal(), %listener, %api, "rejected an inter-node request on a client listener");
-        }
-        refusal
     }
 
     /// Reads a complete request; `None` if the connection was closed or must close. Cancellation safe.
@@ -590,7 +522,7 @@ impl Connection {
     fn time_limit(&mut self) -> Duration {
         if self.frames.is_empty() {
             self.arriving.begun_ms = None;
-            return if self.has_pending_ensemble_requests { Duration::MAX } else { self.idle_time_limit() };
+            return if self.has_pipelined_requests { Duration::MAX } else { self.idle_time_limit() };
         }
         let now_ms = self.acceptor.world.clock.monotonic_ms();
         let since = *self.arriving.begun_ms.get_or_insert(now_ms);

@@ -253,6 +253,9 @@ impl Connection<'_> {
             }
             if let Some(call) = calls.sent.pop_front() {
                 self.responses += 1;
+                if call.restarted_timeout.is_some() && !calls.sent.is_empty() {
+                    calls.restarted = Some(Instant::now());
+                }
                 self.rejections.on_response(&response);
                 // The caller may have stopped waiting.
                 let _unread = call.reply.send(Ok(response));

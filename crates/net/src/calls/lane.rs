@@ -34,6 +34,8 @@ pub(crate) struct Queued {
     /// The request's frame; empty once it is sent.
     pub(crate) chunks: Vec<Bytes>,
     pub(crate) deadline: Instant,
+    /// The timeout that starts again with each earlier response: see [`Lane::is_for_fetches`].
+    pub(crate) restarted_timeout: Option<Duration>,
     pub(crate) reply: oneshot::Sender<Result<Response, CallError>>,
     pub(crate) _share: Share,
 }
@@ -139,6 +141,8 @@ pub(crate) struct Calls {
     pub(crate) sent: VecDeque<Queued>,
     /// No deadline is earlier than this.
     earliest: Option<Instant>,
+    /// When the last response arrived that restarted timeouts.
+    pub(crate) restarted: Option<Instant>,
 }
 
 impl Calls {
@@ -161,7 +165,11 @@ impl Calls {
         if self.earliest.is_none_or(|earliest| earliest > now) {
             return false;
         }
-        self.earliest = self.waiting.iter().chain(&self.sent).map(|call| call.deadline).min();
+        let deadline = |call: &Queued| match self.restarted.zip(call.restarted_timeout) {
+            Some((restarted, timeout)) => call.deadline.max(restarted + timeout),
+            None => call.deadline,
+        };
+        self.earliest = self.waiting.iter().chain(&self.sent).map(deadline).min();
         self.earliest.is_some_and(|earliest| earliest <= now)
     }
 

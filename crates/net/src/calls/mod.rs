@@ -5,6 +5,7 @@
 //! response or an error.
 mod connection;
 mod dial;
+mod fetch_window;
 mod lane;
 mod login;
 mod rejection;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use dial::connect;
+pub use fetch_window::{FETCH_WINDOW_MAX, RoundTrip};
 pub use login::NodeLogin;
 pub use tcp::{BYTES_MAX, CALLS_MAX, IDLE_MAX, RESPONSE_BYTES_MAX, TIMEOUT_MAX, Tcp, TcpOptions};
 
@@ -48,6 +50,14 @@ pub enum Lane {
     Broker,
     /// Requests to the other cluster of a cluster link. The number identifies a connection in the pool.
     Link(u32),
+}
+
+impl Lane {
+    /// Whether it may carry pipelined fetches. Each waits at the leader for those before it, so every response restarts the
+    /// timeouts of the remaining calls.
+    pub fn is_for_fetches(self) -> bool {
+        matches!(self, Lane::ZnodeFetch | Lane::ReplicaFetch(_))
+    }
 }
 
 /// Why a call has no response.

@@ -96,9 +96,19 @@ impl Tcp {
         })?;
         let (reply, receiver) = oneshot::channel();
         let deadline = Instant::now() + timeout.min(TIMEOUT_MAX);
+        let restarted_timeout = lane.is_for_fetches().then_some(timeout.min(TIMEOUT_MAX));
         self.lanes.push(to, lane, |load| {
             let share = Share::of(load, chunks.iter().map(bytes::Bytes::len).sum())?;
-            Some(Queued { api, version, correlation_id, chunks, deadline, reply, _share: share })
+            Some(Queued {
+                api,
+                version,
+                correlation_id,
+                chunks,
+                deadline,
+                restarted_timeout,
+                reply,
+                _share: share,
+            })
         })?;
         Ok(receiver)
     }

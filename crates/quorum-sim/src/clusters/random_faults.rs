@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorum::message::{AddVoterRequest, RemoveVoterRequest, Request};
-use quorum::{Config, Event, Quorum, ReplicaId, Voter, VoterSet};
+use quorum::{Config, Event, FetchWindow, Quorum, ReplicaId, Voter, VoterSet};
 use uuid::Uuid;
 
 use super::clock::TRUE_RATE;
@@ -37,6 +37,9 @@ fn build(seed: u64, mutant: Option<Mutant>, is_verbose: bool) -> Cluster {
         Voter { replica: ReplicaId::new(id, directory), endpoints: Vec::new() }
     }));
     let mut cluster = Cluster::with_mutant(random.draw(), mutant, is_verbose);
+    let is_pipelined = matches!(seed % 5, 0 | 2);
+    // Constant reordering ends every pipeline early, so most of these seeds reorder only the slow and the repeated messages.
+    cluster.traffic.keeps_order = is_pipelined && !random.one_in(4);
     for id in 1..=voters + observers {
         let mut config = Config::new(ReplicaId::new(id, directory(id, 1)), set.clone());
         config.jitter = seed;
@@ -45,6 +48,11 @@ fn build(seed: u64, mutant: Option<Mutant>, is_verbose: bool) -> Cluster {
         config.local.directory = directory(id, 1);
         if id > voters {
             config.auto_join = random.one_in(2);
+        }
+        if is_pipelined {
+            config.fetch_window =
+                FetchWindow { size: [2, 3, 8, 20][random.below(4) as usize], interval_ms: random.below(3) };
+            config.fetch_max_bytes = [4, 1 << 20][random.below(2) as usize];
         }
         cluster.add(config);
         if random.one_in(2) {

@@ -10,7 +10,7 @@ use crate::coverage::{Coverage, CoveragePoint, quietly};
 use crate::mutant::Mutant;
 
 /// The coverage points that the simulations must hit to be meaningful.
-const MUST_HAPPEN: [CoveragePoint; 13] = [
+const MUST_HAPPEN: [CoveragePoint; 15] = [
     CoveragePoint::Leader,
     CoveragePoint::LostLeader,
     CoveragePoint::VoteRefused,
@@ -24,6 +24,8 @@ const MUST_HAPPEN: [CoveragePoint; 13] = [
     CoveragePoint::VoterUpdated,
     CoveragePoint::EpochEnded,
     CoveragePoint::FailedFlush,
+    CoveragePoint::PartialAcknowledgement,
+    CoveragePoint::PipelineEnded,
 ];
 
 /// A seed that violated an invariant.

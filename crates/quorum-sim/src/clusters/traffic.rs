@@ -62,6 +62,9 @@ pub(super) struct Traffic {
     pub(super) now: u64,
     pub(super) random: Random,
     pub(super) fault_rates: FaultRates,
+    /// Whether messages between two nodes arrive in order unless they are slow, and the last arrival times.
+    pub(super) keeps_order: bool,
+    arrivals: BTreeMap<(i32, i32), u64>,
     pub(super) cut: BTreeSet<(i32, i32)>,
     pub(super) operator_responses: Vec<Response>,
     /// Replicas whose disk is gone.
@@ -91,6 +94,8 @@ impl Traffic {
             now: 0,
             random: Random(seed),
             fault_rates: FaultRates::default(),
+            keeps_order: false,
+            arrivals: BTreeMap::new(),
             cut: BTreeSet::new(),
             operator_responses: Vec::new(),
             wiped: BTreeSet::new(),
@@ -201,7 +206,12 @@ impl Traffic {
             self.push(delay, item.clone());
         }
         let hop = if self.chance(self.fault_rates.slow) { (1, 1_000) } else { self.fault_rates.hop_ms };
-        let delay = self.random.between(hop);
+        let mut delay = self.random.between(hop);
+        if self.keeps_order && hop == self.fault_rates.hop_ms {
+            let arrival = self.arrivals.entry((from, to)).or_default();
+            *arrival = (self.now + delay).max(*arrival);
+            delay = *arrival - self.now;
+        }
         self.push(delay + late, item);
     }
 

@@ -96,6 +96,7 @@ impl World {
                         high_watermark: node.quorum.high_watermark(),
                         max_wait_ms: 400,
                         max_bytes: 1,
+                        pipelined: None,
                     }),
                 ]);
                 probes.extend(requests.map(|request| Event::Request { correlation: PROBE, request }));

@@ -71,6 +71,8 @@ pub struct Bounds {
     pub quick_flush: bool,
     /// The voter changes that are requested, each once, in any order and at any time.
     pub changes: &'static [Change],
+    /// How many fetches a follower keeps in flight. They and their responses can arrive in any order.
+    pub fetch_window: usize,
     /// How pre-votes are modelled.
     pub pre_votes: PreVotes,
     /// Whether responses that carry only the sender's epoch are delivered instantly: those to BeginQuorumEpoch and
@@ -101,6 +103,7 @@ impl Bounds {
             timeouts: None,
             quick_flush: false,
             changes: &[],
+            fetch_window: 1,
             pre_votes: PreVotes::Sent,
             instant_responses: false,
             expects: &[],

@@ -21,6 +21,8 @@ const TRUNCATIONS: &[CoveragePoint] = &[
 ];
 const TRUNCATED_TAIL: &[CoveragePoint] =
     &[CoveragePoint::Leader, CoveragePoint::CommittedEpoch, CoveragePoint::Truncation];
+const PIPELINES: &[CoveragePoint] =
+    &[CoveragePoint::CommittedWrite, CoveragePoint::PartialAcknowledgement, CoveragePoint::PipelineEnded];
 const CHANGES: &[CoveragePoint] =
     &[CoveragePoint::Leader, CoveragePoint::CommittedVoters, CoveragePoint::ChangeDone];
 
@@ -41,6 +43,11 @@ const fn two(name: &'static str) -> Bounds {
     Bounds { begin: Begin::Settled, epochs: 2, ..Bounds::new(name, 2) }
 }
 
+/// Two voters in one epoch, with two fetches in flight.
+const fn pipelined(name: &'static str) -> Bounds {
+    Bounds { fetch_window: 2, epochs: 1, timeouts: Some(0), writes: 2, expects: PIPELINES, ..two(name) }
+}
+
 /// The configurations for the crate's own tests, which take less than a minute in a debug build. They are audited, so that the
 /// model's reductions are checked too.
 pub fn slice() -> Vec<Bounds> {
@@ -48,6 +55,7 @@ pub fn slice() -> Vec<Bounds> {
         Bounds { epochs: 4, writes: 2, crashes: 2, expects: WRITES, ..Bounds::new("one voter", 1) },
         Bounds { crashes: 1, expects: ELECTIONS, ..Bounds::new("two voters from nothing", 2) },
         Bounds { writes: 1, resigns: 1, expects: WRITES, ..two("two voters") },
+        pipelined("a pipeline"),
         Bounds { writes: 1, timeouts: Some(1), expects: TRUNCATIONS, ..three("three voters") },
         Bounds {
             pre_votes: PreVotes::Sent,
@@ -98,6 +106,7 @@ pub fn full() -> Vec<Bounds> {
     let mut plan = few_voters();
     plan.extend(three_voters());
     plan.extend(changes());
+    plan.extend(pipelines());
     plan
 }
 
@@ -158,6 +167,33 @@ fn few_voters() -> Vec<Bounds> {
             repeats: 1,
             expects: WRITES,
             ..two("two voters, a bad network")
+        },
+    ]
+}
+
+fn pipelines() -> Vec<Bounds> {
+    vec![
+        Bounds { writes: 3, ..pipelined("a pipeline, three writes") },
+        Bounds { fetch_window: 3, ..pipelined("a pipeline of three fetches") },
+        Bounds { losses: 1, ..pipelined("a pipeline, a lost message") },
+        Bounds { repeats: 1, ..pipelined("a pipeline, a repeated message") },
+        Bounds { crashes: 1, ..pipelined("a pipeline, a crash") },
+        Bounds {
+            epochs: 2,
+            writes: 1,
+            timeouts: Some(2),
+            resigns: 1,
+            quick_flush: true,
+            pre_votes: PreVotes::Granted,
+            expects: WRITES,
+            ..pipelined("a pipeline, two epochs")
+        },
+        Bounds {
+            voters: 3,
+            writes: 1,
+            quick_flush: true,
+            expects: &[CoveragePoint::CommittedWrite],
+            ..pipelined("pipelines of three voters")
         },
     ]
 }
@@ -275,6 +311,8 @@ pub fn caught_by(mutant: Mutant) -> Option<Bounds> {
         Mutant::TwoChanges => {
             Bounds { changes: &[Change::Remove(2), Change::Remove(3)], ..three(mutant.name()) }
         }
+        Mutant::SentCountsAsAcknowledged | Mutant::PipelineAcknowledgesUnflushed => pipelined(mutant.name()),
+        Mutant::GapUnnoticed => Bounds { writes: 5, quick_flush: true, ..pipelined(mutant.name()) },
         Mutant::UnconvertedVoteCounts => Bounds { begin: Begin::ConvertedAndEmpty, ..three(mutant.name()) },
         Mutant::AcceptedEpochIgnored => Bounds { begin: Begin::Converted, ..three(mutant.name()) },
         Mutant::ChangeBeforeOwnEpoch

@@ -39,6 +39,7 @@ impl World {
         let configs = (1..=bounds.nodes()).map(|id| {
             let mut config = node::config(id, bounds.voters);
             clock::set_timeouts(&mut config);
+            config.fetch_window.size = bounds.fetch_window;
             config.conversion = converted::conversion(&bounds, id);
             config
         });
@@ -132,7 +133,11 @@ impl World {
             self.apply(state, Step::Tick { node: id, span: Span::Long });
         }
         for _ in 0..MAX_SCRIPT {
-            let packet = state.network.packets().iter().position(|packet| reaches(packet));
+            // Pipelined messages arrive in order here, so that the search starts with open pipelines.
+            let reaching = state.network.packets().iter().enumerate().filter(|(_, packet)| reaches(packet));
+            let packet = reaching
+                .min_by_key(|(_, packet)| (self.bounds.fetch_window > 1).then(|| packet.requester().1))
+                .map(|(at, _)| at);
             let unflushed = state.nodes().find(|node| node_step::unflushed_batches(node) > 0);
             let paused = state.nodes().find(|node| clock::due(node.quorum.next_tick()) == Some(Span::Short));
             let step = if let Some(packet) = packet {

@@ -33,6 +33,7 @@ fn fetch(cluster: &mut Cluster, at: i32, replica: ReplicaId) -> ErrorCode {
         high_watermark: 0,
         max_wait_ms: 0,
         max_bytes: 1,
+        pipelined: None,
     };
     cluster.send_request(at, Request::Fetch(request));
     match last_response(cluster) {

@@ -82,6 +82,10 @@ fn request(random: &mut Random, log: &VirtualLog, epoch: i32) -> Request {
             high_watermark: long(random, at.offset),
             max_wait_ms: random.draw(),
             max_bytes: random.draw() as u32,
+            pipelined: random.one_in(2).then(|| quorum::message::Pipelined {
+                sequence: random.below(4),
+                interval_ms: random.draw(),
+            }),
         }),
         5 => Request::FetchSnapshot(FetchSnapshotRequest {
             replica: replica(random),
@@ -198,6 +202,7 @@ fn arbitrary_input_never_causes_a_panic() {
         });
         let local = ReplicaId::new(1, Uuid::from_u128(1));
         let mut config = Config::new(local, VoterSet::new(voters));
+        config.fetch_window.size = random.below(4) as usize;
         config.auto_join = random.one_in(2);
         let mut log = VirtualLog::default();
         let start = Start { damaged: random.one_in(10), transplanted: random.one_in(10), ..Start::default() };

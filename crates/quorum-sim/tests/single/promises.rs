@@ -398,6 +398,7 @@ fn a_fetch_with_another_epoch_gets_an_epoch_error() {
         high_watermark: 0,
         max_wait_ms: 0,
         max_bytes: 1,
+        pipelined: None,
     };
     for (requested, error) in [
         (epoch - 1, ErrorCode::FencedLeaderEpoch),
@@ -422,6 +423,7 @@ fn a_fetch_parked_at_a_leader_completes_when_it_stops_leading() {
         high_watermark: end.offset,
         max_wait_ms: 500,
         max_bytes: 1,
+        pipelined: None,
     };
     cluster.send_request(leader, Request::Fetch(request));
     assert!(cluster.responses().is_empty(), "there is no news");

@@ -66,5 +66,6 @@ server_rows! { NETWORK, Kafka, Always, Acts;
     "socket.request.max.bytes", Int, Some("104857600"), AtLeast(1), ReadOnly,
         "The largest request frame that is read, in bytes; a longer one closes its connection.";
     "socket.send.buffer.bytes", Int, Some("262144"), Any, ReadOnly,
-        "The send buffer of client connections, in bytes; -1 leaves it to the operating system.";
+        "The send buffer of incoming connections, in bytes; -1 leaves it to the operating system. Unless it is \
+         set, the operating system sizes the buffers of distant followers.";
 }

@@ -5,6 +5,9 @@ server_rows! { ZOOLOG, Zoolog, WhenSet, Acts;
     "log.dir.ballast.bytes", Long, Some("-1"), AtLeast(-1), ReadOnly,
         "The size of the file `.zoolog_ballast` in each data directory, in bytes. The node truncates it to keep \
          writing znodes when another program fills the disk. -1 means a sixteenth of the file system, at most 32 MiB.";
+    "replica.fetch.pipelining.enable", Boolean, Some("true"), Any, ReadOnly,
+        "Whether this node keeps several fetches in flight to a leader whose round-trip time is about 0.5 ms or more. \
+         It applies to partitions and to the znode log, and lowers write latency at the cost of CPU time.";
     "log.dir.reserved.bytes", Long, Some("-1"), AtLeast(-1), ReadOnly,
         "The free space of a data directory below which produce requests are rejected, in bytes. The rest is for \
          znodes, offset commits and deletion. -1 means 128 MiB plus three znode snapshots, at most an eighth of the \

@@ -107,6 +107,10 @@ pub enum Mutant {
     RecordsUncompared,
     /// Each node relies on its own wall clock.
     OwnClockTrusted,
+    /// A pipelined fetch of a partition acknowledges records that are still in flight.
+    PipelineAcknowledgesAhead,
+    /// A pipelined response starts after its stated read position.
+    PipelineSkipsBatch,
     /// A link omits a batch of its source.
     CopySkipsBatch,
     /// A link applies only a part of a znode transaction.
@@ -123,7 +127,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 46] = [
+    pub const ALL: [Mutant; 48] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
@@ -164,6 +168,8 @@ impl Mutant {
         Mutant::GapsUnchecked,
         Mutant::RecordsUncompared,
         Mutant::OwnClockTrusted,
+        Mutant::PipelineAcknowledgesAhead,
+        Mutant::PipelineSkipsBatch,
         Mutant::CopySkipsBatch,
         Mutant::ZnodeTransactionTorn,
         Mutant::TreeFenceRemoved,
@@ -215,6 +221,8 @@ impl Mutant {
             Mutant::GapsUnchecked => "gaps-unchecked",
             Mutant::RecordsUncompared => "records-uncompared",
             Mutant::OwnClockTrusted => "own-clock-trusted",
+            Mutant::PipelineAcknowledgesAhead => "pipeline-acknowledges-ahead",
+            Mutant::PipelineSkipsBatch => "pipeline-skips-batch",
             Mutant::CopySkipsBatch => "copy-skips-batch",
             Mutant::ZnodeTransactionTorn => "znode-transaction-torn",
             Mutant::TreeFenceRemoved => "tree-fence-removed",
@@ -378,7 +386,32 @@ impl Mutant {
                 (fetch.znode_epochs, fetch.last_znode_batch_crc) = (Vec::new(), -1);
             }
             (Mutant::RecordsUncompared, Request::Fetch(fetch)) => fetch.log_samples.clear(),
+            (Mutant::PipelineAcknowledgesAhead, Request::Fetch(fetch))
+                if fetch.pipelined.sequence > 1 && fetch.session_id != 0 =>
+            {
+                fetch
+                    .topics
+                    .iter_mut()
+                    .flat_map(|topic| &mut topic.partitions)
+                    .for_each(|it| it.fetch_offset += 1);
+            }
             _ => {}
+        }
+    }
+
+    /// Changes a response of another node.
+    pub(super) fn change_peer_response(self, response: &mut Response) {
+        let (Mutant::PipelineSkipsBatch, Response::Fetch(fetch)) = (self, response) else { return };
+        let partitions = fetch
+            .responses
+            .iter_mut()
+            .flat_map(|topic| &mut topic.partitions)
+            .take(fetch.read_positions.len());
+        for records in partitions.filter_map(|partition| partition.records.as_mut()) {
+            let batches: Vec<_> = log::CheckedBatches::new(records.to_bytes()).flatten().collect();
+            if batches.len() > 1 {
+                *records = batches.iter().skip(1).map(log::Batch::to_bytes).collect();
+            }
         }
     }
 
@@ -526,6 +559,7 @@ async fn repeat_old_fetches(broker: std::sync::Arc<broker::Broker>) {
                     takes_files: false,
                     identities: Default::default(),
                     rack_id: "".into(),
+                    pipelined: None,
                     replica: view.brokers.get(&id).map(|it| broker::Replica { id, epoch: it.epoch }),
                     session_id: *session_id,
                     session_epoch,

@@ -117,6 +117,8 @@ struct LineState {
     broken: bool,
     last_out_ms: u64,
     last_back_ms: u64,
+    /// When the last response reached the caller.
+    returned_ms: Option<u64>,
     /// The incarnation that accepted it.
     accepted_by: Option<u64>,
 }
@@ -377,8 +379,13 @@ impl Network {
 
     /// Delivers the result of a call to its caller.
     pub(super) fn finish(&self, call: u64, result: Result<Bytes, Loss>) {
-        let found = self.state.lock().calls.remove(&call);
-        if let Some(call) = found {
+        let mut state = self.state.lock();
+        if let Some(call) = state.calls.remove(&call) {
+            let (Line { from, to, lane, .. }, now_ms) = (call.line, state.now_ms);
+            if let Some(line) = state.lines.get_mut(&(from, to, lane)).filter(|_| result.is_ok()) {
+                line.returned_ms = Some(now_ms);
+            }
+            drop(state);
             // The caller may have given up.
             let _gone = call.reply.send(result);
         }
@@ -429,6 +436,23 @@ impl Network {
         (call, responding)
     }
 
+    /// Waits until a call times out. On a lane for fetches, each earlier response restarts the timeout.
+    async fn until_overdue(&self, call: u64, until: tokio::time::Instant, timeout: Duration) {
+        let remaining = || {
+            let state = self.state.lock();
+            let line =
+                state.calls.get(&call).map(|call| call.line).filter(|line| line.lane.is_for_fetches())?;
+            let returned_ms = state.lines.get(&(line.from, line.to, line.lane))?.returned_ms?;
+            timeout
+                .checked_sub(Duration::from_millis(state.now_ms - returned_ms))
+                .filter(|rest| !rest.is_zero())
+        };
+        tokio::time::sleep_until(until).await;
+        while let Some(rest) = remaining() {
+            tokio::time::sleep(rest).await;
+        }
+    }
+
     /// Handles a call's timeout: closes its connection and fails every call on it.
     fn give_up(&self, call: u64) {
         let mut state = self.state.lock();
@@ -443,16 +467,17 @@ struct CallTimeouts {
     network: Arc<Network>,
     call: u64,
     until: tokio::time::Instant,
+    timeout: Duration,
 }
 
 impl Drop for CallTimeouts {
     fn drop(&mut self) {
-        let (network, call, until) = (self.network.clone(), self.call, self.until);
+        let (network, call, until, timeout) = (self.network.clone(), self.call, self.until, self.timeout);
         let is_open = network.state.lock().calls.contains_key(&call);
         // Without a runtime the simulation is over.
         if let Some(runtime) = tokio::runtime::Handle::try_current().ok().filter(|_| is_open) {
             drop(runtime.spawn(async move {
-                tokio::time::sleep_until(until).await;
+                network.until_overdue(call, until, timeout).await;
                 network.give_up(call);
             }));
         }
@@ -574,6 +599,7 @@ impl Transport for SimPeers {
             network: self.network.clone(),
             call,
             until: tokio::time::Instant::now() + timeout,
+            timeout,
         };
         Box::pin(async move {
             let lost = |reason: &str| CallError::Lost { to: to.clone(), reason: reason.to_owned() };
@@ -583,6 +609,7 @@ impl Transport for SimPeers {
                     Ok(Ok(frame)) => match decode_response(api, version, frame) {
                         Ok((_, mut response)) => {
                             link_mutant.into_iter().for_each(|it| mutants::change_response(it, &mut response));
+                            mutant.into_iter().for_each(|it| it.change_peer_response(&mut response));
                             Ok(response)
                         }
                         Err(error) => Err(lost(&error.to_string())),
@@ -591,7 +618,7 @@ impl Transport for SimPeers {
                     Ok(Err(Loss::Reset)) => Err(lost("the connection was reset")),
                     Err(_) => Err(lost("the connection was closed")),
                 },
-                () = tokio::time::sleep_until(time_limit.until) => {
+                () = time_limit.network.until_overdue(call, time_limit.until, timeout) => {
                     time_limit.network.give_up(call);
                     Err(lost("nothing came in time"))
                 }

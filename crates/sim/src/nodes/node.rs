@@ -159,6 +159,7 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         ("log.index.interval.bytes", "512"),
         ("replica.lag.time.max.ms", "800"),
         ("replica.fetch.wait.max.ms", "100"),
+        ("replica.fetch.pipelining.enable", if parts.settings.pipelines_fetches { "true" } else { "false" }),
         ("replica.fetch.backoff.ms", "50"),
         ("replica.socket.timeout.ms", "600"),
         ("replica.high.watermark.checkpoint.interval.ms", "300"),
@@ -267,6 +268,7 @@ fn ensemble_config(node: usize, nodes: usize, settings: &Settings) -> EnsembleCo
             election_backoff_max_ms: election_ms,
             fetch_timeout_ms: election_ms * 2,
             request_timeout_ms: election_ms * 2,
+            pipelines_fetches: settings.pipelines_fetches,
             ..ClusterConfig::alone()
         },
         ..EnsembleConfig::new(PathBuf::from(DATA), node as i32, Uuid::nil())

@@ -37,6 +37,8 @@ pub(super) struct Settings {
     pub(super) voters: usize,
     /// Whether a second cluster of the same size runs on the node numbers after the first one's.
     pub(super) has_two_clusters: bool,
+    /// The simulated network is slow enough for pipelining, so some seeds disable it to cover plain fetches.
+    pub(super) pipelines_fetches: bool,
     pub(super) tick_ms: u64,
     pub(super) snapshot_every: u64,
     pub(super) segment_bytes: u32,
@@ -172,6 +174,7 @@ impl Plan {
         let settings = Settings {
             voters: if nodes < 5 { 3 } else { 5 },
             has_two_clusters: false,
+            pipelines_fetches: true,
             tick_ms: 200,
             snapshot_every: 100_000,
             segment_bytes: 1 << 20,
@@ -230,6 +233,7 @@ impl Plan {
             // With an even number the last one is an observer: another voter would add nothing.
             voters: nodes - (nodes + 1) % 2,
             has_two_clusters: false,
+            pipelines_fetches: delay_ms.1 > 3,
             tick_ms: rng.between(50, 200),
             snapshot_every: rng.between(20, 400),
             segment_bytes: rng.between(8, 128) as u32 * 1024,

@@ -16,6 +16,8 @@ use base::{Mutex, Workers, World};
 use bytes::Bytes;
 use controller::ClusterLevel;
 use ensemble::{Ensemble, ZnodeTopic};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesOrdered, StreamExt as _};
 use net::{Lane, Peers};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -348,21 +350,32 @@ async fn serve_peer_connection(
     network: Arc<Network>,
 ) {
     let remote = SocketAddr::from(([10, 0, 0, line.from.node as u8], 1));
-    let mut frontend = None;
-    while let Some((call, again, frame)) = requests.recv().await {
-        if frontend.is_none() {
-            frontend = report.lock().frontend.as_ref().map(|frontend| frontend.connect(remote, LISTENER));
-        }
-        let Some(frontend) = &frontend else {
-            network.refuse(&line, call);
-            continue;
-        };
-        let frame = frontend.call(frame).await.map(|chunks| chunks.concat());
-        if frame.is_none() && matches!(line.lane, Lane::Link(_)) {
-            return network.close(&line);
-        }
-        if let Some(frame) = frame.filter(|frame| frame.len() > 4 && !again) {
-            network.respond(&line, call, Bytes::from(frame).slice(4..));
+    let (mut frontend, mut in_flight) =
+        (None, FuturesOrdered::<BoxFuture<'_, (u64, bool, Option<Vec<u8>>)>>::new());
+    loop {
+        tokio::select! {
+            biased;
+            Some((call, again, frame)) = in_flight.next() => {
+                if frame.is_none() && matches!(line.lane, Lane::Link(_)) {
+                    return network.close(&line);
+                }
+                if let Some(frame) = frame.filter(|frame| frame.len() > 4 && !again) {
+                    network.respond(&line, call, Bytes::from(frame).slice(4..));
+                }
+            }
+            // The front end reads on while a follower's fetch waits.
+            Some((call, again, frame)) = requests.recv(), if in_flight.is_empty() || line.lane.is_for_fetches() => {
+                if frontend.is_none() {
+                    frontend = report.lock().frontend.as_ref().map(|it| Arc::new(it.connect(remote, LISTENER)));
+                }
+                match frontend.clone() {
+                    Some(frontend) => in_flight.push_back(Box::pin(async move {
+                        (call, again, frontend.call(frame).await.map(|chunks| chunks.concat()))
+                    })),
+                    None => network.refuse(&line, call),
+                }
+            }
+            else => return,
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Usually one request is in flight. If partitions are added or become fetchable again while it waits, a second request is sent
 //! on the fetcher's other lane, and the leader completes the first immediately. Responses are processed in request order. Memory
-//! is bounded by `replica.fetch.response.max.bytes` per in-flight request.
+//! is bounded by `replica.fetch.response.max.bytes` per in-flight request. A distant leader gets many requests at once: see `pipeline`.
 //!
 //! An unreachable leader and a partition with an error are retried after a backoff that doubles up to `replica.fetch.backoff.ms`.
 //! A new role for the partition ends the backoff. If the leader is not at its first address, the next one is tried. Throttled
@@ -11,6 +11,8 @@
 //! Throttled replicas have a second fetch loop with its own session and connections, so that their large responses do not delay
 //! the in-sync replicas. Invariant: a partition is in one loop. Within a leader epoch it changes loops only between two requests,
 //! so the leader receives its fetch offsets in order.
+mod pipeline;
+
 use super::endpoint::{FetchOptions, LeaderEndpoint, LeaderEvent};
 use super::fetch_timeout::FetchTimeout;
 use super::history_fields::{decode_histories, encode_samples};
@@ -29,6 +31,7 @@ use kafka_wire::messages::FetchResponse;
 use kafka_wire::messages::fetch::{FetchTopic, PartitionData, PartitionSamples};
 use kafka_wire::{Records, Response};
 use net::{CallError, PendingCall};
+use pipeline::Pipelining;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -207,6 +210,7 @@ impl Fetcher {
                 refusals: 0,
                 time_limit: FetchTimeout::default(),
                 write_behind: WriteBehind::new(),
+                pipelining: Pipelining::default(),
             };
             base::spawn(fetch_loop.run())
         });
@@ -298,7 +302,8 @@ impl Drop for Fetcher {
 struct InFlightRequest {
     calling: PendingCall,
     replaced: Replaced,
-    sent_ms: u64,
+    is_pipelined: bool,
+    sent_us: u64,
     /// How long the leader may wait for records before it responds.
     wait_ms: u64,
 }
@@ -318,6 +323,7 @@ struct FetchLoop {
     refusals: u32,
     time_limit: FetchTimeout,
     write_behind: WriteBehind,
+    pipelining: Pipelining,
 }
 
 /// Why a fetch loop restarts its session.
@@ -345,18 +351,21 @@ impl Interruption {
 impl FetchLoop {
     async fn run(mut self) {
         loop {
-            let may_interrupt = self.in_flight.len() == 1 && self.session.is_established();
-            if self.in_flight.is_empty() || (may_interrupt && self.is_urgent()) {
+            if self.in_flight.is_empty() || (self.may_interrupt() && self.is_urgent()) {
+                self.send_fetch();
+            }
+            while self.is_pipelined_fetch_due() {
                 self.send_fetch();
             }
             if let Some(mut reply) = self.next_response().await {
-                self.note_time(reply.as_ref().err());
+                let Some(ended) = self.in_flight.pop_front() else { continue };
+                self.note_time(&ended, &reply);
                 if let Ok(Response::Fetch(response)) = &mut reply
                     && response.responses.iter().any(|topic| topic.partitions.iter().any(is_out_of_range))
                 {
                     Box::pin(look_up_ranges(&*self.endpoint, response)).await;
                 }
-                if let Err(failure) = self.handle_response(reply) {
+                if let Err(failure) = self.handle_response(reply, ended.is_pipelined) {
                     self.recover(&failure).await;
                 }
             }
@@ -367,6 +376,11 @@ impl FetchLoop {
         self.loops.get(self.is_throttled)
     }
 
+    /// Whether a plain request may be sent now, although others are in flight.
+    fn may_interrupt(&self) -> bool {
+        self.is_pipelining() || (self.in_flight.len() == 1 && self.session.is_established())
+    }
+
     fn is_urgent(&self) -> bool {
         let state = self.shared().state.lock();
         let now = self.peer_brokers.now_ms();
@@ -375,8 +389,7 @@ impl FetchLoop {
 
     /// Waits for the oldest response. Returns `None` if another request should be sent first.
     async fn next_response(&mut self) -> Option<Result<Response, CallError>> {
-        let listens =
-            self.in_flight.is_empty() || (self.in_flight.len() == 1 && self.session.is_established());
+        let listens = self.in_flight.is_empty() || self.may_interrupt();
         let resume = self.shared().state.lock().pausing.first().map(|(at, _)| *at);
         let resume =
             resume.map(|at| Duration::from_millis(at.saturating_sub(self.peer_brokers.now_ms()).max(1)));
@@ -411,11 +424,14 @@ impl FetchLoop {
             if self.session.is_established() && self.shared().state.lock().followed.is_empty() {
                 self.endpoint.close_session(delta.session_id, &view);
             }
+            if std::mem::take(&mut self.pipelining.sequence) > 0 {
+                self.in_flight.clear();
+            }
             self.session.restart();
             return;
         }
         let settings = &view.broker_config.replication;
-        let request = FetchRequest {
+        let mut request = FetchRequest {
             max_wait_ms: settings.fetch_wait_max_ms,
             min_bytes: settings.fetch_min_bytes,
             max_bytes: settings.fetch_response_max_bytes,
@@ -428,10 +444,13 @@ impl FetchLoop {
         };
         let wait_ms = u64::from(settings.fetch_wait_max_ms.max(0).unsigned_abs());
         let timeout = Duration::from_millis(self.time_limit.limit_ms(wait_ms, socket_timeout_ms(&view)));
-        let (interrupts, has_session) = (!self.in_flight.is_empty(), self.session.is_established());
+        // The leader reads ahead on the connection of a pipeline.
+        let interrupts = !self.in_flight.is_empty() && !self.is_pipelining();
+        self.pipeline(&mut request, &replaced, &view);
+        let (has_session, is_pipelined, sent_us) =
+            (self.session.is_established(), self.is_pipelining(), self.peer_brokers.now_us());
         let calling = self.endpoint.fetch(request, FetchOptions { timeout, interrupts, has_session }, &view);
-        let sent_ms = self.peer_brokers.now_ms();
-        self.in_flight.push_back(InFlightRequest { calling, replaced, sent_ms, wait_ms });
+        self.in_flight.push_back(InFlightRequest { calling, replaced, is_pipelined, sent_us, wait_ms });
     }
 
     /// Samples of the partitions in a request that the leader has not compared yet.
@@ -448,19 +467,37 @@ impl FetchLoop {
         blocking(|| named.filter_map(sample).collect())
     }
 
-    /// Adapts the fetch timeout after the oldest request has ended.
-    fn note_time(&mut self, error: Option<&CallError>) {
-        let Some(ended) = self.in_flight.pop_front() else { return };
-        match error {
-            None => {
-                let took_ms = self.peer_brokers.now_ms().saturating_sub(ended.sent_ms);
-                self.time_limit.on_response(took_ms, ended.wait_ms);
-                self.endpoint.observe(LeaderEvent::Responded { sent_ms: ended.sent_ms });
+    /// Adapts the fetch timeout and the window after a request has ended.
+    fn note_time(&mut self, ended: &InFlightRequest, reply: &Result<Response, CallError>) {
+        match reply {
+            Ok(Response::Fetch(response)) => {
+                let (now_us, timing, pipelining) =
+                    (self.peer_brokers.now_us(), &response.timing, &mut self.pipelining);
+                let waited_since_us =
+                    std::mem::replace(&mut pipelining.received_us, now_us).max(ended.sent_us);
+                self.time_limit.on_response(now_us.saturating_sub(waited_since_us) / 1_000, ended.wait_ms);
+                if response.error_code == ErrorCode::NONE {
+                    let window = pipelining.round_trip.window();
+                    pipelining.round_trip.record(
+                        ended.sent_us,
+                        now_us,
+                        timing.held_us,
+                        record_bytes(response),
+                    );
+                    pipelining.leader_time_ms = timing.time_ms;
+                    // A smaller window has no room for the acknowledgement of this response.
+                    pipelining.must_end |= pipelining.round_trip.window() < window;
+                }
+                // A pipelined request may have been sent many waits ago.
+                let held_us = if ended.is_pipelined { timing.held_us.max(0).unsigned_abs() } else { 0 };
+                self.endpoint.observe(LeaderEvent::Responded {
+                    sent_ms: (ended.sent_us + held_us).min(now_us) / 1_000,
+                });
             }
-            Some(CallError::Lost { .. }) => {
-                self.time_limit.missed(socket_timeout_ms(&self.peer_brokers.view()));
+            Err(CallError::Lost { .. }) => {
+                self.time_limit.missed(socket_timeout_ms(&self.peer_brokers.view()))
             }
-            Some(_) => {}
+            _ => {}
         }
     }
 
@@ -514,7 +551,11 @@ impl FetchLoop {
     }
 
     /// Handles the response to the oldest in-flight request.
-    fn handle_response(&mut self, reply: Result<Response, CallError>) -> Result<(), Interruption> {
+    fn handle_response(
+        &mut self,
+        reply: Result<Response, CallError>,
+        is_pipelined: bool,
+    ) -> Result<(), Interruption> {
         let Response::Fetch(response) = reply? else { return Err(Interruption::NoFetch) };
         if response.error_code != ErrorCode::NONE {
             return Err(Interruption::Refused(response.error_code));
@@ -523,11 +564,13 @@ impl FetchLoop {
             self.failures = 0;
             self.endpoint.observe(LeaderEvent::Recovered);
         }
-        if self.is_throttled && record_bytes(&response) >= BLOCKING_BYTES_MIN {
-            blocking(|| self.take_partitions(&response));
+        let take = || self.take_partitions(&response, is_pipelined);
+        let is_taken = if self.is_throttled && record_bytes(&response) >= BLOCKING_BYTES_MIN {
+            blocking(take)
         } else {
-            self.take_partitions(&response);
-        }
+            take()
+        };
+        self.pipelining.must_end |= self.is_pipelining() && (!is_taken || response.ends_pipeline);
         if self.is_of_another_node(&response) {
             self.endpoint.try_next_address();
             self.start_over();
@@ -562,13 +605,16 @@ impl FetchLoop {
         true
     }
 
-    fn take_partitions(&self, response: &FetchResponse) {
-        let is_small =
-            response.responses.iter().map(|topic| topic.partitions.len()).sum::<usize>() <= PROBED_MAX;
-        let note = |key, partition: &Partition, requested, error_code, outcome: Result<(), String>| {
+    /// Returns false if a partition has failed or was skipped.
+    fn take_partitions(&self, response: &FetchResponse, is_pipelined: bool) -> bool {
+        let count: usize = response.responses.iter().map(|topic| topic.partitions.len()).sum();
+        let (mut taken, mut read_positions) = (0, response.read_positions.iter());
+        let is_small = count <= PROBED_MAX;
+        let mut note = |key, partition: &Partition, requested, error_code, outcome: Result<(), String>| {
             if let Err(reason) = &outcome {
                 tracing::debug!(%partition, leader = self.leader, reason, "replication of a partition is backing off");
             }
+            taken += usize::from(outcome.is_ok());
             let is_early = is_small && error_code == ErrorCode::UNKNOWN_LEADER_EPOCH;
             let first_pause_ms = if is_early { NEW_LEADER_PAUSE_MS } else { PAUSE_MIN_MS };
             self.shared().state.lock().note(
@@ -583,7 +629,8 @@ impl FetchLoop {
         for topic in &response.responses {
             for data in &topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                let later = self.in_flight.front().map(|later| &later.replaced);
+                let read_at = read_positions.next();
+                let later = self.in_flight.back().map(|later| &later.replaced);
                 let Some(requested) = self.session.requested(&key, later) else { continue };
                 let followed = {
                     let mut state = self.shared().state.lock();
@@ -592,14 +639,19 @@ impl FetchLoop {
                     let followed = followed.filter(|followed| {
                         followed.leader_epoch == requested.leader_epoch && followed.resume_ms.is_none()
                     });
-                    followed.map(|followed| {
+                    followed.and_then(|followed| {
+                        let requested = if is_pipelined {
+                            followed.equivalent_fetch(requested, data, read_at)?
+                        } else {
+                            requested
+                        };
                         if !followed.is_compared {
                             followed.note_comparison(requested, data);
                         }
-                        followed.partition.clone()
+                        Some((followed.partition.clone(), requested))
                     })
                 };
-                let Some(partition) = followed else { continue };
+                let Some((partition, requested)) = followed else { continue };
                 let bytes = data.records.as_ref().map_or(0, Records::len);
                 let throttle = partition.copy_throttle();
                 if throttle.is_some() != self.is_throttled
@@ -647,6 +699,7 @@ impl FetchLoop {
             }
         }
         transfers.into_iter().for_each(|key| self.loops.transfer(key, !self.is_throttled));
+        taken == count
     }
 
     fn touch_all(&self) {
@@ -657,6 +710,7 @@ impl FetchLoop {
 
     /// Resets the session, so that the next request lists all partitions.
     fn start_over(&mut self) {
+        self.pipelining.sequence = 0;
         self.in_flight.clear();
         match self.failures {
             0 => self.touch_all(),

@@ -5,18 +5,24 @@
 //! it notifies the session's waiter of changes. A stale partition is read by the next fetch. A partition is stale if the follower
 //! lists it again, if it changed, or if it was not read to its end.
 //!
-//! Invariants: a session's epoch identifies the only request that may come next. A request that arrives while its predecessor is
+//! Invariants: a session's epoch identifies the only request that may come next. A plain request that arrives while its predecessor is
 //! waiting completes the predecessor immediately. Responses are built in request order. A session belongs to one incarnation of
-//! one broker.
+//! one broker. `pipeline` handles the requests that do not complete their predecessor.
+mod pipeline;
+
 use super::{FetchLimits, Outcome, read_one};
 use crate::ErrorCode;
 use crate::cold_reads::Prefetch;
 use crate::partition::{Reader, Subscription};
 use crate::replication::PeerBrokers;
-use crate::requests::{FetchPartition, FetchReply, FetchRequest, FetchedPartition, Replica, TopicKey};
+use crate::requests::{
+    FetchPartition, FetchReply, FetchRequest, FetchedPartition, FollowerReply, Replica, TopicKey,
+};
 use crate::source::Source;
 use crate::waiters::{Waiter, Woken};
 use base::Mutex;
+use kafka_wire::messages::fetch::{FetchTiming, ReadPosition};
+use pipeline::{Pipeline, Read, ReadAhead};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -38,6 +44,8 @@ const UNREPORTED: (i64, i64) = (-1, -1);
 #[derive(Default)]
 pub(crate) struct ReplicaSessions {
     inner: Mutex<BTreeMap<i32, Arc<Entry>>>,
+    /// Each pipeline holds a reference.
+    pipelines: Arc<()>,
 }
 
 struct Entry {
@@ -54,6 +62,16 @@ struct FetchRound {
     next_epoch: i32,
     /// Notifies the current request that the next one has arrived.
     superseded: Arc<Notify>,
+    /// Set if the newest request was pipelined.
+    pipeline: Option<Arc<Pipeline>>,
+}
+
+impl FetchRound {
+    fn end_pipeline(&mut self) {
+        if let Some(pipeline) = self.pipeline.take() {
+            pipeline.end();
+        }
+    }
 }
 
 /// A session's state for one partition.
@@ -101,6 +119,7 @@ struct Session {
     responded_ms: Option<[u64; 2]>,
     /// The time after which the follower sent its newest request, or 0.
     contact_ms: Arc<AtomicU64>,
+    read_ahead: ReadAhead,
 }
 
 /// A response that is being built.
@@ -109,6 +128,10 @@ struct ResponseBuilder {
     partitions: BTreeMap<usize, FetchedPartition>,
     size: usize,
     is_due: bool,
+    /// For a pipelined request, the reads of `partitions`.
+    reads: Option<BTreeMap<usize, Read>>,
+    /// Whether a new high watermark waits for the next records, so that a write uses only one fetch of the window.
+    defers_high_watermarks: bool,
 }
 
 impl ReplicaSessions {
@@ -122,17 +145,56 @@ impl ReplicaSessions {
         (peer_brokers, now_ms): (&PeerBrokers, u64),
         fresh_id: impl FnMut() -> i32,
     ) -> FetchReply {
-        let refused = |error| FetchReply { error, session_id: 0, partitions: Vec::new() };
-        self.wait_for_previous_request(request.session_id, request.session_epoch).await;
+        let arrived_us = peer_brokers.now_us();
+        let timing = || FetchTiming::between(arrived_us, peer_brokers.now_us());
+        let pipelined = request.pipelined.take();
+        let refused = |error| FetchReply { error, session_id: 0, partitions: Vec::new(), for_follower: None };
+        if pipelined.is_none() {
+            self.wait_for_previous_request(request.session_id, request.session_epoch).await;
+        } else if request.session_epoch == 0 || !request.forgotten.is_empty() {
+            return refused(ErrorCode::INVALID_REQUEST);
+        }
         let (id, entry, superseded) = match request.session_epoch {
             0 => self.open(request.session_id, replica, &limits, now_ms, fresh_id),
             epoch => match self.resume(request.session_id, epoch, replica, now_ms) {
                 Ok((entry, superseded)) => (request.session_id, entry, superseded),
-                Err(error) => return refused(error),
+                Err(error) => {
+                    // This response cannot be sent before those of the pipeline.
+                    let entry = self.inner.lock().get(&request.session_id).cloned();
+                    if let Some(pipeline) = entry.and_then(|entry| entry.turn.lock().pipeline.clone()) {
+                        pipeline.end();
+                    }
+                    return refused(error);
+                }
             },
         };
-        let mut session = entry.session.lock().await;
+        // The lock is granted in the order of the first polls, unless the task has to yield.
+        let locked = tokio::task::unconstrained(entry.session.lock());
+        if let Some(parameters) = pipelined {
+            let pipeline = entry
+                .turn
+                .lock()
+                .pipeline
+                .get_or_insert_with(|| Pipeline::new(self.pipelines.clone()))
+                .clone();
+            pipeline.push(request.partitions, parameters);
+            let mut session = locked.await;
+            session.limits = limits;
+            let (partitions, read_positions) =
+                Box::pin(session.respond_pipelined(&pipeline, &resolve, peer_brokers)).await;
+            let reply =
+                FollowerReply { timing: timing(), read_positions, ends_pipeline: pipeline.has_ended() };
+            return FetchReply {
+                error: ErrorCode::NONE,
+                session_id: id,
+                partitions,
+                for_follower: Some(Box::new(reply)),
+            };
+        }
+        entry.turn.lock().end_pipeline();
+        let mut session = locked.await;
         session.limits = limits;
+        session.rewind();
         for key in std::mem::take(&mut request.forgotten) {
             session.forget(&key);
         }
@@ -152,7 +214,13 @@ impl ReplicaSessions {
             self.inner.lock().remove(&id);
         }
         let session_id = if is_kept && self.inner.lock().contains_key(&id) { id } else { 0 };
-        FetchReply { error: ErrorCode::NONE, session_id, partitions }
+        let for_follower = Some(Box::new(FollowerReply { timing: timing(), ..FollowerReply::default() }));
+        FetchReply { error: ErrorCode::NONE, session_id, partitions, for_follower }
+    }
+
+    #[inline]
+    pub(crate) fn has_pipelines(&self) -> bool {
+        Arc::strong_count(&self.pipelines) > 1
     }
 
     /// Waits for the preceding request if it has not arrived yet. If it never does, this request's epoch is rejected.
@@ -181,12 +249,14 @@ impl ReplicaSessions {
         let entry = Arc::new(Entry {
             replica,
             used_ms: AtomicU64::new(now_ms),
-            turn: Mutex::new(FetchRound { next_epoch: 1, superseded: superseded.clone() }),
+            turn: Mutex::new(FetchRound { next_epoch: 1, superseded: superseded.clone(), pipeline: None }),
             epoch_advanced: Notify::new(),
             session: tokio::sync::Mutex::new(Session::new(limits.clone())),
         });
         let mut inner = self.inner.lock();
-        inner.remove(&old_id);
+        if let Some(old) = inner.remove(&old_id) {
+            old.turn.lock().end_pipeline();
+        }
         inner.retain(|_, entry| {
             let idle_ms = now_ms.saturating_sub(entry.used_ms.load(Ordering::Relaxed));
             idle_ms <= IDLE_MS && (entry.replica.id != replica.id || entry.replica.epoch == replica.epoch)
@@ -244,6 +314,7 @@ impl Session {
             limits,
             responded_ms: None,
             contact_ms: Arc::default(),
+            read_ahead: ReadAhead::default(),
         }
     }
 
@@ -353,13 +424,17 @@ impl Session {
     }
 
     fn read_stale(&mut self, response: &mut ResponseBuilder) {
-        while let Some((_, index)) = self.stale.pop_first() {
+        // The next pipelined response follows at once, so visiting all remaining partitions for each would be wasted.
+        let full_size = if response.reads.is_some() { self.limits.max_bytes / 2 } else { usize::MAX };
+        while response.size <= full_size
+            && let Some((_, index)) = self.stale.pop_first()
+        {
             let place = self.next_place + 1;
             let Some(slot) = self.slots.get_mut(index).and_then(Option::as_mut) else { continue };
             let mark = slot.source.as_ref().ok().map(|source| source.waiters(&self.limits.reader).mark());
             let left = self.limits.max_bytes.saturating_sub(response.size);
             let budget = (left, response.size == 0);
-            let Outcome { result, complete, cut, at_end, is_cold } =
+            let Outcome { result, complete, cut, next_offset, at_end, is_cold } =
                 read_one(&slot.request, &slot.source, budget, &self.limits, slot.fresh, &mut slot.prefetch);
             match (&slot.source, mark) {
                 (Ok(source), Some(mark)) if is_cold => {
@@ -388,8 +463,17 @@ impl Session {
             }
             // After an error, all offsets are sent to the follower again.
             let reported = if result.error == ErrorCode::NONE { now } else { UNREPORTED };
-            response.is_due |= complete || slot.reported != now;
+            let is_deferred = response.defers_high_watermarks && slot.reported.1 == now.1;
             response.size += result.records.len();
+            response.is_due |=
+                complete || (slot.reported != now && !is_deferred) || response.size > full_size;
+            if let Some(reads) = &mut response.reads {
+                let position = ReadPosition {
+                    offset: slot.request.fetch_offset,
+                    last_epoch: slot.request.last_fetched_epoch,
+                };
+                reads.insert(index, Read { position, next_offset, is_cut: cut });
+            }
             slot.reported = reported;
             if !result.records.is_empty() {
                 slot.place = place;
