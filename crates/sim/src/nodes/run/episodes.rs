@@ -137,10 +137,21 @@ impl Simulation {
 
     /// Requires that within this time all partitions accept writes without the node.
     pub(super) fn require_failover(&mut self, node: usize, within_ms: u64) -> Result<(), String> {
+        self.require_failover_of(node, within_ms, &|_| true)
+    }
+
+    /// The same, but only the partitions of the selected topics must have removed the node from their ISR.
+    fn require_failover_of(
+        &mut self,
+        node: usize,
+        within_ms: u64,
+        selects: &dyn Fn(&str) -> bool,
+    ) -> Result<(), String> {
         let has_failed_over = self.wait(within_ms, |simulation| {
-            simulation.ledger.partitions().map(|it| &it.state).all(|state| {
+            simulation.ledger.partitions().all(|partition| {
+                let state = &partition.state;
                 let is_writable = state.leader >= 0 && state.isr.len() >= 2 && state.evidence.elr.is_empty();
-                is_writable && !state.isr.contains(&(node as i32))
+                is_writable && !(selects(&partition.topic) && state.isr.contains(&(node as i32)))
             })
         })?;
         match has_failed_over {
@@ -196,7 +207,9 @@ impl Simulation {
             }
         }
         if is_required && !fills_all {
-            self.require_failover(node, FULL_DISK_FAILOVER_MS)?;
+            // The topics of the coordinators keep writing while the reserve has space.
+            let is_full = |topic: &str| usable == 0 || !controller::view::is_coordinator_topic(topic);
+            self.require_failover_of(node, FULL_DISK_FAILOVER_MS, &is_full)?;
         }
         self.pass_time(&[300, 2_000])?;
         match self.rng.below(3) {
