@@ -47,7 +47,7 @@ const HEADLINE: [Row; 8] = [
     ),
 ];
 /// The additional rows of the performance page.
-const DETAILS: [Row; 18] = [
+const DETAILS: [Row; 19] = [
     (
         "`kafka-producer-perf-test`, 12 partitions, 3 nodes",
         "kafka/java-produce/none/12p/3nodes",
@@ -71,7 +71,12 @@ const DETAILS: [Row; 18] = [
         PER_CPU_SECOND,
     ),
     (
-        "Catch-up from old segments, which Zoolog verifies, 100 partitions, 1 node",
+        "First catch-up from old segments, which Zoolog verifies, 100 partitions, 1 node",
+        "kafka/catch-up-old-once/1KiB/none/acks=1/100p/1node",
+        PER_CPU_SECOND,
+    ),
+    (
+        "Repeated catch-up from old segments, 100 partitions, 1 node",
         "kafka/catch-up-old/1KiB/none/acks=1/100p/1node",
         PER_CPU_SECOND,
     ),

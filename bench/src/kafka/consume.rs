@@ -14,11 +14,26 @@ use crate::figures::Figure;
 use crate::server::{Cluster, Kind};
 use crate::workload::Plan;
 use anyhow::{Context as _, Result};
+use std::time::Duration;
 
 /// The baseline: the same records sent from a file by a minimal `sendfile` loop.
 pub(super) const SENDFILE_PER_CPU_SECOND: &str = "per CPU-second of bare sendfile";
 /// The size of the backlog for catch-up, summed over all nodes.
 const FILLED: u64 = 384 << 20;
+
+/// Longer than Zoolog relies on an earlier verification.
+const VERIFICATION_EXPIRY: Duration = Duration::from_millis(2_100);
+
+/// What a catch-up reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Backlog {
+    /// Batches that the running process has written, repeatedly.
+    Recent,
+    /// Older batches, repeatedly.
+    Old,
+    /// Older batches that no other consumer has just read, once.
+    OldOnce,
+}
 
 /// A load of consumers.
 #[derive(Clone, Copy, Debug)]
@@ -29,9 +44,15 @@ pub(super) struct Consume {
 }
 
 impl Consume {
-    /// Reads the data repeatedly; the first run on a cluster writes it. With `is_old`, Zoolog is then restarted so that it verifies
+    /// Reads the data; the first run on a cluster writes it. For old data, Zoolog is then restarted so that it verifies
     /// the batches. Kafka never verifies them, so it is not restarted and stays warm.
-    pub(super) fn catch_up(&self, cluster: &mut Cluster, plan: &Plan, is_old: bool) -> Result<Vec<Figure>> {
+    pub(super) fn catch_up(
+        &self,
+        cluster: &mut Cluster,
+        plan: &Plan,
+        backlog: Backlog,
+    ) -> Result<Vec<Figure>> {
+        let is_old = backlog != Backlog::Recent;
         let Produce { payload, partitions, batch_bytes, .. } = self.produce;
         let name = format!("catch-up-{}-{:?}-{partitions}-{is_old}", payload.record_bytes, payload.codec);
         let (topic, is_new) = Topic::get_or_create(cluster, &name, partitions)?;
@@ -49,9 +70,14 @@ impl Consume {
         }
         let mut traffic = Traffic::new(Vec::new(), consumers);
         segments::read(&segments::of_leaders(cluster, &topic)?)?;
+        let mut records = u64::MAX;
+        if backlog == Backlog::OldOnce && !plan.is_warm_up {
+            records = topic.total_records(cluster)?;
+            std::thread::sleep(VERIFICATION_EXPIRY);
+        }
         let meter = Meter::start(cluster)?;
         traffic.consume()?;
-        while meter.elapsed(cluster) < plan.seconds {
+        while meter.elapsed(cluster) < plan.seconds && traffic.consumed() < records {
             traffic.turn(TIMEOUT, &mut NoObserver)?;
         }
         let mut figures = meter.throughput(cluster, traffic.consumed())?;

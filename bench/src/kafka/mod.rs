@@ -33,7 +33,7 @@ pub(crate) use topic::broker_count;
 use super::figures::{P99_US, PER_CPU_SECOND, PER_SECOND};
 use super::server::{Kind, Variant};
 use super::workload::{Baseline, State, Workload};
-use consume::{Consume, SENDFILE_PER_CPU_SECOND};
+use consume::{Backlog, Consume, SENDFILE_PER_CPU_SECOND};
 use latency::Latency;
 use log::Codec;
 use payload::{BATCH_BYTES, LARGE, Payload, SMALL};
@@ -110,19 +110,19 @@ fn produces(kind: &str, nodes: usize, produce: Produce) -> Workload {
     })
 }
 
-fn catch_up() -> [Workload; 2] {
-    let consume = Consume { produce: spread(base(LARGE, Codec::None, LEADER)), readers: READERS };
-    let workload = |kind, is_old| {
+fn catch_up() -> [Workload; 3] {
+    let workload = |kind, backlog, readers| {
+        let consume = Consume { produce: spread(base(LARGE, Codec::None, LEADER)), readers };
         let name = name(kind, &consume.produce, SINGLE);
-        Workload::new(name, Kind::Kafka, SINGLE, move |cluster, plan| consume.catch_up(cluster, plan, is_old))
+        Workload::new(name, Kind::Kafka, SINGLE, move |cluster, plan| {
+            consume.catch_up(cluster, plan, backlog)
+        })
     };
+    let old_row = "catch-up from old segments, per CPU-second";
     [
-        workload("catch-up", false).goal(CATCH_UP_ROW, PER_CPU_SECOND, 1.5),
-        workload("catch-up-old", true).goal(
-            "catch-up from old segments, per CPU-second",
-            PER_CPU_SECOND,
-            1.2,
-        ),
+        workload("catch-up", Backlog::Recent, READERS).goal(CATCH_UP_ROW, PER_CPU_SECOND, 1.5),
+        workload("catch-up-old", Backlog::Old, READERS).goal(old_row, PER_CPU_SECOND, 1.2),
+        workload("catch-up-old-once", Backlog::OldOnce, 1).goal(old_row, PER_CPU_SECOND, 1.2),
     ]
 }
 
