@@ -25,7 +25,7 @@ type Responding<'a> = BoxFuture<'a, Result<Vec<Piece>, EncodeError>>;
 /// The next event while requests are in flight.
 enum Step {
     Responded(Result<Vec<Piece>, EncodeError>),
-    Arrived(Option<Arrived>),
+    Arrived(Option<Box<Arrived>>),
     SocketReady,
 }
 
@@ -133,9 +133,9 @@ impl Connection {
                     acceptor.counters.requests.fetch_add(count, Relaxed);
                 }
                 Step::Arrived(Some(arrived)) if accepts(self, &arrived) => {
-                    in_flight.push_back(start(self, arrived))
+                    in_flight.push_back(start(self, *arrived))
                 }
-                Step::Arrived(Some(arrived)) => next = Some(Box::new(arrived)),
+                Step::Arrived(Some(arrived)) => next = Some(arrived),
                 // The peer disconnected or the node is stopping, so pending responses are dropped.
                 Step::Arrived(None) => return Ok(None),
                 Step::SocketReady => {}
@@ -147,13 +147,13 @@ impl Connection {
     async fn next_socket_step(&mut self, reads: bool, writes: bool) -> Result<Step, Fault> {
         if !writes {
             return if reads {
-                self.next_request().await.map(Step::Arrived)
+                Ok(Step::Arrived(self.next_request().await?.map(Box::new)))
             } else {
                 std::future::pending().await
             };
         }
         if reads && let Some(arrived) = self.next_request().now_or_never() {
-            return arrived.map(Step::Arrived);
+            return Ok(Step::Arrived(arrived?.map(Box::new)));
         }
         tokio::select! {
             ready = tokio::time::timeout(self.idle_time_limit(), self.stream.writable()) => ready.map_err(|_| Fault::Idle)??,
