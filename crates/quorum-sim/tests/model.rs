@@ -43,7 +43,7 @@ fn pipelined_fetches() {
 fn bugs_in_pipelined_fetches_are_caught() {
     is_caught(Mutant::SentCountsAsAcknowledged, Invariant::NoLostFlush);
     is_caught(Mutant::PipelineAcknowledgesUnflushed, Invariant::NoLostFlush);
-    is_caught(Mutant::GapUnnoticed, Invariant::LogMatching);
+    breaks(Mutant::GapUnnoticed, &[Invariant::LogMatching, Invariant::NoLostFlush]);
 }
 
 #[test]

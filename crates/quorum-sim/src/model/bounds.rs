@@ -22,6 +22,8 @@ pub enum Begin {
     /// Node 1 leads epoch 1; everything is replicated, flushed and known to be committed, and every other node's fetch
     /// waits at the leader.
     Settled,
+    /// As `Settled`, with one more write that only the followers have flushed. Its acknowledgement has filled their fetch windows.
+    FullWindows,
     /// The start of figure 8 of the Raft paper, reached from [`Begin::Settled`]. Node 1 has appended a client entry that no node
     /// fetched. Node 3 was elected in epoch 2 and has flushed that epoch's first entry, which no node fetched either.
     TwoTails,

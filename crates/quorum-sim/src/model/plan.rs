@@ -45,7 +45,15 @@ const fn two(name: &'static str) -> Bounds {
 
 /// Two voters in one epoch, with two fetches in flight.
 const fn pipelined(name: &'static str) -> Bounds {
-    Bounds { fetch_window: 2, epochs: 1, timeouts: Some(0), writes: 2, expects: PIPELINES, ..two(name) }
+    Bounds {
+        begin: Begin::FullWindows,
+        fetch_window: 2,
+        epochs: 1,
+        timeouts: Some(0),
+        writes: 2,
+        expects: PIPELINES,
+        ..two(name)
+    }
 }
 
 /// The configurations for the crate's own tests, which take less than a minute in a debug build. They are audited, so that the
@@ -173,12 +181,13 @@ fn few_voters() -> Vec<Bounds> {
 
 fn pipelines() -> Vec<Bounds> {
     vec![
-        Bounds { writes: 3, ..pipelined("a pipeline, three writes") },
-        Bounds { fetch_window: 3, ..pipelined("a pipeline of three fetches") },
+        Bounds { begin: Begin::Settled, writes: 3, ..pipelined("a pipeline, three writes") },
+        Bounds { begin: Begin::Settled, fetch_window: 3, ..pipelined("a pipeline of three fetches") },
         Bounds { losses: 1, ..pipelined("a pipeline, a lost message") },
         Bounds { repeats: 1, ..pipelined("a pipeline, a repeated message") },
         Bounds { crashes: 1, ..pipelined("a pipeline, a crash") },
         Bounds {
+            begin: Begin::Settled,
             epochs: 2,
             writes: 1,
             timeouts: Some(2),
@@ -189,6 +198,7 @@ fn pipelines() -> Vec<Bounds> {
             ..pipelined("a pipeline, two epochs")
         },
         Bounds {
+            begin: Begin::Settled,
             voters: 3,
             writes: 1,
             quick_flush: true,
@@ -312,7 +322,9 @@ pub fn caught_by(mutant: Mutant) -> Option<Bounds> {
             Bounds { changes: &[Change::Remove(2), Change::Remove(3)], ..three(mutant.name()) }
         }
         Mutant::SentCountsAsAcknowledged | Mutant::PipelineAcknowledgesUnflushed => pipelined(mutant.name()),
-        Mutant::GapUnnoticed => Bounds { writes: 5, quick_flush: true, ..pipelined(mutant.name()) },
+        Mutant::GapUnnoticed => {
+            Bounds { begin: Begin::Settled, writes: 5, quick_flush: true, ..pipelined(mutant.name()) }
+        }
         Mutant::UnconvertedVoteCounts => Bounds { begin: Begin::ConvertedAndEmpty, ..three(mutant.name()) },
         Mutant::AcceptedEpochIgnored => Bounds { begin: Begin::Converted, ..three(mutant.name()) },
         Mutant::ChangeBeforeOwnEpoch

@@ -109,6 +109,11 @@ impl World {
         match self.bounds.begin {
             Begin::Empty | Begin::Converted | Begin::ConvertedAndEmpty => {}
             Begin::Settled => self.elect(&mut state, 1, |_| true),
+            Begin::FullWindows => {
+                self.elect(&mut state, 1, |_| true);
+                self.apply(&mut state, Step::Write { node: 1 });
+                self.settle(&mut state, |_| true, |id| id != 1);
+            }
             Begin::TwoTails => {
                 self.elect(&mut state, 1, |_| true);
                 self.apply(&mut state, Step::Write { node: 1 });
@@ -132,13 +137,19 @@ impl World {
         if state.nodes[State::place(id)].leads.is_none() {
             self.apply(state, Step::Tick { node: id, span: Span::Long });
         }
+        self.settle(state, reaches, |_| true);
+    }
+
+    /// Delivers the packets that `reaches` allows, and flushes the nodes that `flushes` allows, until nothing is left to do.
+    fn settle(&self, state: &mut State, reaches: impl Fn(&Packet) -> bool, flushes: impl Fn(i32) -> bool) {
         for _ in 0..MAX_SCRIPT {
             // Pipelined messages arrive in order here, so that the search starts with open pipelines.
             let reaching = state.network.packets().iter().enumerate().filter(|(_, packet)| reaches(packet));
             let packet = reaching
                 .min_by_key(|(_, packet)| (self.bounds.fetch_window > 1).then(|| packet.requester().1))
                 .map(|(at, _)| at);
-            let unflushed = state.nodes().find(|node| node_step::unflushed_batches(node) > 0);
+            let unflushed =
+                state.nodes().find(|node| flushes(node.id()) && node_step::unflushed_batches(node) > 0);
             let paused = state.nodes().find(|node| clock::due(node.quorum.next_tick()) == Some(Span::Short));
             let step = if let Some(packet) = packet {
                 Step::Deliver { packet, batches: state.network.packets()[packet].batches() }
