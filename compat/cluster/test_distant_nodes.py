@@ -1,6 +1,7 @@
 """Three nodes with a 20 ms round trip between them, so that followers pipeline their fetches."""
 
 import itertools
+from functools import partial
 
 import pytest
 from confluent_kafka import Producer
@@ -76,13 +77,15 @@ def test_writes_reach_followers_before_earlier_ones_are_acknowledged_and_survive
     admin.create_topics([NewTopic("t", 1, replica_assignment=[[leader, *followers]])])["t"].result(60)
     # Without idempotence, librdkafka keeps requests for one partition in flight on its one connection.
     producer = Producer(distant.client | {"acks": "all", "linger.ms": 0})
-    wait_until(lambda: flows_unacknowledged(distant, leader, "t", lambda it: producer.produce("t", it), lambda: producer.flush(60)), 60)
+    write, finish = partial(producer.produce, "t"), partial(producer.flush, 60)
+    wait_until(lambda: flows_unacknowledged(distant, leader, "t", write, finish), 60)
 
     zk = KazooClient(distant.address(leader, "zk"), timeout=30)
     zk.start(60)
     try:
         zk.create("/a")
-        wait_until(lambda: flows_unacknowledged(distant, leader, "__znodes", lambda it: zk.set_async("/a", it), lambda: zk.get("/a")), 60)
+        write, finish = partial(zk.set_async, "/a"), partial(zk.get, "/a")
+        wait_until(lambda: flows_unacknowledged(distant, leader, "__znodes", write, finish), 60)
         # This is more than the socket buffers hold.
         for result in [zk.set_async("/a", bytes(200_000)) for _ in range(100)]:
             result.get(60)
