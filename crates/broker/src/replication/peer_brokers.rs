@@ -104,7 +104,18 @@ impl PeerBrokers {
         };
         self.selects_by_rack.store(selects, Ordering::Relaxed);
         self.note_departed(&view);
+        self.note_registered(&view);
         self.view.store(view);
+    }
+
+    /// A new registration shows that a broker is alive. No fetcher notices that if the broker has lost its leaderships.
+    fn note_registered(&self, newer: &ClusterView) {
+        let older = self.view.load();
+        for (id, broker) in &newer.brokers {
+            if older.brokers.get(id).is_none_or(|known| known.epoch != broker.epoch) {
+                self.mark_reachable(*id);
+            }
+        }
     }
 
     fn note_departed(&self, newer: &ClusterView) {

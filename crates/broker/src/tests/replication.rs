@@ -426,6 +426,20 @@ async fn a_leader_whose_process_exited_is_presumed_dead_briefly_or_until_it_resp
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_broker_that_registers_again_is_not_presumed_dead_by_its_former_followers() {
+    let mut cluster = TestCluster::start(2, &[]).await;
+    cluster.create(&[1, 2], &[]).await;
+    cluster.produce(1, Acks::All, record("a")).await;
+    cluster.stop_node(1).await;
+    cluster.until("2 has lost its connection", || cluster.broker(2).has_recently_departed(1)).await;
+    cluster.elect(2, &[2]).await;
+    assert!(cluster.broker(2).has_recently_departed(1));
+    cluster.start_node(1).await;
+    cluster.settle().await;
+    assert!(!cluster.broker(2).has_recently_departed(1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_member_that_returns_with_missing_records_leaves_the_isr_until_it_has_caught_up() {
     let mut cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "60000")]).await;
     cluster.create(&[1, 2], &[]).await;
