@@ -418,7 +418,8 @@ async fn a_leader_whose_process_exited_is_presumed_dead_briefly_or_until_it_resp
     cluster.stop_node(1).await;
     cluster.until("2 misses 1", || gone(&cluster, 2)).await;
     assert!(!gone(&cluster, 3), "it had nothing to do with it");
-    cluster.start_node(1).await;
+    // Without a new registration, only a response shows that the broker is alive.
+    cluster.start_node_as_registered(1).await;
     cluster.until("1 is back", || !gone(&cluster, 2)).await;
     cluster.stop_node(1).await;
     cluster.until("2 misses 1", || gone(&cluster, 2)).await;
