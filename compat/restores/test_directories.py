@@ -53,13 +53,11 @@ def test_a_restore_without_a_new_timeline_converges_and_reports_what_it_loses(si
     back_up_in_turn(site)
     site.start_in_order(order, majority, lambda: site.write_znode("after"))
     site.converge()
-    assert site.znodes() >= {"first", "before-1", "after"}
     assert site.records()[-1] == "last"
-    if order[-1] == 3:
-        assert "before-3" not in site.znodes()
-        assert (3, *SET_ASIDE) in site.problems()
-    else:
-        assert site.znodes() >= set(BACKED_UP)
+    set_aside = {number for number, *problem in site.problems() if tuple(problem) == SET_ASIDE}
+    # A late node 3 wins if elections between the backups gave it a higher epoch than the other nodes have reached again.
+    outcomes = [(["before-3"], {3}), (["after"], {1, 2})] if order[-1] == 3 else [([], set())]
+    assert (sorted({*BACKED_UP, "after", "last"} - site.znodes()), set_aside) in outcomes
     assert "before-3" in site.records() or (3, "records_set_aside", "orders-0") in site.problems()
     site.acknowledge()
 
