@@ -57,7 +57,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         return first;
     }
     println!("\n==> sql: the failed tests once more");
-    process::run(python.arg("--last-failed"))?;
+    process::run(python.args(["--last-failed", "-n", "0"]))?;
     println!("FLAKY: the tests above passed only when rerun");
     Ok(())
 }
