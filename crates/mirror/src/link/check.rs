@@ -5,9 +5,9 @@
 use super::{LinkContext, schemas};
 use client::Error;
 use client::kafka::{Call, Kafka, Resource, SourceCluster};
-use controller::ClusterView;
 use controller::link::{Finding, LinkRecord, LinkView, Severity};
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
+use controller::{ClusterLevel, ClusterView};
 use kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use kafka_wire::messages::metadata::MetadataResponseTopic;
 use kafka_wire::messages::{
@@ -122,6 +122,9 @@ pub async fn inspect(
     inspection.topics(&topics).await?;
     inspection.security().await?;
     inspection.settings(&values);
+    if let Some(reason) = required_upgrade(&inspection.source).await? {
+        inspection.add(Severity::Warning, reason);
+    }
     record.copies_coordinators =
         inspection.coordinators(&record.source_cluster_id, poll_offsets, &values).await?;
     inspection.findings.sort_by_key(|finding| finding.severity);
@@ -146,6 +149,20 @@ async fn has_authorizer(source: &Kafka) -> Result<bool, Error> {
         Err(error) if error.is_security_disabled() => Ok(false),
         outcome => optional(outcome).map(|_| true),
     }
+}
+
+/// Why a Zoolog source must be upgraded before a write-back. Version 0.2.0 cannot disable its check for hanging transactions.
+pub(super) async fn required_upgrade(source: &Kafka) -> Result<Option<String>, Error> {
+    let mut nodes =
+        source.levels(&source.cluster_with(&[]).await?).await.map_or_else(Vec::new, |it| it.nodes);
+    nodes.retain(|node| node.level < ClusterLevel::LINKS.0);
+    Ok((!nodes.is_empty()).then(|| {
+        format!(
+            "older nodes of the source ({}) would abort transactions that are written back after a promotion. Upgrade them to \
+             Zoolog 0.3.0 or later",
+            examples(nodes.iter().map(|node| node.id))
+        )
+    }))
 }
 
 /// The transactional IDs that the source lists.

@@ -3,7 +3,7 @@
 //! Invariant: the link's record has the previous value of a key before the source gets the new one, so any driver can restore it.
 use super::fence::until_all_brokers;
 use super::{Driver, Result};
-use crate::link::check::{VERIFICATION_KEY, optional, transactional_ids};
+use crate::link::check::{VERIFICATION_KEY, optional, required_upgrade, transactional_ids};
 use client::Error;
 use client::kafka::{Kafka, Resource, Setting, Source};
 use controller::link::LinkView;
@@ -18,12 +18,14 @@ const DISABLED: &str = "false";
 type Values = BTreeMap<String, Option<String>>;
 
 impl Driver {
-    /// If the source does not permit this, only a source without transactional producers can be written back to.
     pub(super) async fn disable_transaction_checks(&mut self, link: Arc<LinkView>) -> Result<Arc<LinkView>> {
         if !link.writes_back {
             return Ok(link);
         }
         let source = self.source(&link);
+        if let Some(reason) = required_upgrade(&source).await? {
+            return self.require_no_transactions(&link, reason).await;
+        }
         let (link, outcome) = match enabled_checks(&source).await {
             Ok(previous) => {
                 let disabled = previous.keys().map(|key| (key.clone(), Some(DISABLED.to_owned()))).collect();
@@ -42,10 +44,15 @@ impl Driver {
             "transactions cannot be written back unless the source has {VERIFICATION_KEY}=false, and the link cannot ensure \
              that: {refusal}. Allow it DescribeConfigs and AlterConfigs on the source cluster"
         );
-        if !transactional_ids(&source).await?.is_empty() {
+        self.require_no_transactions(&link, reason).await
+    }
+
+    /// A source whose checks stay enabled can be written back to only if it has no transactional producers.
+    async fn require_no_transactions(&mut self, link: &LinkView, reason: String) -> Result<Arc<LinkView>> {
+        if !transactional_ids(&self.source(link)).await?.is_empty() {
             return Err(format!("{reason}, or add --no-write-back").into());
         }
-        self.change(&link, |it| (it.replaced_settings, it.write_back_warning) = (Values::new(), Some(reason)))
+        self.change(link, |it| (it.replaced_settings, it.write_back_warning) = (Values::new(), Some(reason)))
             .await
     }
 }
