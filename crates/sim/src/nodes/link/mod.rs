@@ -179,7 +179,14 @@ impl Simulation {
     ) -> Result<(), String> {
         self.begin_faults();
         self.until(&format!("the link of cluster {cluster} is {state:?}"), |simulation| {
-            let is_done = simulation.request(cluster, request)?.is_some();
+            let mut request = request.clone();
+            // The short timeout lets faults cancel a promotion. On the slowest networks it is too short even without faults.
+            if let LinkRequest::Promote(options) = &mut request
+                && simulation.hosts.now_ms >= simulation.hosts.faults_until_ms
+            {
+                options.pause_timeout_ms *= 2;
+            }
+            let is_done = simulation.request(cluster, &request)?.is_some();
             let response = simulation.last_response.clone();
             let found = simulation.status(cluster)?.map(|status| status.link.state);
             simulation.last_response = format!("{response}, with the status {}", simulation.last_response);
