@@ -28,8 +28,8 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// How long before the oldest end of a copy a transaction must have ended to count as complete. It covers the precision of
-/// the lag and the difference between the clusters' clocks.
-const TORN_MARGIN_MS: i64 = 10_000;
+/// the lag and the difference between the clusters' clocks. No node reports that difference, so the margin is generous.
+const TORN_MARGIN_MS: i64 = 300_000;
 
 /// The data path of one link on one node.
 pub struct DataLink {
