@@ -347,6 +347,10 @@ fn check_first_sequence(
     header: &BatchHeader,
     offset: i64,
 ) -> Result<(), LogError> {
+    // If the log determines the next sequence number, `first` is not needed. It may belong to a delayed duplicate.
+    if entry.is_some_and(|entry| entry.epoch == header.producer_epoch && !entry.batches.is_empty()) {
+        return Ok(());
+    }
     // In version 2 every transaction has its own epoch, and so starts at sequence number 0.
     let is_new = first.is_v2 && entry.is_none_or(|entry| entry.batches.is_empty());
     let expected = if is_new { 0 } else { first.first_sequence };

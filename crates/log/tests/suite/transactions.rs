@@ -135,6 +135,19 @@ fn the_first_batch_must_be_the_lowest_that_requested_verification() {
 }
 
 #[test]
+fn a_delayed_duplicate_does_not_block_the_next_transaction() {
+    let bench = Bench::new();
+    let log = bench.open();
+    append(&log, batch(1, 0, 0, 0), guard(&log, 1, 0, 0, false)).expect("the first transaction");
+    end(&log, 1, true, false);
+    let given = guard(&log, 1, 0, 0, false);
+    assert!(append(&log, batch(1, 0, 0, 0), given).expect("a delayed retry").duplicate);
+    let early = append(&log, batch(1, 0, 2, 0), guard(&log, 1, 0, 2, false));
+    assert!(matches!(early, Err(LogError::OutOfOrderSequence { got: 2, .. })));
+    append(&log, batch(1, 0, 1, 0), guard(&log, 1, 0, 1, false)).expect("the next transaction");
+}
+
+#[test]
 fn a_marker_of_version_2_leaves_the_guard_of_the_next_transaction() {
     let bench = Bench::new();
     let log = bench.open();
