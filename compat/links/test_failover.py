@@ -1,6 +1,7 @@
 """Failover after the source is killed under transactional load, and the fail-back to a Zoolog source."""
 
 from collections import Counter
+from contextlib import closing
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
@@ -9,7 +10,7 @@ from harness import topics
 from links import logs
 from links.clusters import SECONDS
 from links.steps import commit, committed, eventually, write, write_error
-from moving.clients import Worker, records_of
+from moving.clients import Worker
 from transactions import clients as transactions
 
 pytestmark = [pytest.mark.timeout(1200), pytest.mark.long]
@@ -59,7 +60,10 @@ def test_the_source_is_killed_under_transactional_load(cluster, kind, count, opt
     payer = Payer(source.kafka)
     try:
         payer.progress(20)
-        eventually(lambda: len(records_of(standby.kafka, "payments")) >= 60, True)
+        # Twenty commits and six aborts, each with a record and a marker. A consumer might never reach the moving end.
+        with closing(Consumer({"bootstrap.servers": standby.kafka, "group.id": "offsets", "log_level": 0})) as consumer:
+            partitions = [TopicPartition("payments", it) for it in range(PARTITIONS)]
+            eventually(lambda: all(consumer.get_watermark_offsets(it, SECONDS)[1] >= 52 for it in partitions), True)
         source.kill_all()
     finally:
         payer.ending.set()
