@@ -36,7 +36,7 @@ pub use kafka_wire::{ErrorCode, Records};
 pub use listener::PartitionListener;
 pub use log::{Guard, Marker, ProducerEntry};
 pub use partition::{
-    Appended, LinkMode, MirrorError, MirrorPosition, Partition, PartitionRead, ReadOptions, Reader,
+    Appended, ImportError, LinkMode, MirrorPosition, Partition, PartitionRead, ReadOptions, Reader,
     error_code,
 };
 pub use partitions::{HangingCall, HangingCalls, Partitions};

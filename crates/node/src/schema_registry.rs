@@ -1,6 +1,6 @@
 //! Connects the schema registry to the other parts of a node.
 use broker::ErrorCode;
-use mirror::link::{LinkContext, schemas};
+use link::{LinkContext, schemas};
 use net::Peers;
 use registry::{Cluster, Registry};
 use std::sync::Arc;

@@ -9,7 +9,7 @@
 //! - `kafka/` has KRaft metadata and checks of the partitions, which are used in place.
 //! - `timeline.rs` advances Kafka's metadata when a cluster continues from an older state.
 //!
-//! The crates `mirror` and `backup` write a new node's directories with these modules.
+//! The crates `import` and `backup` write a new node's directories with these modules.
 //!
 //! Invariants: a conversion never changes Apache's files. It atomically creates one directory, `__znodes-0`.
 //! Servers with the same history create the same one, and a later history wins the election. The rest of the

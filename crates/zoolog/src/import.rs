@@ -12,7 +12,7 @@ use clap::{ArgGroup, Args};
 use client::kafka::{Kafka, PORT_DEFAULT};
 use client::{Access, parse_servers};
 use config::wiring;
-use mirror::{Mirror, MirrorError, Observer, Progress};
+use import::{ImportError, Mirror, Observer, Progress};
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;
@@ -206,7 +206,7 @@ async fn from_kafka(
 }
 
 /// Copies indefinitely, or until source and target are equal and the import is finished.
-async fn follow(world: &World, mirror: &mut Mirror, finishes: bool) -> Result<Report, MirrorError> {
+async fn follow(world: &World, mirror: &mut Mirror, finishes: bool) -> Result<Report, ImportError> {
     let (mut reported_ms, mut reported) = (world.clock.monotonic_ms(), None);
     loop {
         let progress = match mirror.copy().await {

@@ -37,7 +37,7 @@ pub(crate) async fn run(
         }
     };
     let report =
-        mirror::import_tree(&*world.disk, &mut source, &node::directories_of(settings), progress).await;
+        import::import_tree(&*world.disk, &mut source, &node::directories_of(settings), progress).await;
     source.close().await;
     Ok(report?)
 }

@@ -60,7 +60,7 @@ pub struct MirrorPosition {
 
 /// Why a mirror was not changed.
 #[derive(Debug, thiserror::Error)]
-pub enum MirrorError {
+pub enum ImportError {
     /// The change can be decided again from the current state.
     #[error("the partition's leader, log or link has changed")]
     Outdated,
@@ -166,16 +166,16 @@ impl Partition {
             && self.view().link.as_ref().is_some_and(|link| link.demotions > 0 && link.mirrors(&self.topic))
     }
 
-    fn check_mirror(&self, leadership: &Leadership, at: MirrorPosition) -> Result<(), MirrorError> {
+    fn check_mirror(&self, leadership: &Leadership, at: MirrorPosition) -> Result<(), ImportError> {
         let is_current = self.check_role(leadership, at.leader_epoch, true).is_ok()
             && leadership.terms.link == LinkMode::Mirror
             && self.log.log_end_offset() == at.end_offset;
-        if is_current { Ok(()) } else { Err(MirrorError::Outdated) }
+        if is_current { Ok(()) } else { Err(ImportError::Outdated) }
     }
 
     /// Appends the source's batches with their offsets. A batch keeps its leader epoch, unless that is lower than its
     /// predecessor's, as after a demotion or from a source without epochs.
-    pub fn append_mirrored(&self, at: MirrorPosition, batches: &mut [Batch]) -> Result<(), MirrorError> {
+    pub fn append_mirrored(&self, at: MirrorPosition, batches: &mut [Batch]) -> Result<(), ImportError> {
         self.note_idle_followers();
         let leadership = self.leadership.read();
         self.check_mirror(&leadership, at)?;
@@ -185,7 +185,7 @@ impl Partition {
             batch.set_leader_epoch(epoch);
         }
         if epoch > at.leader_epoch {
-            return Err(MirrorError::EpochAhead(epoch));
+            return Err(ImportError::EpochAhead(epoch));
         }
         let priority = if is_coordinator_topic(&self.topic) { Priority::High } else { Priority::Low };
         let appended = self.append_copies(batches, priority);
@@ -209,7 +209,7 @@ impl Partition {
         offset: i64,
         restart: Option<i64>,
         reason: &str,
-    ) -> Result<(), MirrorError> {
+    ) -> Result<(), ImportError> {
         let mut leadership = self.leadership.write();
         self.check_mirror(&leadership, at)?;
         let truncate = || -> Result<(), LogError> {

@@ -48,7 +48,7 @@ pub(crate) use following::FetchedData;
 use integrity::Integrity;
 use leadership::Leadership;
 pub(crate) use leadership::{FollowerFetch, FollowerState, ReplicaSettings, Role, RoleChange};
-pub use linked::{LinkMode, MirrorError, MirrorPosition};
+pub use linked::{ImportError, LinkMode, MirrorPosition};
 pub(crate) use log::{Guard, Marker};
 pub use reading::{PartitionRead, ReadOptions, Reader};
 pub(crate) use tiered::Restart;

@@ -1,6 +1,6 @@
 //! The changes of a cluster link that affect many partitions, or both tiers of a mirror.
 use super::Partitions;
-use crate::partition::{MirrorError, MirrorPosition, Partition};
+use crate::partition::{ImportError, MirrorPosition, Partition};
 use crate::{Cursor, Fence, tiering};
 use controller::view::ClusterView;
 use log::Notice;
@@ -21,7 +21,7 @@ impl Partitions {
         at: MirrorPosition,
         offset: i64,
         reason: &str,
-    ) -> Result<(), MirrorError> {
+    ) -> Result<(), ImportError> {
         let uploaded_end = partition.tier().map_or(0, |tier| tier.log.load().end_offset());
         if offset >= uploaded_end.max(partition.log_start_offset()) {
             return self.change_mirror(partition, at, offset, None, reason).await;
@@ -36,7 +36,7 @@ impl Partitions {
         partition: &Partition,
         at: MirrorPosition,
         offset: i64,
-    ) -> Result<(), MirrorError> {
+    ) -> Result<(), ImportError> {
         let (log, workers, time_ms) = (partition.log(), self.world.workers, self.world.clock.wall_ms());
         let offsets = offset..log.log_start_offset();
         if offsets.is_empty() {
@@ -52,7 +52,7 @@ impl Partitions {
             let (log, first) = (log.clone(), cursor.position());
             let Some(read) = cursor.read(CHUNK_BYTES).await? else { return Ok(()) };
             let write = workers.blocking(move || log.set_aside_batches(first, &read.bytes, time_ms));
-            write.await.map_err(|_| MirrorError::Outdated)??;
+            write.await.map_err(|_| ImportError::Outdated)??;
         }
     }
 
@@ -63,8 +63,8 @@ impl Partitions {
         at: MirrorPosition,
         offset: i64,
         reason: &str,
-    ) -> Result<(), MirrorError> {
-        tiering::discard(self, partition, at.leader_epoch).await.map_err(|_| MirrorError::Outdated)?;
+    ) -> Result<(), ImportError> {
+        tiering::discard(self, partition, at.leader_epoch).await.map_err(|_| ImportError::Outdated)?;
         self.change_mirror(partition, at, partition.log().log_start_offset(), Some(offset), reason).await
     }
 
@@ -75,10 +75,10 @@ impl Partitions {
         offset: i64,
         restart: Option<i64>,
         reason: &str,
-    ) -> Result<(), MirrorError> {
+    ) -> Result<(), ImportError> {
         let (partition, reason) = (partition.clone(), reason.to_owned());
         let truncate = move || partition.truncate_mirror(at, offset, restart, &reason);
-        self.world.workers.blocking(truncate).await.map_err(|_| MirrorError::Outdated)?
+        self.world.workers.blocking(truncate).await.map_err(|_| ImportError::Outdated)?
     }
 
     /// Raises a mirror's log start offset in both tiers, at most to the high watermark.
@@ -87,16 +87,16 @@ impl Partitions {
         partition: &Arc<Partition>,
         leader_epoch: i32,
         offset: i64,
-    ) -> Result<(), MirrorError> {
-        partition.check_leader(leader_epoch).map_err(|_| MirrorError::Outdated)?;
+    ) -> Result<(), ImportError> {
+        partition.check_leader(leader_epoch).map_err(|_| ImportError::Outdated)?;
         let offset = offset.min(partition.high_watermark());
         if partition.is_tiered() {
             let raised = tiering::delete_records(self, partition, leader_epoch, offset).await;
-            return raised.map_err(|_| MirrorError::Outdated);
+            return raised.map_err(|_| ImportError::Outdated);
         }
         let log = partition.log().clone();
         let deleted = self.world.workers.blocking(move || log.delete_records_before(offset)).await;
-        deleted.map_err(|_| MirrorError::Outdated)?.inspect_err(|error| partition.note_failure(error))?;
+        deleted.map_err(|_| ImportError::Outdated)?.inspect_err(|error| partition.note_failure(error))?;
         partition.wake_waiters();
         Ok(())
     }

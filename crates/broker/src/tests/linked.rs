@@ -1,6 +1,6 @@
 //! The replication of a cluster link's partitions, whose batches have the source's leader epochs.
 use super::cluster::{TestCluster, consumer_fetch, record};
-use crate::{Acks, Cursor, ErrorCode, Fence, Isolation, MirrorError, MirrorPosition, Partition};
+use crate::{Acks, Cursor, ErrorCode, Fence, ImportError, Isolation, MirrorPosition, Partition};
 use controller::link::{LinkState, LinkView};
 use log::Batch;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ fn position(leader: &Partition) -> MirrorPosition {
 }
 
 /// Copies one record for each source epoch.
-fn copy(leader: &Partition, epochs: &[i32]) -> Result<(), MirrorError> {
+fn copy(leader: &Partition, epochs: &[i32]) -> Result<(), ImportError> {
     epochs.iter().try_for_each(|epoch| {
         let mut batch = Batch::parse_one(&record("copied")).unwrap();
         batch.set_base_offset(leader.log().log_end_offset());
@@ -55,7 +55,7 @@ async fn only_the_source_writes_before_a_promotion_and_only_clients_after_it() {
     let cluster = following(&[]).await;
     let leader = replica(&cluster, 1);
     copy(&leader, &[3, 5, 4]).unwrap();
-    assert!(matches!(copy(&leader, &[EPOCH + 1]), Err(MirrorError::EpochAhead(_))));
+    assert!(matches!(copy(&leader, &[EPOCH + 1]), Err(ImportError::EpochAhead(_))));
     assert_eq!(leader.delete_records(0), Err(ErrorCode::POLICY_VIOLATION));
     for (state, error) in [
         (LinkState::Following, ErrorCode::POLICY_VIOLATION),
@@ -66,7 +66,7 @@ async fn only_the_source_writes_before_a_promotion_and_only_clients_after_it() {
         set_state(&cluster, state).await;
         assert_eq!(cluster.produce(1, Acks::All, record("own")).await.error, error);
     }
-    assert!(matches!(copy(&leader, &[5]), Err(MirrorError::Outdated)));
+    assert!(matches!(copy(&leader, &[5]), Err(ImportError::Outdated)));
     assert_eq!(epochs(&replica(&cluster, 2)), [(3, 0), (5, 1), (EPOCH, 3)]);
     assert_eq!(leader.leading_since(), EPOCH);
 }

@@ -3,7 +3,7 @@
 //! - `record` has the states and the payloads of the znodes, `view` reads them and `writes` changes them.
 //! - `request` and `status` have the JSON messages between the CLI, the link's driver and the nodes.
 //!
-//! The crate `mirror` runs the link. Invariant: in every state at most one of the two clusters orders the writes that this
+//! The crate `link` runs the link. Invariant: in every state at most one of the two clusters orders the writes that this
 //! cluster acknowledges.
 mod copied;
 mod record;

@@ -140,7 +140,7 @@ pub trait LinkService: Send + Sync {
     fn node_status(&self) -> NodeStatus;
 }
 
-/// The Kafka front end's part of a link. The crate `mirror` cannot depend on the front end.
+/// The Kafka front end's part of a link. The crate `link` cannot depend on the front end.
 pub trait LinkComponent: Send + Sync {
     /// Completes when the component acts on this state and nothing that the state forbids is still in flight.
     fn confirm<'a>(&'a self, link: &'a LinkView) -> LinkFuture<'a, ()>;

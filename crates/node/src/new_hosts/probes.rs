@@ -4,7 +4,7 @@
 use crate::settings::Settings;
 use client::zookeeper::promotion::FenceReport;
 use futures_util::future::join_all;
-use mirror::Follower;
+use import::Follower;
 use net::Address;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,7 +4,7 @@
 use super::probes::{Findings, OldVoters};
 use client::zookeeper::promotion::{RelayState, Request};
 use ensemble::MigrationStatus;
-use mirror::{Attempt, SourceStatus};
+use import::{Attempt, SourceStatus};
 use tree::Zxid;
 
 /// What the node does/// What the node does.

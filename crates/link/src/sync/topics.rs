@@ -4,7 +4,7 @@
 //! permission caused ends by itself, if the topic ID proves that the topic is still the same.
 use super::configs::{self, SourceConfig, TOPICS_PER_REQUEST};
 use super::{Report, Result, Round, SyncError, TIMEOUT_MS, concurrently};
-use crate::error::check;
+use crate::error_code::check;
 use client::kafka::{Isolation, OffsetSpec};
 use controller::admin::NewTopic;
 use controller::config::ConfigMap;

@@ -3,7 +3,7 @@
 //! Invariants: a copy keeps its records at least as long as its source, whatever the defaults of the two clusters. On a standby, a
 //! change that would remove records takes effect only after a delay, because it may be an accident.
 use super::{Report, Result, Round, TIMEOUT_MS};
-use crate::error::check;
+use crate::error_code::check;
 use client::kafka::Kafka;
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::config::{

@@ -10,6 +10,7 @@ mod context;
 pub mod data;
 pub mod direct;
 mod driver;
+pub mod error_code;
 mod problems;
 pub mod schemas;
 mod service;

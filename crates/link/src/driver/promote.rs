@@ -4,7 +4,7 @@
 //! names a fence before the source gets it, so the next driver can remove it.
 use super::cut::{POLL_INTERVAL, can_keep_transactions, name_of, pause_limit};
 use super::{Driver, Result, SYNC_INTERVAL, fence, listed, require_copying, transaction_checks};
-use crate::link::status;
+use crate::status;
 use client::kafka::{Kafka, check};
 use controller::link::{DirectClient, LinkState, LinkStatus, LinkView, PromoteOptions, SourceFence};
 use controller::view::is_internal_topic;

@@ -1,16 +1,14 @@
-//! Copies a running cluster: once into the data directories of a new node, or continuously through a cluster link.
+//! Copies a running cluster into the data directories of a new node.
 //!
 //! - `kafka/` replicates a Kafka cluster through the client protocol.
-//! - `link/` runs a cluster link inside a node.
 //! - `zookeeper/` follows an Apache ZooKeeper ensemble as an observer, or copies a tree through the client protocol.
 //!
 //! `takeover` provides Apache's formats and writes the directories. Invariant: an import changes no data of the source.
 mod error;
 mod kafka;
-pub mod link;
 mod zookeeper;
 
-pub use error::MirrorError;
+pub use error::ImportError;
 pub use kafka::{Mirror, Progress};
 pub use zookeeper::client_import::import_tree;
 pub use zookeeper::observer::Observer;

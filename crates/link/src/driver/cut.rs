@@ -3,7 +3,7 @@
 //! Invariant: the source's end offsets are read before and after this cluster's. Offsets only rise, so equal results prove that
 //! nothing was committed in between, not even by a timer of the source's coordinators.
 use super::{Driver, Result, listed};
-use crate::link::status;
+use crate::status;
 use client::kafka::Kafka;
 use client::kafka::list_offsets::{self, LATEST, Offsets};
 use controller::link::{LinkState, LinkView, LinkedTopic, PartitionStatus};

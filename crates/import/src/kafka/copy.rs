@@ -1,10 +1,11 @@
 //! The copy of one partition: a log that follows the source as a consumer that sees every batch.
 use super::progress::Progress;
-use crate::error::{MirrorError, Result, check, refused};
+use crate::error::{ImportError, Result, refused};
 use base::World;
 use client::kafka::{Isolation, Kafka, OffsetSpec};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::fetch::{FetchPartition, PartitionData};
+use link::error_code::check;
 use log::checkpoint::Offsets;
 use log::id::random_id;
 use log::{Batch, CheckedBatches, Log, LogDir, TopicPartition};
@@ -172,7 +173,7 @@ impl Copy {
         }
     }
 
-    fn diverged(&self) -> MirrorError {
+    fn diverged(&self) -> ImportError {
         refused(
             self.log.dir(),
             format!(

@@ -5,7 +5,7 @@
 //!
 //! Invariants: no znode of the source is written. The directory is created only if every znode was readable and
 //! none changed during the copy.
-use crate::error::{MirrorError, Result, refused};
+use crate::error::{ImportError, Result, refused};
 use base::Disk;
 use client::zookeeper::{ZooKeeper, child_of};
 use controller::layout;
@@ -52,10 +52,10 @@ pub async fn import_tree(
         copy.verify().await
     };
     let last = copied.await.map_err(|error| match error {
-        MirrorError::Source(client::Error::ZooKeeper { path, code: ErrorCode::NoNode }) => {
+        ImportError::Source(client::Error::ZooKeeper { path, code: ErrorCode::NoNode }) => {
             changed(&target, &path)
         }
-        MirrorError::Source(client::Error::ZooKeeper { path, code: ErrorCode::NoAuth }) => {
+        ImportError::Source(client::Error::ZooKeeper { path, code: ErrorCode::NoAuth }) => {
             refused(&target, format!("the source denies access to {path} (NoAuth)"), AUTHENTICATE)
         }
         error => error,
@@ -78,7 +78,7 @@ pub async fn import_tree(
     Ok(Report { taken: vec![format!("{count} in {}, up to zxid {last}", absolute(&target).display())], left })
 }
 
-fn changed(target: &Path, path: &str) -> MirrorError {
+fn changed(target: &Path, path: &str) -> ImportError {
     refused(target, format!("the source's znode {path} changed during the copy"), STOP_CLIENTS)
 }
 

@@ -5,7 +5,7 @@
 //! allow what neither the old nor the new set allows by an entry.
 use super::configs::{TOPICS_PER_REQUEST, describe};
 use super::{Report, Result, Round, SyncError, TIMEOUT_MS, broker_address};
-use crate::error::check;
+use crate::error_code::check;
 use client::Error;
 use client::kafka::BrokerClient;
 use controller::admin::{AdminError, ConfigResource};
@@ -22,7 +22,7 @@ use takeover::kafka::{OF_GROUP, quota_entity};
 /// The most bytes that the names of one kind of entry may add to the tree. That is enough for about 200,000 ACLs.
 const NAME_BYTES_MAX: usize = 16 << 20;
 /// The name in the temporary ACL that shows whether DENY ACLs apply to the link's principal. That ACL is never copied.
-pub(in crate::link) const PROBE_TOPIC: &str = "__zoolog_link_probe";
+pub(crate) const PROBE_TOPIC: &str = "__zoolog_link_probe";
 pub(super) const ACLS: &str = "acls";
 const QUOTAS: &str = "quotas";
 pub(super) const GROUPS: &str = "group-configs";

@@ -13,7 +13,7 @@ mod resources;
 
 pub use progress::Progress;
 
-use crate::error::{Result, check, refused};
+use crate::error::{Result, refused};
 use base::{CollectBTree as _, World};
 use client::kafka::Kafka;
 use controller::config::BrokerConfig;
@@ -23,6 +23,7 @@ use futures_util::future::join_all;
 use kafka_wire::ApiKey;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest, MetadataResponse};
+use link::error_code::check;
 use log::id::random_id;
 use log::{Checkpoint, Log, LogDir, MetaProperties, TopicPartition};
 use net::Address;
@@ -129,7 +130,7 @@ impl Mirror {
     /// Fetches new records from each leader once. The future may be dropped at any point.
     ///
     /// # Errors
-    /// The source rejects a request, or the disk fails. Call it again after a [retriable](crate::MirrorError::is_retriable) error.
+    /// The source rejects a request, or the disk fails. Call it again after a [retriable](crate::ImportError::is_retriable) error.
     pub async fn copy(&mut self) -> Result<Progress> {
         self.round(WAIT_MS).await
     }

@@ -4,8 +4,8 @@
 //! copied before it.
 use super::cut::POLL_INTERVAL;
 use super::{Result, SOURCE_TIMEOUT};
-use crate::link::LinkContext;
-use crate::link::sync::PROBE_TOPIC;
+use crate::LinkContext;
+use crate::sync::PROBE_TOPIC;
 use client::Error;
 use client::kafka::{Broker, Kafka, check};
 use controller::link::{LinkView, SourceFence, node_address};
@@ -60,7 +60,7 @@ pub(super) async fn set(
                 Some(_) => {
                     topics.iter().map(|name| deny(ResourceType::Topic, name, AclOperation::Write)).collect()
                 }
-                None => crate::link::sync::fence_acls(),
+                None => crate::sync::fence_acls(),
             };
             let (host, port) = node_address(context.controller.node_id());
             match context.local.at(Address { host, port }).acls().await {

@@ -3,7 +3,7 @@
 //! Invariant: the link's record has the previous value of a key before the source gets the new one, so any driver can restore it.
 use super::fence::until_all_brokers;
 use super::{Driver, Result};
-use crate::link::check::{VERIFICATION_KEY, optional, required_upgrade, transactional_ids};
+use crate::check::{VERIFICATION_KEY, optional, required_upgrade, transactional_ids};
 use client::Error;
 use client::kafka::{Kafka, Resource, Setting, Source};
 use controller::link::LinkView;

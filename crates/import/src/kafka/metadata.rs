@@ -3,13 +3,14 @@
 //! Invariants: anything that the source does not return or that is unsupported here is reported. No topic gets a shorter
 //! retention than it had.
 use super::resources::ResourceImport;
-use crate::error::{MirrorError, Result, check};
+use crate::error::{ImportError, Result};
 use base::CollectBTree as _;
 use client::Error;
 use client::kafka::{Kafka, Resource, Setting, Source};
 use controller::config::{BrokerConfig, ConfigMap, validate_topic_config};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{DescribeAclsRequest, DescribeClientQuotasRequest};
+use link::error_code::check;
 use std::collections::BTreeSet;
 use takeover::examples;
 use takeover::kafka::{Cluster, acl_binding, quota_entity};
@@ -43,7 +44,7 @@ pub(super) async fn fetch(
             if !OF_REPLICAS.contains(&&*key) && validate_topic_config(broker, &alone).is_ok() {
                 cluster.set(format!("topics/{topic}"), key, Some(value));
             } else if RETENTION_KEYS.contains(&&*key) {
-                return Err(MirrorError::from(Error::Settings(format!(
+                return Err(ImportError::from(Error::Settings(format!(
                     "{key}={value} of the topic {topic} is not supported; change it"
                 ))));
             } else if (&*key, &*value) != ("min.insync.replicas", "1") {

@@ -3,7 +3,7 @@
 //! Invariants: no request goes to the source. What a step changes is stored in the report before the step, so that a driver that
 //! repeats it still reports everything.
 use super::{Driver, NO_LINK, Result, require};
-use crate::link::{LinkRuntime, data, status};
+use crate::{LinkRuntime, data, status};
 use controller::ClusterView;
 use controller::link::{FailoverReport, LinkState, LinkView, NodeRequest};
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A number that changes with every partition leader election.
-pub(in crate::link) fn leader_epoch_sum(view: &ClusterView) -> i64 {
+pub(crate) fn leader_epoch_sum(view: &ClusterView) -> i64 {
     view.topics.values().flat_map(|topic| &topic.partitions).map(|it| i64::from(it.leader_epoch)).sum()
 }
 
@@ -45,7 +45,7 @@ fn require_copy(link: &LinkView) -> Result<()> {
 
 impl LinkRuntime {
     /// What a failover would do now.
-    pub(in crate::link) async fn preview_failover(&self) -> Result<FailoverReport> {
+    pub(crate) async fn preview_failover(&self) -> Result<FailoverReport> {
         let link = self.context.controller.view().link.clone().ok_or(NO_LINK)?;
         require_copy(&link)?;
         let missing = self.missing_data(&link).await;

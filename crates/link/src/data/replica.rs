@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use uuid::Uuid;
 
 /// A complete copy reports no lag if the source confirmed that within this time, which covers two idle fetches.
-pub(in crate::link) const CONFIRMED_MS: i64 = 2_000;
+pub(crate) const CONFIRMED_MS: i64 = 2_000;
 /// The backoff of a partition after a transient error.
 const RETRY_BACKOFF_MS: i64 = 100;
 /// How often a stopped partition is checked again, and how long a transient error lasts before it is reported.
@@ -118,10 +118,10 @@ impl From<ErrorCode> for Problem {
     }
 }
 
-impl From<broker::MirrorError> for Problem {
-    fn from(error: broker::MirrorError) -> Problem {
+impl From<broker::ImportError> for Problem {
+    fn from(error: broker::ImportError) -> Problem {
         match error {
-            broker::MirrorError::Outdated | broker::MirrorError::EpochAhead(_) => {
+            broker::ImportError::Outdated | broker::ImportError::EpochAhead(_) => {
                 Problem::Transient(error.to_string())
             }
             _ => Problem::Stopped(error.to_string()),

@@ -2,7 +2,7 @@
 //!
 //! Invariants: a refused start changes nothing. Nothing is copied or set aside until every node refuses local writes.
 use super::{Driver, Result, SOURCE_TIMEOUT, check_throttle, listed};
-use crate::link::LinkRuntime;
+use crate::LinkRuntime;
 use client::kafka::{Cluster, Isolation, Kafka, OffsetSpec, PORT_DEFAULT};
 use controller::link::{Finding, LinkRecord, LinkState, LinkView, Severity, StartOptions};
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
@@ -15,7 +15,7 @@ const DELETE_DELAY_DEFAULT_MS: u64 = 3_600_000;
 
 impl LinkRuntime {
     /// Everything that would prevent or limit a link with these options.
-    pub(in crate::link) async fn check(&self, options: &StartOptions) -> Vec<Finding> {
+    pub(crate) async fn check(&self, options: &StartOptions) -> Vec<Finding> {
         let mut findings = Vec::new();
         if let Err(error) = self.plan(options, &mut findings).await {
             findings.insert(0, Finding { severity: Severity::Error, message: error.to_string() });
@@ -51,14 +51,12 @@ impl LinkRuntime {
             )
             .into());
         }
-        *findings =
-            crate::link::check::inspect(&self.context, &pool, &mut record, options.poll_offsets).await?;
+        *findings = crate::check::inspect(&self.context, &pool, &mut record, options.poll_offsets).await?;
         check_source_link(&source, &own_id).await?;
         self.check_local_topics(&record, &cluster).await?;
         record.follows_tree = !options.no_tree && self.tree.probe(&source).await?;
         if record.follows_tree {
-            let message =
-                format!("{}. A link with --no-tree can be demoted", crate::link::check::NO_TREE_DEMOTION);
+            let message = format!("{}. A link with --no-tree can be demoted", crate::check::NO_TREE_DEMOTION);
             findings.push(Finding { severity: Severity::Info, message });
         }
         if record.follows_tree && !options.failback && self.tree.has_own_znodes() {

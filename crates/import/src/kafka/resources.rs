@@ -1,7 +1,6 @@
 //! The source's dynamic broker and group configuration, client metrics subscriptions, SCRAM users and delegation tokens.
 //!
 //! Invariant: each of them is copied or listed in the report, and so is each request for them that the source rejects.
-use crate::error::check;
 use client::Error;
 use client::kafka::{Kafka, Resource, Source};
 use controller::config::{AlteredResource, BrokerConfig, ConfigMap, replace_all};
@@ -12,6 +11,7 @@ use kafka_wire::messages::{
     DescribeUserScramCredentialsRequest, ListConfigResourcesRequest,
 };
 use kafka_wire::{ApiKey, ErrorCode};
+use link::error_code::check;
 use takeover::counted;
 use takeover::kafka::{Cluster, OF_CLIENT_METRICS, OF_GROUP};
 
