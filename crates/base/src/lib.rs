@@ -12,6 +12,7 @@ mod fd_cache;
 mod file_lock;
 mod histogram;
 pub mod lock;
+pub mod marks;
 mod meters;
 pub mod page_cache;
 mod pipeline;

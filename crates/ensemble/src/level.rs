@@ -36,8 +36,10 @@ impl ClusterLevel {
     pub const LINKS: ClusterLevel = ClusterLevel(4);
     /// Version 0.3.0: distant followers keep several fetches in flight. An older leader would send the same records for each.
     pub const PIPELINED_FETCHES: ClusterLevel = ClusterLevel(4);
+    /// Version 0.4.0: links that are verified and can be changed. An older node would drop their new fields when it changes the link.
+    pub const VERIFIED_LINKS: ClusterLevel = ClusterLevel(5);
     /// The highest level that this program supports.
-    pub const LATEST: ClusterLevel = ClusterLevel::TIMELINES;
+    pub const LATEST: ClusterLevel = ClusterLevel::VERIFIED_LINKS;
 
     /// Checks that a cluster at this level may use a feature. `features` is a plural, such as "Transactions".
     ///

@@ -1,0 +1,30 @@
+//! Coverage marks: they show which rare branches a simulator has reached.
+//!
+//! A build without debug assertions records nothing.
+use std::collections::BTreeSet;
+use std::sync::{LazyLock, Once};
+
+use crate::Mutex;
+
+static REACHED: LazyLock<Mutex<BTreeSet<&'static str>>> = LazyLock::new(|| Mutex::new(BTreeSet::new()));
+
+/// Records that a rare branch was reached. The name is a literal of the form `"crate.what_happened"`.
+#[macro_export]
+macro_rules! mark {
+    ($name:literal) => {
+        if cfg!(debug_assertions) {
+            static FIRST: ::std::sync::Once = ::std::sync::Once::new();
+            $crate::marks::record(&FIRST, $name);
+        }
+    };
+}
+
+#[doc(hidden)]
+pub fn record(first: &Once, name: &'static str) {
+    first.call_once(|| _ = REACHED.lock().insert(name));
+}
+
+/// The marks that this process has reached.
+pub fn reached() -> BTreeSet<&'static str> {
+    REACHED.lock().clone()
+}
