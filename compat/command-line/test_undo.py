@@ -2,11 +2,14 @@
 
 import json
 import re
+import threading
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
 from kazoo.client import KazooClient
+from kazoo.exceptions import NoNodeError
 from kazoo.security import make_digest_acl
 
 from harness.cluster import Cluster
@@ -59,6 +62,43 @@ def test_the_accident_is_undone_and_not_the_application(app: KazooClient, zoolog
     app.set("/shop/stock", b"wrong")
     zoolog("undo", "/shop/stock", "--last", "update", "--yes")
     assert app.get("/shop/stock")[0] == b"17"
+
+
+def test_rm_deletes_what_was_created_after_it_listed_the_subtree(app: KazooClient, zoolog: Zoolog) -> None:
+    enqueue(app, "/live/queue", 3)
+    for number in range(3):
+        app.create(f"/live/zone/{number}", makepath=True)
+    stopped = threading.Event()
+
+    def produce() -> None:
+        with suppress(NoNodeError):
+            while not stopped.is_set():
+                app.create("/live/queue/item-", sequence=True)
+
+    producer = threading.Thread(target=produce)
+    producer.start()
+    try:
+        done = zoolog.run("rm", "-r", "--yes", "/live", code=None)
+    finally:
+        stopped.set()
+        producer.join()
+    if done.returncode == 0:
+        assert not app.exists("/live")
+    else:
+        assert b"clients keep creating children of /live/queue, so" in done.stderr
+        assert app.get_children("/live") == ["queue"]
+
+
+def test_a_search_of_the_descendants_lists_the_sessions(app: KazooClient, zoolog: Zoolog) -> None:
+    app.create("/jobs/conf", b"settings", makepath=True)
+    app.create("/jobs/finished")
+    zoolog("rm", "--yes", "/jobs/conf")
+    app.delete("/jobs/finished")
+    undo = ("undo", "/jobs", "-r", "--last", "delete", "--yes")
+    consumer, operator = re.findall(r"^  session (0x\w+): 1 change", zoolog.fails(1, *undo), re.MULTILINE)
+    assert int(consumer, 16) == app.client_id[0] % 2**64
+    zoolog(*undo, "--session", operator)
+    assert app.get_children("/jobs") == ["conf"]
 
 
 def test_a_recreated_queue_does_not_jam(app: KazooClient, zoolog: Zoolog) -> None:

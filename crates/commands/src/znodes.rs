@@ -16,6 +16,8 @@ use std::io::Read as _;
 const DATA_BYTES_MAX: u64 = 100 << 20;
 /// The number of znodes queried or deleted between two progress updates.
 const CHUNK_ZNODES: usize = 1024;
+/// How often a recursive deletion lists the subtree while clients create znodes in it.
+const DELETION_ROUNDS_MAX: usize = 100;
 
 /// Reads a path. A slash at its end, as completion leaves one, means nothing.
 pub(crate) fn parse_path(text: &str) -> Result<String, &'static str> {
@@ -390,10 +392,15 @@ impl Rm {
         let session = context.zookeeper().await?;
         descendants.resize(self.paths.len(), Vec::new());
         for (path, descendants) in self.paths.into_iter().zip(descendants) {
-            let count = delete_all(session, descendants).await?;
-            for deleted in session.delete(std::slice::from_ref(&path), self.if_version).await? {
-                deleted?;
-            }
+            let count = match self.recursive {
+                true => delete_subtree(session, &path, descendants).await?,
+                false => {
+                    for deleted in session.delete(std::slice::from_ref(&path), self.if_version).await? {
+                        deleted?;
+                    }
+                    0
+                }
+            };
             let more = if count > 0 { format!(" and {count} below it") } else { String::new() };
             out.done(&format!("Deleted {path}{more}"), &json!({"path": path, "deleted": count + 1}))?;
         }
@@ -401,19 +408,54 @@ impl Rm {
     }
 }
 
-/// Deletes children before their parents, and gives how many.
-async fn delete_all(session: &mut ZooKeeper, mut paths: Vec<String>) -> Result<usize, Failure> {
-    paths.reverse();
-    let (mut progress, mut count) = (Progress::new(true), 0);
-    for chunk in paths.chunks(CHUNK_ZNODES) {
-        let results = session.delete(chunk, None).await?;
-        count += results.iter().filter(|result| result.is_ok()).count();
-        if let Some(error) = results.into_iter().filter_map(Result::err).find(|error| !error.is_missing()) {
-            return Err(Failure::Failed(format!("{error}; deleted znodes: {count}")));
+/// Deletes a znode and its descendants, including those that clients create meanwhile. Returns the number of descendants.
+async fn delete_subtree(
+    session: &mut ZooKeeper,
+    root: &str,
+    mut paths: Vec<String>,
+) -> Result<usize, Failure> {
+    let (mut progress, mut count, mut busy) = (Progress::new(true), 0, Vec::<String>::new());
+    for round in 0..DELETION_ROUNDS_MAX {
+        if round > 0 {
+            paths = match below(session, root, true).await {
+                Err(Failure::Missing(_)) => return Ok(count),
+                found => found?.0,
+            };
         }
-        progress.show(|| format!("deleted {count} of {}", paths.len()));
+        let total = count + paths.len();
+        // Children before their parents.
+        paths.reverse();
+        paths.push(root.to_owned());
+        busy.clear();
+        for chunk in paths.chunks(CHUNK_ZNODES) {
+            let mut failure = None;
+            for (path, result) in chunk.iter().zip(session.delete(chunk, None).await?) {
+                match result {
+                    Ok(()) if path == root => return Ok(count),
+                    Ok(()) => count += 1,
+                    Err(client::Error::ZooKeeper { code: jute::ErrorCode::NotEmpty, .. }) => {
+                        busy.push(path.clone())
+                    }
+                    Err(error) if error.is_missing() && (path != root || count > 0) => {}
+                    Err(error) if path == root && failure.is_none() => return Err(error.into()),
+                    Err(error) => failure = failure.or(Some(error)),
+                }
+            }
+            if let Some(error) = failure {
+                return Err(Failure::Failed(format!("{error}; deleted znodes: {count}. {root} remains")));
+            }
+            progress.show(|| format!("deleted {count} of {total}"));
+        }
     }
-    Ok(count)
+    // Each follows its descendants.
+    let is_parent = |index: usize| index > 0 && busy[index - 1].starts_with(&format!("{}/", busy[index]));
+    let deepest: Vec<&str> =
+        (0..busy.len()).filter(|index| !is_parent(*index)).map(|index| &*busy[index]).take(10).collect();
+    Err(Failure::Failed(format!(
+        "clients keep creating children of {}, so those znodes and their ancestors up to {root} remain; deleted znodes: \
+         {count}. Stop the clients and repeat the command",
+        deepest.join(", ")
+    )))
 }
 
 #[cfg(test)]

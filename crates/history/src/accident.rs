@@ -10,12 +10,16 @@ use crate::replay::is_within;
 use ensemble::TxnInfo;
 use jute::history::{Accident, AccidentKind, Point};
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use tree::{Change, SessionId, Txn, Zxid};
 
 /// The longest pause within a recursive deletion. It allows for a leader election.
 const PAUSE_MS: i64 = 5_000;
 /// For how long before a deletion other deletions in the subtree are reported.
 const NEARBY_MS: i64 = 60_000;
+
+/// How many sessions an error lists.
+const LISTED_SESSIONS_MAX: usize = 20;
 
 /// Transactions of one session.
 #[derive(Clone, Copy)]
@@ -25,6 +29,8 @@ pub(crate) struct Series {
     /// `None` stands for all writers without a session.
     session: Option<SessionId>,
     kind: AccidentKind,
+    /// Whether the transaction that the search found deletes the znode itself, and not only a descendant.
+    deletes_named_znode: bool,
     /// See [`jute::history::Summary`].
     pub(crate) has_earlier_deletions: bool,
     /// Whether it may have begun before the retained history.
@@ -39,6 +45,7 @@ impl Series {
             last: info,
             session: txn.session,
             kind,
+            deletes_named_znode: false,
             has_earlier_deletions: false,
             may_be_truncated: false,
         }
@@ -74,6 +81,10 @@ pub(crate) fn find(
     require_past(&query.log, accident.until, now_ms)?;
     let until = resolve(&query.log, accident.until, now_ms, 0)?.min(query.to);
     let last = find_last(query, accident, until)?.ok_or_else(|| not_found(query, accident))?;
+    let is_chosen = query.session.is_some() || matches!(accident.until, Point::Zxid(_));
+    if accident.recursive && !is_chosen && !last.deletes_named_znode {
+        require_one_session(query, accident, until)?;
+    }
     if accident.kind == AccidentKind::Update {
         return Ok(last);
     }
@@ -96,6 +107,38 @@ pub(crate) fn find(
         }
         reach_ms = reach_ms.saturating_mul(4);
     }
+}
+
+/// Fails with a list if several sessions have made this kind of change in the subtree. The last change is then often an
+/// application's ordinary work, and not the accident.
+fn require_one_session(query: &Query<'_>, accident: &Accident, until: Zxid) -> Result<(), Error> {
+    let is_named = |path: &str| is_within(path, &accident.path);
+    let mut sessions: BTreeMap<Option<SessionId>, (TxnInfo, usize)> = BTreeMap::new();
+    query.log.read_transactions::<Error>(query.from, until, is_named, |txn| {
+        if let count @ 1.. = changes(txn, accident.kind).filter(|path| is_named(path)).count() {
+            let earlier = sessions.get(&txn.session).map_or(0, |(_, count)| *count);
+            sessions.insert(txn.session, (txn.into(), earlier + count));
+        }
+        Ok(())
+    })?;
+    if sessions.len() < 2 {
+        return Ok(());
+    }
+    let mut sessions: Vec<(TxnInfo, usize)> = sessions.into_values().collect();
+    sessions.sort_unstable_by_key(|(last, _)| std::cmp::Reverse(last.zxid));
+    let (kind, count) = (accident.kind.name(), sessions.len());
+    let mut lines = vec![format!(
+        "the last {kind} in this subtree may not be the accident, because {count} sessions have made one. Choose with \
+         --session ID or --until ZXID; `zoolog history` shows the changes"
+    )];
+    lines.extend(sessions.iter().take(LISTED_SESSIONS_MAX).map(|(last, count)| {
+        let session = last.session.map_or("no session".to_owned(), |id| format!("session {:#x}", id.0));
+        format!("  {session}: {count} change(s), the last at {}, zxid {}", utc(last.time_ms), last.zxid)
+    }));
+    if let more @ 1.. = count.saturating_sub(LISTED_SESSIONS_MAX) {
+        lines.push(format!("  and {more} earlier ones; --until TIME lists those"));
+    }
+    Err(Error::Invalid(lines.join("\n")))
 }
 
 fn not_found(query: &Query<'_>, accident: &Accident) -> Error {
@@ -121,7 +164,9 @@ fn find_last(query: &Query<'_>, accident: &Accident, mut to: Zxid) -> Result<Opt
         let after = query.log.snapshot_zxid(Zxid(to.0 - 1)).max(query.from);
         query.log.read_transactions::<Error>(after, to, is_named, |txn| {
             if query.selects(txn) && changes(txn, accident.kind).any(is_named) {
-                found = Some(Series::of(txn, accident.kind));
+                let deletes_named_znode = accident.kind == AccidentKind::Delete
+                    && changes(txn, accident.kind).any(|path| path == &*accident.path);
+                found = Some(Series { deletes_named_znode, ..Series::of(txn, accident.kind) });
             }
             Ok(())
         })?;

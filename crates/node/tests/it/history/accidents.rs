@@ -49,6 +49,38 @@ async fn the_last_deletion_is_undone_after_the_application_has_recreated_the_par
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_search_of_the_descendants_needs_a_choice_between_sessions() {
+    let node = node().await;
+    let (consumer, operator) = (&mut node.client().await, &mut node.client().await);
+    create_all(operator, &["/b", "/b/conf", "/b/queue"]).await;
+    let jobs = create_items(consumer, "/b/queue", 3).await;
+    let search = |kind| {
+        let mut request = undo_last(kind, "/b");
+        request.accident.as_mut().unwrap().recursive = true;
+        request
+    };
+    operator.set("/b/conf", b"bad").await;
+    delete_all(operator, &["/b/conf"]).await;
+    assert_eq!(list(operator, search(AccidentKind::Delete)).await, ["create /b/conf"]);
+    consumer.set("/b/queue", b"progress").await;
+    delete_with(consumer, &jobs[..2], &[]).await;
+
+    let (of_consumer, of_operator) = (consumer.session.session_id, operator.session.session_id);
+    for (kind, consumer_changes) in [(AccidentKind::Delete, 2), (AccidentKind::Update, 1)] {
+        let refused = try_call(operator, HistoryRequest { apply: true, ..search(kind) }).await;
+        assert_eq!(refused.err, ErrorCode::BadArguments.code());
+        for (session, changes) in [(of_consumer, consumer_changes), (of_operator, 1)] {
+            assert!(
+                refused.message.contains(&format!("session {session:#x}: {changes} change")),
+                "{refused:?}"
+            );
+        }
+    }
+    let chosen = HistoryRequest { session: of_operator, ..search(AccidentKind::Delete) };
+    assert_eq!(list(operator, chosen).await, ["create /b/conf"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_last_update_is_undone_with_a_new_version() {
     let node = node().await;
     let (app, operator) = (&mut node.client().await, &mut node.client().await);
