@@ -30,7 +30,7 @@ from released.releases import RELEASES
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 LEVELS = {commit: it.level for commit, it in RELEASES.items()}
-LATEST = 4
+LATEST = 5
 COORDINATOR_NOT_AVAILABLE = 15
 SETTINGS = {
     "offsets.topic.num.partitions": 3,

@@ -131,7 +131,7 @@ def test_tiering_is_refused_until_the_upgrade_ends(bucket: Bucket) -> None:
             cluster.create(topic="new")
         assert bucket.objects(".meta") == []
         upgrade(3)
-        wait_until(lambda: "\nzoolog_cluster_level 4\n" in cluster.http("/metrics"), WAIT, every=0.2)
+        wait_until(lambda: "\nzoolog_cluster_level 5\n" in cluster.http("/metrics"), WAIT, every=0.2)
         cluster.console("setting/set", 1, "admin", 200, **enable)
         cluster.wait_tiered(40)
         assert read(cluster.consumer()) == list(range(50))
