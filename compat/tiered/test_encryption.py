@@ -54,6 +54,19 @@ def test_a_restore_needs_the_right_key_even_with_allow_missing(bucket: Bucket, t
         assert Zoolog(ZOOLOG_ZK=cluster.zk)("get", "/second").strip() == "password of /second"
 
 
+def test_a_broker_with_another_key_is_reported_and_writes_no_backup(bucket: Bucket, tmp_path: Path) -> None:
+    kept = key_file(tmp_path / "kept")
+    with TieredCluster(bucket, 1, {INTERVAL: 100, KEY_FILE: kept}) as cluster:
+        write_secret(cluster, bucket, "/first")
+        restart(cluster, 1, key_file(tmp_path / "other"))
+        wait_problem(cluster, "has the new key .* but not the cluster's current key")
+        keys = cluster.zoolog.json("bucket", "keys")
+        assert [(key["position"], key["current"], key["backups"] > 0) for key in keys] == [(1, False, False), (None, True, True)]
+        destroy(cluster)
+        cluster.nodes[1].settings[KEY_FILE] = kept
+        restore(cluster.nodes[1], "--dry-run")
+
+
 def test_with_a_key_an_unencrypted_backup_needs_a_flag(bucket: Bucket, tmp_path: Path) -> None:
     with TieredCluster(bucket, 1, {INTERVAL: 100}) as cluster:
         node = cluster.nodes[1]

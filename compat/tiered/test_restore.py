@@ -376,7 +376,6 @@ def test_missing_and_corrupt_objects_are_reported_and_need_consent(bucket: Bucke
             (full, None, "the object before"),
             (full, objects[full][:-1], "it is truncated"),
             (groups, b"", "it is truncated"),
-            ("backup/offsets/1", b"garbage", "its end offset is unknown"),
             (segments[0], b"short", "it has 5 bytes"),
             (segments[1], None, "10 records (offsets 10 to 19), not in the bucket"),
             (metadata[2], b"garbage", "20 records (offsets 0 to 19) in 2 segments"),
@@ -389,6 +388,15 @@ def test_missing_and_corrupt_objects_are_reported_and_need_consent(bucket: Bucke
             assert expected in report
             assert "znodes as of" in report
             bucket.write(key, objects[key])
+
+        # These only describe losses, or are not the cluster's.
+        strays = ["backup/offsets/1", "backup/offsets/.DS_Store", "marks/99.1", f"{full} (copy)", f"{segments[0]}.bak"]
+        for key in strays:
+            bucket.write(key, b"garbage")
+        assert "its end offset is unknown" in restore(node, "--dry-run")
+        for key in strays:
+            bucket.delete(key)
+        bucket.write(strays[0], objects[strays[0]])
 
         bucket.write(increment, objects[increment].replace(b"\x04/b", b"\x04/x"))
         bucket.delete(segments[2])

@@ -1,10 +1,10 @@
-//! `bucket`: makes a running cluster the owner of its bucket.
+//! `bucket`: makes a running cluster the owner of its bucket, and lists the keys of its backups.
 use crate::balance::items;
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::target::Context;
 use crate::terminal::Confirmation;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// The arguments of `bucket`.
 #[derive(Clone, Debug, clap::Args)]
@@ -26,20 +26,25 @@ enum Action {
         #[command(flatten)]
         confirmation: Confirmation,
     },
+    /// Lists the encryption keys that the retained backups need
+    Keys,
 }
 
 impl Bucket {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        let (Action::TakeOver { dry_run, allow_missing, confirmation }, kafka) =
-            (self.action, context.kafka()?);
+        let kafka = context.kafka()?;
+        let Action::TakeOver { dry_run, allow_missing, confirmation } = self.action else {
+            let keys: Vec<Value> =
+                serde_json::from_slice(&kafka.backup_keys().await?).map_err(invalid_report)?;
+            return out.show(&keys.iter().map(key_row).collect());
+        };
         if !dry_run {
             confirmation
                 .to("make this cluster the only one that can write to its bucket and delete from it")?;
         }
         let report =
             serde_json::from_slice(&kafka.take_over_bucket(dry_run, allow_missing).await?).map(Value::Object);
-        let report =
-            report.map_err(|error| Failure::Failed(format!("the server's report is invalid: {error}")))?;
+        let report = report.map_err(invalid_report)?;
         if out.is_json {
             out.json(&report)?;
         } else {
@@ -54,6 +59,20 @@ impl Bucket {
     }
 }
 
+fn invalid_report(error: serde_json::Error) -> Failure {
+    Failure::Failed(format!("the server's report is invalid: {error}"))
+}
+
+fn key_row(key: &Value) -> Value {
+    json!({
+        "key": key["id"].as_str().unwrap_or("unencrypted"),
+        "current": key["is_current"],
+        "position": key["position_in_file"],
+        "backups": key["backups"],
+        "newest": key["newest_ms"].as_i64().map(crate::time::format),
+    })
+}
+
 fn print(out: &mut Output, report: &Value) -> Result<(), Failure> {
     for (field, heading) in [
         ("set_aside", "uploads of the abandoned history, which stay in the bucket"),
@@ -65,6 +84,12 @@ fn print(out: &mut Output, report: &Value) -> Result<(), Failure> {
         }
     }
     let outcome = match (report["was_owner"] == true, report["applied"] == true) {
+        (true, true) if report["had_moved"] == true => {
+            "The move is confirmed. This cluster owns the bucket, and deletes objects again.".to_owned()
+        }
+        (true, false) if report["had_moved"] == true => {
+            "This cluster owns the bucket, but has moved and deletes no objects.".to_owned()
+        }
         (true, _) => "This cluster already owns the bucket.".to_owned(),
         (false, true) => {
             format!("This cluster now owns the bucket and writes history {}.", report["history"])

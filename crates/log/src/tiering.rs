@@ -192,16 +192,30 @@ impl Log {
         restore().map_err(|error| self.fail_unless_out_of_space(error))
     }
 
+    /// How many of the oldest segments `local.retention.*` or a full disk would remove if all were uploaded.
+    fn due_for_local_retention(&self) -> Result<usize, LogError> {
+        match self.config().local_retention {
+            Some(retention) => Ok(self.beyond_local(retention)?.max(self.is_disk_full().into())),
+            None => Ok(0),
+        }
+    }
+
+    /// The end of the segments that [`Log::enforce_local_retention`] would remove now; 0 if there are none.
+    pub fn local_retention_end(&self, uploaded_end: i64) -> Result<i64, LogError> {
+        let _writer = self.writer.lock();
+        self.check_open()?;
+        let (due, removable) = (self.due_for_local_retention()?, self.removable());
+        let ends = removable.iter().take(due).map(|(_, end)| *end);
+        Ok(ends.take_while(|end| *end <= uploaded_end).last().unwrap_or(0))
+    }
+
     /// Applies `local.retention.*` to the segments that end at or below `uploaded_end`. On a full disk the oldest of
     /// them is removed in any case. Returns the number of removed segments.
     pub fn enforce_local_retention(&self, uploaded_end: i64) -> Result<usize, LogError> {
         let config = self.config();
         let mut writer = self.writer.lock();
         self.check_open()?;
-        let due = match config.local_retention {
-            Some(retention) => self.beyond_local(retention)?.max(self.is_disk_full().into()),
-            None => 0,
-        };
+        let due = self.due_for_local_retention()?;
         let uploaded = self.removable().iter().take_while(|(_, end)| *end <= uploaded_end).count();
         let segments = self.segments.read().len();
         // While older segments wait for their upload, a roll would only create small objects.

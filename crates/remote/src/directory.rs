@@ -229,7 +229,12 @@ impl Request {
     fn list(&self, path: &Path) -> io::Result<Vec<ObjectInfo>> {
         let (mut objects, mut directories) = (Vec::new(), vec![path.to_owned()]);
         while let Some(directory) = directories.pop() {
-            for entry in unless_missing(fs::read_dir(directory))?.into_iter().flatten() {
+            let entries = match fs::read_dir(directory) {
+                // A copy of a bucket can have an empty file for a directory without objects.
+                Err(error) if error.kind() == ErrorKind::NotADirectory => None,
+                result => unless_missing(result)?,
+            };
+            for entry in entries.into_iter().flatten() {
                 let path = entry?.path();
                 self.advance(0);
                 let Some(metadata) = unless_missing(fs::metadata(&path))? else { continue };

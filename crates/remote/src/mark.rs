@@ -41,7 +41,7 @@ fn key_of((history, sequence): (u16, u64)) -> String {
 
 fn position_of(key: &str) -> Option<(u16, u64)> {
     let (history, sequence) = key.strip_prefix(DIRECTORY)?.strip_prefix('/')?.split_once('.')?;
-    Some((history.parse().ok()?, sequence.parse().ok()?))
+    Some((history.parse().ok()?, sequence.parse().ok()?)).filter(|position| key_of(*position) == key)
 }
 
 impl Store {

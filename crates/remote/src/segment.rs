@@ -3,7 +3,8 @@
 //! Kafka's DumpLogSegments takes the base offset from the text before the first dot.
 //!
 //! Invariants: no name is used twice. The `.meta` object is written last, so it proves that the `.log` was complete.
-use crate::bucket::ObjectInfo;
+use crate::bucket::{ObjectInfo, RemoteError};
+use crate::store::Store;
 use log::id::format_id;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,7 +51,8 @@ impl PartitionId {
     /// The segment that an object belongs to; none for any other object.
     pub fn segment_of(self, key: &str) -> Option<SegmentId> {
         let name = key.strip_prefix(&self.prefix())?.strip_prefix('/')?;
-        SegmentId::parse(name.strip_suffix(".log").or(name.strip_suffix(".meta"))?)
+        let stem = name.strip_suffix(".log").or(name.strip_suffix(".meta"))?;
+        SegmentId::parse(stem).filter(|id| id.to_string() == stem)
     }
 }
 
@@ -123,6 +125,28 @@ pub struct RemoteSegment {
     /// How many of its offsets have no record, because the topic was compacted earlier.
     #[serde(default)]
     pub compacted: u64,
+}
+
+impl Store {
+    /// Whether the bucket returns both objects of a segment, and the `.log` has the committed size. Reads a byte of each.
+    pub async fn has_segment(
+        &self,
+        partition: PartitionId,
+        segment: &RemoteSegment,
+    ) -> Result<bool, RemoteError> {
+        let last = segment.bytes.saturating_sub(1);
+        for (key, range, expected) in [
+            (partition.log_key(segment.id), last..segment.bytes.saturating_add(1), segment.bytes - last),
+            (partition.metadata_key(segment.id), 0..1, 1),
+        ] {
+            match self.get(&key, range).await {
+                Ok(data) if data.len() as u64 == expected => {}
+                Ok(_) | Err(RemoteError::NotFound(_)) => return Ok(false),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(true)
+    }
 }
 
 /// The newest contiguous run of `uploads` that end after `offset`, oldest first. It may begin after `offset`. The

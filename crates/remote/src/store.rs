@@ -83,6 +83,8 @@ impl Store {
     /// The objects below `directory`, ordered by key.
     pub async fn list(&self, directory: &str) -> Result<Vec<ObjectInfo>, RemoteError> {
         let mut objects = self.bucket()?.list(directory.to_owned()).await?;
+        // Consoles and copy tools create the empty object `directory/`, which is listed without its slash.
+        objects.retain(|object| object.key != directory);
         objects.sort_unstable_by(|left, right| left.key.cmp(&right.key));
         Ok(objects)
     }

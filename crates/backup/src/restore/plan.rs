@@ -90,7 +90,13 @@ impl Plan {
         };
         // Before the backups, so that these are at least as new even if the cluster is running.
         for offsets in store.broker_offsets().await? {
-            planner.brokers.extend(unless_damaged(offsets, &mut planner.report.damage)?);
+            match offsets {
+                Ok(offsets) => planner.brokers.push(offsets),
+                Err(error @ remote::RemoteError::Unavailable(_)) => return Err(error.into()),
+                Err(error) => planner.report.lost.push(format!(
+                    "one broker's record of its offsets, so this list may be incomplete: {error}"
+                )),
+            }
         }
         let (mut metadata, used) = planner.read_tree(restore).await?;
         planner.select_offsets(&metadata);

@@ -21,6 +21,7 @@ use remote::backup::{BrokerOffsets, ReplicaOffsets};
 use source::Source;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The latest time of the first backup after a start.
@@ -30,6 +31,9 @@ const UPLOADS_MAX: usize = 3;
 /// After how many intervals chains are checked and pruned, and unchanged offsets are recorded again.
 const CHECK_INTERVALS: u64 = 60;
 
+/// The kind of problem of a broker that was started without the cluster's current key.
+const KEY_PROBLEM: &str = "backup_key_missing";
+
 /// The backups of one broker.
 struct Backup {
     tiering: Arc<Tiering>,
@@ -38,6 +42,8 @@ struct Backup {
     interval_ms: u64,
     monitor: BackupMonitor,
     runner: TaskRunner,
+    /// Whether this process has been allowed to use its key. A later rotation does not change that.
+    is_key_registered: AtomicBool,
 }
 
 /// Brings the backup of one log up to date, in one step.
@@ -80,6 +86,7 @@ pub fn start(broker: &Broker, tiering: Arc<Tiering>, ensemble: &Ensemble) {
             ensemble: ensemble.clone(),
             interval_ms,
             runner: TaskRunner::new(UPLOADS_MAX),
+            is_key_registered: AtomicBool::new(false),
         };
         broker.spawn(backup.run());
     }
@@ -131,7 +138,20 @@ impl Backup {
                 .require(ClusterLevel::ENCRYPTED_BACKUPS, "Encrypted backups")
                 .map_err(RemoteError::Encryption)?;
         }
-        Ok(store.check_backup_encryption(self.tiering.setting(|it| it.allows_unencrypted_backups)).await?)
+        store.check_backup_encryption(self.tiering.setting(|it| it.allows_unencrypted_backups)).await?;
+        if !self.is_key_registered.load(Ordering::Acquire) {
+            if let Some(current) = store.register_backup_key().await? {
+                let message = format!(
+                    "remote.backup.encryption.key.file lacks the cluster's current key {}, so this node encrypts with an \
+                     earlier one. Copy the file of another broker, and restart the node",
+                    current.escape_debug()
+                );
+                tracing::error!("{message}");
+                self.tiering.world().problems.raise(KEY_PROBLEM, "", message);
+            }
+            self.is_key_registered.store(true, Ordering::Release);
+        }
+        Ok(())
     }
 
     /// The logs that this broker is responsible for.

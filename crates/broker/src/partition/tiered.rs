@@ -35,6 +35,8 @@ pub(crate) struct Restart {
     offset: i64,
     /// The uploaded segment that ends there, if there is one.
     pub(crate) segment: Option<SegmentId>,
+    /// Whether the local records are set aside, because the bucket has lost some of them.
+    pub(crate) keeps_records: bool,
 }
 
 impl Partition {
@@ -89,36 +91,66 @@ impl Partition {
         if start > self.log.log_start_offset() {
             self.log.delete_records_before(start)?;
         }
-        // The bucket replaces a missing or corrupt local segment.
-        let uploaded_end = remote.end_offset().min(self.log.high_watermark());
-        if let Some(intact) = self.log.offset_after_corruption().filter(|offset| *offset <= uploaded_end)
-            && self.view().level >= ClusterLevel::TIERED_STORAGE
-            && !self.diverges_from(remote)
-        {
-            self.log.delete_records_before(intact)?;
+        if let Some(tier) = self.tier().filter(|_| self.replaceable_corruption(remote).is_some()) {
+            tier.request_removal();
         }
         Ok(())
     }
 
-    /// Removes local segments by `retention.*`, or in a tiered partition by `local.retention.*`. Returns how many.
+    /// The offset below which all local records are in committed segments of this log's history.
+    fn uploaded_end(&self, remote: &RemoteLog) -> i64 {
+        // A follower of an older version can copy only local records.
+        if self.view().level < ClusterLevel::TIERED_STORAGE || self.diverges_from(remote) {
+            return 0;
+        }
+        let gap = remote.gaps().find(|gap| gap.end > self.log.log_start_offset());
+        gap.map_or(remote.end_offset(), |it| it.start)
+    }
+
+    /// The first intact offset after a missing or corrupt local segment that the bucket can replace.
+    fn replaceable_corruption(&self, remote: &RemoteLog) -> Option<i64> {
+        let intact = self.log.offset_after_corruption()?;
+        (intact <= self.uploaded_end(remote).min(self.log.high_watermark())).then_some(intact)
+    }
+
+    /// The offset up to which `local.retention.*` may remove segments.
+    fn local_retention_limit(&self, tier: &Tier, remote: &RemoteLog) -> i64 {
+        let keeps_all =
+            self.is_released() || tier.service.distrusts_bucket() || self.missing_producers().is_some();
+        if keeps_all { 0 } else { self.uploaded_end(remote) }
+    }
+
+    /// The local offsets that are to leave the disk once their objects are confirmed. Blocks on the disk.
+    pub(crate) fn due_for_removal(&self, tier: &Tier, remote: &RemoteLog) -> Result<Range<i64>, LogError> {
+        let expired = self.log.local_retention_end(self.local_retention_limit(tier, remote))?;
+        Ok(self.log.log_start_offset()..expired.max(self.replaceable_corruption(remote).unwrap_or(0)))
+    }
+
+    /// Removes the local segments that are due and end at or below `confirmed_end`. Blocks on the disk.
+    pub(crate) fn remove_uploaded(&self, tier: &Tier, confirmed_end: i64) -> Result<(), LogError> {
+        let remote = tier.log.load_full();
+        if let Some(intact) = self.replaceable_corruption(&remote).filter(|it| *it <= confirmed_end) {
+            base::mark!("broker.corrupt_segment_replaced_by_bucket");
+            self.log.delete_records_before(intact)?;
+        }
+        self.log.enforce_local_retention(self.local_retention_limit(tier, &remote).min(confirmed_end))?;
+        // The followers adopt the new local start offset.
+        self.wake_waiters();
+        Ok(())
+    }
+
+    /// Removes local segments by `retention.*`, and returns how many. In a tiered partition, it only requests the removal
+    /// of those beyond `local.retention.*`.
     pub(crate) fn enforce_retention(&self) -> Result<usize, LogError> {
         let Some(tier) = self.tier().filter(|_| self.is_tiered()) else {
             return self.log.enforce_retention_below(self.retention_limit());
         };
         let remote = tier.log.load_full();
         self.follow_remote_start(&remote)?;
-        // A follower of an older version can copy only local records.
-        let keeps_all = self.view().level < ClusterLevel::TIERED_STORAGE
-            || self.diverges_from(&remote)
-            || self.is_released()
-            || tier.service.distrusts_bucket()
-            || self.missing_producers().is_some();
-        let gap = remote.gaps().find(|gap| gap.end > self.log.log_start_offset());
-        self.log.enforce_local_retention(if keeps_all {
-            0
-        } else {
-            gap.map_or(remote.end_offset(), |it| it.start)
-        })
+        if !self.due_for_removal(tier, &remote)?.is_empty() {
+            tier.request_removal();
+        }
+        self.log.enforce_local_retention(0)
     }
 
     /// The local log start offset, if the producer snapshot there is missing and the bucket has the records before it.
@@ -284,6 +316,7 @@ impl Partition {
                 position,
                 offset: segment.id.end_offset,
                 segment: Some(segment.id),
+                keeps_records: false,
             });
         }
     }
@@ -304,6 +337,7 @@ impl Partition {
                 position: log_end,
                 offset,
                 segment,
+                keeps_records: false,
             });
         } else {
             // After a crash the checkpoints can be older than the tree, which would make deleted records readable.
@@ -349,7 +383,8 @@ impl Partition {
         if !is_due || leadership.role.leader_epoch != leader_epoch || self.gone.load(Ordering::Acquire) {
             return Ok(false);
         }
-        let has_other_records = self.log.log_end_offset() > offset
+        let has_other_records = restart.keeps_records
+            || self.log.log_end_offset() > offset
             || self.tier().is_some_and(|tier| self.diverges_from(&tier.log.load()));
         if self.is_corrupt() {
             self.mark_damaged();

@@ -39,8 +39,22 @@ impl Tier {
         }
     }
 
-    async fn try_bootstrap(&self, partition: Arc<Partition>, restart: Restart) -> Result<(), TieringError> {
+    async fn try_bootstrap(
+        &self,
+        partition: Arc<Partition>,
+        mut restart: Restart,
+    ) -> Result<(), TieringError> {
         let _permit = self.service.bootstraps.acquire().await;
+        let local = partition.log().log_start_offset()..partition.log().log_end_offset();
+        if let Some(segment) = self.service.first_unconfirmed(&self.log.load_full(), local).await? {
+            // A leader cannot upload before its restart.
+            let missing = self.service.repair_missing(&partition, self, !partition.is_leader()).await?;
+            if !missing.contains(&segment) {
+                return Err(TieringError::Outdated);
+            }
+            base::mark!("broker.restart_keeps_records_of_missing_objects");
+            restart.keeps_records = true;
+        }
         let producers = match restart.segment {
             Some(segment) => self.service.store.metadata(partition.id(), segment).await?.producers,
             None => ProducerSnapshot::default(),

@@ -1,20 +1,22 @@
 //! Tiered storage (KIP-405): older segments of a partition are in a bucket, and znodes list them.
 //!
 //! A leader runs `upload` and `retention`. Every replica serves `reading` through `cache` and `loading`, and `bootstrap` restarts one
-//! that lacks uploaded records. `backfill` closes gaps between the tiers, and `producers` replaces a lost producer snapshot.
+//! that lacks uploaded records. `local_removal` frees the disk. `backfill` closes gaps between the tiers, and `producers` replaces a lost producer snapshot.
 //! The controller's node runs `deletion` and `sweep`. `partition/tiered.rs` joins the two tiers. The crate `backup` writes
 //! to the same bucket and reports to `backup_monitor`. Every write needs the permission of `ownership`, which `take_over` regains.
 //! `health` reports the failures of all of them.
 //!
-//! Invariants: a segment leaves the disk only after the view shows that its offsets are uploaded or deleted. No lock is
-//! held while waiting for the bucket. A failing bucket never causes OFFSET_OUT_OF_RANGE.
+//! Invariants: a segment leaves the disk only after the view shows that its offsets are deleted, or that they are uploaded and the
+//! bucket has returned their objects. No lock is held while waiting for the bucket. A failing bucket never causes OFFSET_OUT_OF_RANGE.
 mod backfill;
 mod backup_monitor;
 mod bootstrap;
 mod cache;
 mod deletion;
 mod health;
+mod heartbeat;
 mod loading;
+mod local_removal;
 mod metrics;
 mod ownership;
 mod producers;
@@ -54,7 +56,7 @@ use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 /// How often each kind of failure is logged.
 const WARNING_INTERVAL_MS: u64 = 30_000;
@@ -79,6 +81,8 @@ pub struct Tiering {
     searches: Semaphore,
     bootstraps: Semaphore,
     uploads: TaskRunner,
+    /// Wakes `local_removal`.
+    removals: Notify,
     fetch_throttle: Throttle,
     ownership: OwnershipState,
     next_warning_ms: Mutex<BTreeMap<&'static str, u64>>,
@@ -95,6 +99,9 @@ pub(crate) struct Tier {
     /// The first readable offset in the bucket, or `i64::MAX`.
     pub(crate) start_offset: AtomicI64,
     is_bootstrapping: AtomicBool,
+    is_removal_due: AtomicBool,
+    /// Describes the missing objects that this replica has found and cannot upload again.
+    missing: Mutex<Option<String>>,
     copies: Counters,
     fetches: Counters,
     bootstraps: Counters,
@@ -114,6 +121,8 @@ impl Tier {
             log: ArcSwap::from_pointee(RemoteLog::empty(partition.id())),
             start_offset: AtomicI64::new(i64::MAX),
             is_bootstrapping: AtomicBool::new(false),
+            is_removal_due: AtomicBool::new(false),
+            missing: Mutex::default(),
             copies: Counters::default(),
             fetches: Counters::default(),
             bootstraps: Counters::default(),
@@ -139,6 +148,7 @@ impl Tiering {
             searches: Semaphore::new(UNCACHED_READS_MAX),
             bootstraps: Semaphore::new(UNCACHED_READS_MAX),
             uploads: TaskRunner::new(UPLOADS_MAX),
+            removals: Notify::new(),
             fetch_throttle: Throttle::default(),
             ownership: OwnershipState::default(),
             next_warning_ms: Mutex::default(),
@@ -153,6 +163,7 @@ impl Tiering {
         tokio::join!(
             self.run_ownership(),
             self.run_retention(&partitions),
+            self.run_local_removal(&partitions),
             self.run_uploads(&partitions),
             self.run_deletion(),
             self.run_sweeps(),

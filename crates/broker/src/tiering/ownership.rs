@@ -2,12 +2,14 @@
 //!
 //! Invariants: from cluster level 4, a process writes only after a mark that is newer than its broker registration, and
 //! deletes only after a mark that is newer than the decision, which it has just verified. A process that no mark covers
-//! yet advances the mark only if it runs where the owner ran.
+//! yet advances the mark only if it runs where the owner ran, and only after the owner's heartbeat has stopped. An owner that
+//! has moved deletes nothing until the move is confirmed.
 use super::Tiering;
+use super::heartbeat::{HeartbeatWatch, Verdict};
 use crate::partitions::millis;
 use base::Mutex;
 use controller::tiering::znodes::Location;
-use controller::tiering::{Ownership, TAKE_OVER_ADVICE, TieringError};
+use controller::tiering::{MarkWriter, Ownership, TAKE_OVER_ADVICE, TieringError};
 use controller::{ClusterLevel, ClusterView};
 use ensemble::{TreeStream, ZNODES_TOPIC};
 use log::TopicPartition;
@@ -18,6 +20,10 @@ use tokio::sync::Notify;
 
 /// The kind of problem while this cluster may not write.
 const PROBLEM: &str = "bucket_not_owned";
+/// The kind of problem while an owner that has moved deletes nothing.
+const MOVED_PROBLEM: &str = "bucket_owner_moved";
+/// After this time a move counts as confirmed.
+const MOVE_CONFIRMATION_MS: i64 = 7 * 24 * 3_600_000;
 /// The longest time without a new mark. Commits of group offsets change the backups, but not the tree.
 const MARK_AGE_MS_MAX: u64 = 3_600_000;
 /// The longest pause before the next check while this node waits for a mark, and while it may not write.
@@ -36,6 +42,8 @@ pub(super) struct OwnershipState {
     pub(super) advancing: tokio::sync::Mutex<()>,
     /// Whether this process is known to be part of the owner, and not of a copy.
     pub(super) is_original: AtomicBool,
+    /// Whether it runs at another location than the owner did, and the tree does not show that yet.
+    pub(super) has_moved: AtomicBool,
     /// Whether it was allowed to write below cluster level 4.
     has_written_without_marks: AtomicBool,
     /// Why the cluster may not write, as of the last periodic check.
@@ -48,9 +56,7 @@ pub(super) struct OwnershipState {
 #[derive(Default)]
 struct Observations {
     advanced_ms: u64,
-    /// The first heartbeat that a moved broker has read, and when.
-    heartbeat: Option<(Option<u64>, u64)>,
-    has_seen_owner_running: bool,
+    heartbeat: HeartbeatWatch,
     /// The zxid of the root znode while a mark was due, and since when.
     due: Option<(i64, u64)>,
 }
@@ -126,6 +132,10 @@ impl Tiering {
     ) -> Result<(), TieringError> {
         let advancing = self.ownership.advancing.lock().await;
         let mut ownership = self.verify().await?;
+        if ownership.znode.moved_ms.is_some() {
+            base::mark!("broker.moved_owner_holds_deletion");
+            return Err(TieringError::Outdated);
+        }
         // The first round may only complete a mark that was pending before the decision.
         while self.controller.view().level >= ClusterLevel::TIMELINES && !ownership.covers(decided_zxid) {
             ownership = self.advance(ownership).await?;
@@ -155,7 +165,39 @@ impl Tiering {
     }
 
     pub(super) async fn advance(&self, current: Ownership) -> Result<Ownership, TieringError> {
-        self.controller.advance_mark(&self.store, current, self.location(), self.timeline()).await
+        let is_new_mark = current.znode.pending_mark.is_none();
+        let writer = MarkWriter {
+            location: self.location(),
+            timeline: self.timeline(),
+            heartbeat_interval_ms: self.setting(|it| it.task_interval_ms).unsigned_abs(),
+            moved_ms: self.ownership.has_moved.load(Ordering::Acquire).then(|| self.world.clock.wall_ms()),
+        };
+        let advanced = self.controller.advance_mark(&self.store, current, writer).await?;
+        self.ownership.has_moved.fetch_and(!is_new_mark, Ordering::AcqRel);
+        Ok(advanced)
+    }
+
+    /// Reports a move on the controller's node, and confirms it after a long time.
+    async fn check_move(&self, ownership: Ownership) -> Result<Ownership, TieringError> {
+        let Some(moved_ms) = ownership.znode.moved_ms.filter(|_| self.controller.is_active()) else {
+            self.world.problems.clear(MOVED_PROBLEM, "");
+            return Ok(ownership);
+        };
+        let is_expired = self.world.clock.expiry_ms().saturating_sub(moved_ms) >= MOVE_CONFIRMATION_MS;
+        if is_expired && ownership.znode.pending_mark.is_none() {
+            tracing::info!(
+                "no other owner of the bucket has appeared since this cluster moved; deleting objects again"
+            );
+            return self.controller.confirm_move(&ownership).await;
+        }
+        let message = "the bucket's owner now runs at other addresses or on other directories, so this cluster may be a copy. \
+                       It uploads and backs up, but deletes no objects for seven days. If it replaces the previous owner, run \
+                       `zoolog bucket take-over`. If it is a copy, set remote.log.storage.read.only=true, and run that command \
+                       on the original";
+        if self.world.problems.raise(MOVED_PROBLEM, "", message.to_owned()) {
+            tracing::warn!("{message}");
+        }
+        Ok(ownership)
     }
 
     pub(super) async fn run_ownership(&self) {
@@ -180,6 +222,7 @@ impl Tiering {
                 Err(TieringError::Outdated) => pause_ms = pause_ms.min(RETRY_MS),
                 Err(TieringError::NotOwner(reason)) => {
                     self.set_refusal(Some(reason));
+                    self.world.problems.clear(MOVED_PROBLEM, "");
                     self.forget_permit().await;
                     pause_ms = pause_ms.min(FENCED_RETRY_MS);
                 }
@@ -226,6 +269,7 @@ impl Tiering {
         if view.level < ClusterLevel::TIMELINES {
             return Ok(());
         }
+        let ownership = self.check_move(ownership).await?;
         let (is_covered, controller) =
             (covers_broker(&ownership, &view, own), view.controller.ok_or(TieringError::Outdated)?);
         let is_original = self.ownership.is_original.fetch_or(is_covered, Ordering::AcqRel) || is_covered;
@@ -254,6 +298,7 @@ impl Tiering {
         let advanced = self.advance(ownership).await?;
         seen.advanced_ms = self.now_ms();
         self.forget_permit().await;
+        let advanced = self.check_move(advanced).await?;
         covers_broker(&advanced, &view, own).then_some(()).ok_or(TieringError::Outdated)
     }
 
@@ -278,14 +323,15 @@ impl Tiering {
         )))
     }
 
-    /// A copy that has the newest mark differs from its original only in where it runs.
+    /// A copy that has the newest mark differs from its original only in where it runs, and a volume snapshot with the same
+    /// addresses not even in that. Only the heartbeat shows that the original is running.
     async fn check_location(
         &self,
         ownership: &Ownership,
         seen: &mut Observations,
     ) -> Result<(), TieringError> {
         let (known, own) = (&ownership.znode.locations, self.location());
-        if known.is_empty() || known.values().any(|it| *it == own) {
+        if known.is_empty() {
             return Ok(());
         }
         if !known.values().any(|it| it.addresses == own.addresses || it.directory == own.directory) {
@@ -294,24 +340,30 @@ impl Tiering {
                  was moved; {TAKE_OVER_ADVICE}"
             )));
         }
-        // A container can get a new address, and a restore replaces the files. But a volume snapshot looks the same.
-        let (heartbeat, now_ms) = (self.store.heartbeat().await?, self.now_ms());
-        let (first, since_ms) = *seen.heartbeat.get_or_insert((heartbeat, now_ms));
-        seen.has_seen_owner_running |= heartbeat != first;
-        if seen.has_seen_owner_running {
-            return Err(TieringError::NotOwner(format!(
+        let has_moved = !known.values().any(|it| *it == own);
+        let owner_silence_ms = silence_ms(ownership.znode.heartbeat_interval_ms.unwrap_or(0));
+        // A broker that has not moved goes first, because it shows that the cluster has not.
+        let turns = if has_moved && known.len() > 1 { 2 } else { 1 };
+        let silence_ms = self.silence_ms().max(owner_silence_ms).saturating_mul(turns);
+        match seen.heartbeat.observe(self.store.heartbeat().await?, self.now_ms(), silence_ms) {
+            Verdict::Unknown => Err(TieringError::Outdated),
+            Verdict::Running => Err(TieringError::NotOwner(format!(
                 "the bucket's owner is running elsewhere, so this cluster is a copy; {TAKE_OVER_ADVICE}"
-            )));
+            ))),
+            Verdict::Stopped => {
+                self.ownership.has_moved.store(has_moved, Ordering::Release);
+                Ok(())
+            }
         }
-        (now_ms - since_ms >= self.silence_ms()).then_some(()).ok_or(TieringError::Outdated)
     }
 
     fn silence_ms(&self) -> u64 {
-        self.setting(|it| it.task_interval_ms)
-            .unsigned_abs()
-            .saturating_mul(SILENT_INTERVALS)
-            .max(SILENCE_MS_MIN)
+        silence_ms(self.setting(|it| it.task_interval_ms).unsigned_abs())
     }
+}
+
+fn silence_ms(interval_ms: u64) -> u64 {
+    interval_ms.saturating_mul(SILENT_INTERVALS).max(SILENCE_MS_MIN)
 }
 
 fn covers_broker(ownership: &Ownership, view: &ClusterView, id: i32) -> bool {

@@ -1,6 +1,6 @@
 //! `retention.*` and DeleteRecords over both tiers. The leader raises the log start offset in the tree, and every
 //! replica follows it. Nothing here uses the bucket, so retention also limits the disk while uploads fail.
-use super::upload::uploads;
+use super::upload::{is_uploaded, uploads};
 use super::{Tier, Tiering, leader_fence, until_applied};
 use crate::ErrorCode;
 use crate::partition::Partition;
@@ -44,6 +44,11 @@ impl Tiering {
         if !uploads {
             *tier.lag.lock() = Lag::default();
         }
+        // On followers too, because `local.retention.*` removes only closed segments.
+        if is_uploaded(partition) && !self.is_read_only() {
+            let roll_ms = self.setting(|it| it.roll_ms);
+            self.with_log(partition, move |log| log.roll_if_older(roll_ms)).await?;
+        }
         let (fence, remote) = (leader_fence(partition)?, tier.log.load_full());
         let config =
             partition.view().topic_by_id(partition.topic_id()).ok_or(TieringError::Outdated)?.config.clone();
@@ -59,14 +64,10 @@ impl Tiering {
             tracing::info!(%partition, "tiered storage is disabled; deleting the remote segments");
             return until_applied(partitions, fence, written).await;
         }
-        let (uploaded_end, roll_ms) = (remote.end_offset(), self.setting(|it| it.roll_ms));
-        let local = self.with_log(partition, move |log| {
-            if uploads {
-                log.roll_if_older(roll_ms)?;
-            }
-            log.segments_after(uploaded_end.max(log.log_start_offset()))
-        });
-        let local = local.await?;
+        let uploaded_end = remote.end_offset();
+        let local = self
+            .with_log(partition, move |log| log.segments_after(uploaded_end.max(log.log_start_offset())))
+            .await?;
         if uploads {
             self.note_lag(partition, tier, &local);
         }

@@ -29,6 +29,8 @@ pub struct TakeOverReport {
     pub applied: bool,
     /// Whether the cluster was the owner already. Its history then continues.
     pub was_owner: bool,
+    /// Whether it was an owner that had moved, and so deleted nothing. The take-over confirms the move.
+    pub had_moved: bool,
     /// The history that the cluster writes.
     pub history: u16,
     /// For each partition, the uploads that are not part of this cluster's history.
@@ -77,10 +79,12 @@ impl Tiering {
         self.controller.related_owner(&self.store).await?;
         let differences = self.differences().await?;
         let unknown = differences.iter().filter(|_| !was_owner);
+        let znode = self.controller.ownership().await?.znode;
         let mut report = TakeOverReport {
             applied: false,
             was_owner,
-            history: self.controller.ownership().await?.znode.history(),
+            had_moved: was_owner && znode.moved_ms.is_some(),
+            history: znode.history(),
             set_aside: unknown.filter_map(|it| it.describe(&it.unknown)).collect(),
             missing: differences.iter().filter_map(|it| it.describe(&it.missing)).collect(),
         };
@@ -92,6 +96,14 @@ impl Tiering {
             self.controller.drop_remote_segments(difference.id, &difference.missing).await?;
         }
         report.missing.iter().for_each(|line| tracing::error!("gave up missing objects of {line}"));
+        if report.had_moved {
+            let mut ownership = self.verify().await?;
+            if ownership.znode.pending_mark.is_some() {
+                ownership = self.advance(ownership).await?;
+            }
+            self.controller.confirm_move(&ownership).await?;
+            tracing::info!("the move of the bucket's owner is confirmed; deleting objects again");
+        }
         if !was_owner {
             report.history =
                 self.controller.take_over_bucket(&self.store, self.location(), self.timeline()).await?;
@@ -110,10 +122,11 @@ impl Tiering {
                 );
             }
             self.ownership.is_original.store(true, Ordering::Release);
+            self.ownership.has_moved.store(false, Ordering::Release);
             self.forget_permit().await;
             self.set_refusal(None);
-            self.ownership.recheck.notify_one();
         }
+        self.ownership.recheck.notify_one();
         Ok(TakeOverReport { applied: true, ..report })
     }
 

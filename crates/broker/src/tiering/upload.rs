@@ -231,9 +231,13 @@ fn has_work(partition: &Partition, tier: &Tier) -> bool {
 
 /// Whether this replica is the one that should upload.
 pub(super) fn uploads(partition: &Partition) -> bool {
+    is_uploaded(partition) && partition.check_leader(-1).is_ok()
+}
+
+/// Whether the partition's leader uploads its new records.
+pub(super) fn is_uploaded(partition: &Partition) -> bool {
     partition.log().config().local_retention.is_some()
         && !partition.is_released()
-        && partition.check_leader(-1).is_ok()
         && partition
             .view()
             .topic(partition.topic())

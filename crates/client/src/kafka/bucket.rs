@@ -1,10 +1,10 @@
-//! The take-over of a Zoolog cluster's bucket, which is a tagged field of AlterPartitionReassignments.
+//! The requests about a Zoolog cluster's bucket, which are a tagged field of AlterPartitionReassignments.
 use super::{Kafka, check};
 use crate::Error;
 use kafka_wire::Bytes;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
 use kafka_wire::messages::alter_partition_reassignments::bucket_take_over::{
-    ALLOW_MISSING, DRY_RUN, REQUESTED,
+    ALLOW_MISSING, DRY_RUN, LIST_KEYS, REQUESTED,
 };
 
 impl Kafka {
@@ -14,8 +14,20 @@ impl Kafka {
     /// The cluster rejects the request or does not know it.
     pub async fn take_over_bucket(&self, is_dry_run: bool, allows_missing: bool) -> Result<Bytes, Error> {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
+        self.call_bucket(REQUESTED | flag(is_dry_run, DRY_RUN) | flag(allows_missing, ALLOW_MISSING)).await
+    }
+
+    /// The keys that the retained backups need, as JSON.
+    ///
+    /// # Errors
+    /// The cluster rejects the request or does not know it.
+    pub async fn backup_keys(&self) -> Result<Bytes, Error> {
+        self.call_bucket(LIST_KEYS).await
+    }
+
+    async fn call_bucket(&self, flags: i8) -> Result<Bytes, Error> {
         let request = AlterPartitionReassignmentsRequest {
-            bucket_take_over: REQUESTED | flag(is_dry_run, DRY_RUN) | flag(allows_missing, ALLOW_MISSING),
+            bucket_take_over: flags,
             timeout_ms: self.timeout_ms(),
             ..Default::default()
         };

@@ -36,6 +36,19 @@ impl Ownership {
     }
 }
 
+/// What the tree records about the process that writes a mark.
+#[derive(Clone, Debug)]
+pub struct MarkWriter {
+    /// Where it runs.
+    pub location: Location,
+    /// The ID of its timeline. One that differs from the last mark's begins a new history.
+    pub timeline: i64,
+    /// See [`OwnerZnode::heartbeat_interval_ms`].
+    pub heartbeat_interval_ms: u64,
+    /// The current time, if the process has found that the owner ran elsewhere.
+    pub moved_ms: Option<i64>,
+}
+
 impl Controller {
     /// Checks that the prefix is this cluster's, and that the tree has the bucket's newest mark.
     pub async fn verify_ownership(&self, store: &Store) -> Result<Ownership, TieringError> {
@@ -69,14 +82,14 @@ impl Controller {
         Err(TieringError::NotOwner(message.to_owned()))
     }
 
-    /// Writes the next mark, or completes a pending one. A `timeline` other than the last mark's begins a new history.
+    /// Writes the next mark, or completes a pending one.
     pub async fn advance_mark(
         &self,
         store: &Store,
         mut current: Ownership,
-        location: Location,
-        timeline: i64,
+        writer: MarkWriter,
     ) -> Result<Ownership, TieringError> {
+        let MarkWriter { location, timeline, heartbeat_interval_ms, moved_ms } = writer;
         let mark = match current.znode.pending_mark.clone() {
             Some(mark) => mark,
             None => {
@@ -89,6 +102,8 @@ impl Controller {
                 };
                 znode.pending_mark = Some(next.clone());
                 znode.locations.insert(self.node_id(), location);
+                znode.heartbeat_interval_ms = Some(heartbeat_interval_ms);
+                znode.moved_ms = moved_ms.or(znode.moved_ms);
                 current = self.replace_ownership(&current, znode).await?;
                 next
             }
@@ -117,6 +132,14 @@ impl Controller {
             self.replace_ownership(current, znode).await?;
         }
         Ok(())
+    }
+
+    /// Lets an owner that has moved delete objects again.
+    pub async fn confirm_move(&self, current: &Ownership) -> Result<Ownership, TieringError> {
+        if current.znode.pending_mark.is_some() {
+            return Err(TieringError::Outdated);
+        }
+        self.replace_ownership(current, OwnerZnode { moved_ms: None, ..current.znode.clone() }).await
     }
 
     /// The bucket's `owner` object, unless it is missing.

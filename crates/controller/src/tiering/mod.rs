@@ -16,7 +16,7 @@ pub mod znodes;
 
 pub use commits::LeaderFence;
 pub(crate) use deletion::{discard_remaining, discard_writes, mark_topic_deleted};
-pub use marks::{Ownership, TAKE_OVER_ADVICE};
+pub use marks::{MarkWriter, Ownership, TAKE_OVER_ADVICE};
 pub(crate) use view::RemoteItem;
 pub use view::{RemoteLog, RemoteView};
 

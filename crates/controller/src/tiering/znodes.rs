@@ -52,6 +52,12 @@ pub struct OwnerZnode {
     /// Where each broker last ran as part of the owner.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub locations: BTreeMap<i32, Location>,
+    /// How often the writer of the newest mark replaces the heartbeat.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heartbeat_interval_ms: Option<u64>,
+    /// When the owner began to run at another location, until that is confirmed. Meanwhile it deletes no object.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub moved_ms: Option<i64>,
 }
 
 impl OwnerZnode {

@@ -25,6 +25,8 @@ pub mod bucket_take_over {
     pub const DRY_RUN: i8 = 2;
     /// Proceeds although objects are missing.
     pub const ALLOW_MISSING: i8 = 4;
+    /// Alone: lists the keys of the backups instead.
+    pub const LIST_KEYS: i8 = 8;
 }
 
 messages! {

@@ -93,6 +93,13 @@ impl Store {
     pub async fn backup_chains(&self, log: &TopicPartition) -> Result<Vec<Chain>, RemoteError> {
         Ok(chains_of(&self.list(&format!("backup/{log}")).await?))
     }
+
+    /// The chains of all logs.
+    pub(super) async fn all_backup_chains(&self) -> Result<Vec<Chain>, RemoteError> {
+        let objects = self.list("backup").await?;
+        let logs = objects.chunk_by(|left, right| left.key.split('/').nth(1) == right.key.split('/').nth(1));
+        Ok(logs.flat_map(chains_of).collect())
+    }
 }
 
 fn chains_of(listing: &[ObjectInfo]) -> Vec<Chain> {

@@ -17,7 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const SETTING: &str = "remote.backup.encryption.key.file";
+pub(super) const SETTING: &str = "remote.backup.encryption.key.file";
 /// The object whose existence indicates that the cluster encrypts its backups.
 const MARKER: &str = "backup/encrypted";
 const KEY_BYTES: usize = 32;
@@ -26,6 +26,8 @@ const KEY_ID_BYTES: usize = 8;
 /// The keys of the file. The first encrypts, and each decrypts.
 pub(crate) struct BackupKeys {
     keys: Vec<(String, [u8; KEY_BYTES])>,
+    /// The IDs in the lines `lost ID`.
+    pub(super) lost: Vec<String>,
     has_read_unencrypted: AtomicBool,
 }
 
@@ -48,9 +50,11 @@ impl BackupKeys {
             .read_file(path.trim().as_ref(), FILE_BYTES_MAX)
             .map(|content| text_of(&content))
             .map_err(|error| invalid(format!("cannot be read: {error}")))?;
-        let mut keys = Vec::new();
+        let (mut keys, mut lost) = (Vec::new(), Vec::new());
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
-            if !line.is_empty() && !line.starts_with('#') {
+            if let Some(id) = line.strip_prefix("lost ") {
+                lost.push(id.trim().to_owned());
+            } else if !line.is_empty() && !line.starts_with('#') {
                 let key =
                     STANDARD.decode(line).ok().and_then(|bytes| <[u8; KEY_BYTES]>::try_from(bytes).ok());
                 let key = key.ok_or_else(|| {
@@ -66,7 +70,12 @@ impl BackupKeys {
         if keys.is_empty() {
             return Err(invalid("has no key".to_owned()));
         }
-        Ok(BackupKeys { keys, has_read_unencrypted: AtomicBool::new(false) })
+        Ok(BackupKeys { keys, lost, has_read_unencrypted: AtomicBool::new(false) })
+    }
+
+    /// In the order of the file. There is at least one.
+    pub(super) fn ids(&self) -> Vec<&str> {
+        self.keys.iter().map(|(id, _)| id.as_str()).collect()
     }
 
     pub(super) fn note_unencrypted_read(&self) {
@@ -77,7 +86,7 @@ impl BackupKeys {
 /// What each chunk of an encrypted object states in clear text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Encryption {
-    key_id: String,
+    pub(super) key_id: String,
     salt: String,
 }
 

@@ -48,12 +48,17 @@ impl Store {
         self.put(&key, encode_document(&key, offsets, &[])?).await
     }
 
-    /// The offsets of each broker, or why its object is corrupt.
+    /// The offsets of each broker, or why its object cannot be read.
     pub async fn broker_offsets(&self) -> Result<Vec<Result<BrokerOffsets, RemoteError>>, RemoteError> {
         let mut all = Vec::new();
         for object in self.list(DIRECTORY).await? {
-            let content = self.get(&object.key, 0..BYTES_MAX).await?;
-            all.push(decode_document(&object.key, &content).map(|(offsets, _)| offsets));
+            let name = object.key.strip_prefix(DIRECTORY).and_then(|rest| rest.strip_prefix('/'));
+            if name.is_some_and(|name| name.parse::<u32>().is_ok()) {
+                let content = self.get(&object.key, 0..BYTES_MAX).await;
+                all.push(
+                    content.and_then(|it| decode_document(&object.key, &it)).map(|(offsets, _)| offsets),
+                );
+            }
         }
         Ok(all)
     }

@@ -15,6 +15,8 @@ use serde::{Deserialize, Serialize};
 const READ_BYTES: u64 = 8 << 20;
 /// A chunk that ends with the largest batch of the znode log is smaller than this.
 const DOCUMENT_BYTES_MAX: usize = 512 << 20;
+/// The last document has only the object's name, the key's ID and the salt.
+const LAST_DOCUMENT_BYTES_MAX: u64 = 2 << 10;
 
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 struct Position {
@@ -67,6 +69,23 @@ impl BackupWriter {
         self.next.index += 1;
         self.bytes += document.len() as u64;
         self.object.write(document).await
+    }
+}
+
+impl Store {
+    /// The ID of the key that encrypts a backup object; none if it is not encrypted. Reads only the last document.
+    pub(super) async fn key_id_of(&self, object: &BackupObject) -> Result<Option<String>, RemoteError> {
+        let tail =
+            self.get(&object.key, object.bytes.saturating_sub(LAST_DOCUMENT_BYTES_MAX)..object.bytes).await?;
+        let ends_here = |start: &usize| {
+            BatchHeader::parse(&tail[*start..]).is_ok_and(|it| start + it.size() == tail.len())
+        };
+        let mut documents = (0..tail.len())
+            .filter(ends_here)
+            .filter_map(|start| decode_document::<Position>(&object.key, &tail.slice(start..)).ok());
+        let (position, _) =
+            documents.next().ok_or_else(|| RemoteError::corrupt(&object.key, "it is truncated"))?;
+        Ok(position.encryption.map(|it| it.key_id))
     }
 }
 

@@ -7,6 +7,7 @@ mod credential_files;
 mod errors;
 mod fallback;
 mod link;
+mod listing;
 mod providers;
 mod retry;
 mod transport;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a request fails when it makes no progress, and never because of its duration.
 use super::link::Link;
+use super::listing;
 use crate::open::Environment;
 use crate::progress::{Progress, Stalled};
 use crate::store::PART_BYTES;
@@ -149,6 +150,7 @@ impl HttpService for Transport {
             .map_err(|error| HttpError::new(HttpErrorKind::InvalidRequest, error))?;
         let timeout =
             self.link.timeout * if is_completion(&head.method, &url) { COMPLETION_TIMEOUTS } else { 1 };
+        let is_listing = listing::is_listing(&head.method, &url);
         let (mut request, sent) = (reqwest::Request::new(head.method, url), Arc::new(Progress::default()));
         *request.headers_mut() = head.headers;
         *request.body_mut() = Some(self.observed(body, sent.clone()));
@@ -164,7 +166,12 @@ impl HttpService for Transport {
         self.link.has_responded.store(true, Ordering::Relaxed);
         self.link.progress.add(0);
         let progress = self.link.progress.clone();
-        Ok(response.map(|body| HttpResponseBody::new(Download { body, timeout, deadline: None, progress })))
+        let (head, body) = response.into_parts();
+        let mut body = HttpResponseBody::new(Download { body, timeout, deadline: None, progress });
+        if is_listing && head.status.is_success() {
+            body = listing::without_invalid_keys(body.bytes().await?).into();
+        }
+        Ok(HttpResponse::from_parts(head, body))
     }
 }
 

@@ -105,6 +105,48 @@ async fn a_node_without_a_key_writes_no_backups_after_another_has_had_one() {
     assert_eq!(without.check_backup_encryption(true).await, Ok(()));
 }
 
+async fn back_up(store: &Store, sequence: u64) {
+    let chain = crate::backup::ChainId { sequence, epoch: 0, topic_id: "id".to_owned() };
+    write(store, &chain.key(&log::TopicPartition::new("log", 0), None, 1, sequence as i64)).await;
+}
+
+#[tokio::test]
+async fn a_new_key_is_accepted_only_together_with_the_current_one() {
+    let root = tempfile::tempdir().unwrap();
+    let [old, new, rotated] =
+        [OLD, NEW, &format!("{NEW}\n{OLD}")].map(|text| with_keys(root.path(), text).unwrap());
+    assert_eq!(old.register_backup_key().await, Ok(None));
+    assert!(matches!(new.register_backup_key().await, Err(RemoteError::Encryption(_))));
+    assert_eq!(rotated.register_backup_key().await, Ok(None));
+    assert_eq!(new.register_backup_key().await, Ok(None));
+    let new_id = new.backup_key_uses().await.unwrap()[0].id.clone();
+    assert_eq!(old.register_backup_key().await, Ok(new_id), "it may go on, and is reported");
+}
+
+#[tokio::test]
+async fn without_records_the_newest_backup_has_the_current_key_unless_it_is_declared_lost() {
+    let root = tempfile::tempdir().unwrap();
+    let [old, new] = [OLD, NEW].map(|text| with_keys(root.path(), text).unwrap());
+    back_up(&directory(root.path(), &[]).unwrap(), 1).await;
+    back_up(&old, 2).await;
+    back_up(&old, 3).await;
+    let error = new.register_backup_key().await.unwrap_err().to_string();
+    let replaced = with_keys(root.path(), &format!("{NEW}\n{}", error.split('`').nth(1).unwrap())).unwrap();
+    assert_eq!(replaced.register_backup_key().await, Ok(None));
+    back_up(&replaced, 4).await;
+    let uses = replaced.backup_key_uses().await.unwrap();
+    let uses =
+        uses.iter().map(|it| (it.id.is_some(), it.is_current, it.position_in_file, it.backups, it.newest_ms));
+    assert_eq!(
+        uses.collect::<Vec<_>>(),
+        [
+            (true, true, Some(1), 1, Some(4)),
+            (false, false, None, 1, Some(1)),
+            (true, false, None, 2, Some(3))
+        ]
+    );
+}
+
 #[test]
 fn a_key_file_may_have_a_byte_order_mark() {
     let root = tempfile::tempdir().unwrap();
