@@ -51,7 +51,7 @@ def test_an_owner_that_has_moved_deletes_nothing_until_confirmed(
         shutil.copytree(original, cluster.data)
         cluster.start()
         wait_problem(cluster, "may be a copy. It uploads and backs up")
-        cluster.zoolog("topic", "delete-records", TOPIC, "--partition", 0, "--before", 10, "--yes")
+        cluster.zoolog("topic", "delete-records", TOPIC, "--before", 10, "--yes")
         offload(cluster, range(15, 35))
         assert first in bucket.objects(".log")
         if is_confirmed:

@@ -36,6 +36,15 @@ fn matches_state(state: &PartitionState, partition: &PartitionView) -> bool {
         && state.isr == partition.isr
 }
 
+/// Whether `next` keeps the invariants that the current state has. A client can write any state into the znode.
+fn may_follow(partition: &PartitionView, next: &PartitionState) -> bool {
+    let leads_from_isr = |leader: i32, isr: &[i32]| leader < 0 || isr.contains(&leader);
+    let least_epoch = partition.leader_epoch.saturating_add((next.leader != partition.leader).into());
+    (partition.leader_epoch < 0 || next.leader_epoch >= least_epoch)
+        && (partition.isr.is_empty() || !next.isr.is_empty())
+        && (!leads_from_isr(partition.leader, &partition.isr) || leads_from_isr(next.leader, &next.isr))
+}
+
 /// Whether only one broker has a log of the partition, so that there is nothing to compare.
 fn has_one_log(partition: &PartitionView) -> bool {
     matches!(partition.isr[..], [only] if partition.replicas.iter().all(|id| *id == only))
@@ -141,7 +150,13 @@ impl ElectionContext<'_> {
         partition: &PartitionView,
         floor: i32,
     ) -> Option<PartitionState> {
-        match self.next_state(topic, partition) {
+        let next = self.next_state(topic, partition);
+        debug_assert!(
+            &*topic.name == ensemble::ZNODES_TOPIC
+                || next.as_ref().is_none_or(|next| may_follow(partition, next)),
+            "{next:?} cannot follow {partition:?}"
+        );
+        match next {
             Some(state) if state.leader >= 0 => {
                 Some(PartitionState { leader_epoch: state.leader_epoch.max(floor), ..state })
             }
@@ -164,6 +179,7 @@ impl ElectionContext<'_> {
 
     /// The state with the leader that the reports have led to.
     fn recovered(&self, topic: &TopicView, partition: &PartitionView, choice: Choice) -> PartitionState {
+        base::mark!("controller.election_by_evidence");
         let Choice { leader, isr, is_compared } = choice;
         match is_compared {
             // The other candidates stay on record: the leader may lose its disk before they have rejoined the ISR.
@@ -177,6 +193,7 @@ impl ElectionContext<'_> {
     fn unclean_state(&self, partition: &PartitionView) -> Option<PartitionState> {
         let reported = Recovery::new(self.view, partition).longest_reported();
         let leader = reported.or_else(|| self.any_replica(partition))?;
+        base::mark!("controller.unclean_election");
         Some(self.unproven(partition, leader, vec![leader], true))
     }
 
@@ -212,6 +229,7 @@ impl ElectionContext<'_> {
     pub(crate) fn next_state(&self, topic: &TopicView, partition: &PartitionView) -> Option<PartitionState> {
         if partition.partition_epoch < 0 && partition.leader_epoch >= 0 {
             // The state was deleted or is unparsable, so use the last known ISR. Brokers accept it only with a higher epoch.
+            base::mark!("controller.partition_state_is_rebuilt");
             let state = match &*topic.name == ensemble::ZNODES_TOPIC {
                 true => self.next_state_of_znodes(&PartitionView { leader: -1, ..partition.clone() })?,
                 false => {

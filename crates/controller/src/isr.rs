@@ -164,6 +164,7 @@ async fn prepare(
         return Ok(Prepared::AlreadyApplied(stat.version));
     }
     if resigns && !steps_out {
+        base::mark!("controller.leader_resigns");
         next.leader = -1;
         next.leader_epoch = next.leader_epoch.saturating_add(1);
     }

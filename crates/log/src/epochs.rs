@@ -43,6 +43,12 @@ impl LeaderEpochs {
             self.0.partition_point(|entry| entry.epoch < epoch && entry.start_offset < start_offset),
         );
         self.0.push(EpochStart { epoch, start_offset });
+        debug_assert!(
+            self.0
+                .last_chunk()
+                .is_none_or(|[one, next]| one.epoch < next.epoch && one.start_offset < next.start_offset),
+            "epochs or start offsets do not grow: {self:?}"
+        );
         true
     }
 

@@ -621,6 +621,13 @@ impl Log {
             // Publish this before the log end offset, so that no `read_committed` consumer reads past it.
             self.update_first_unstable(writer);
             writer.last_header = Some(*last.header());
+            debug_assert!(
+                last.header().next_offset() >= self.log_end_offset(),
+                "an append lowers the log end offset"
+            );
+            debug_assert!(
+                group.is_sorted_by(|one, next| one.header().last_offset() < next.header().base_offset)
+            );
             self.log_end.store(last.header().next_offset(), Ordering::Release);
         }
         Ok(())

@@ -277,6 +277,10 @@ impl Producers {
         entry.last_timestamp = header.max_timestamp;
         let first_offset = entry.transaction_first_offset.take()?;
         self.open.remove(&first_offset);
+        debug_assert!(
+            self.decided.back().is_none_or(|(marker, _)| *marker < last_offset),
+            "markers are out of order"
+        );
         self.decided.push_back((last_offset, first_offset));
         let last_stable_offset = self.open.first().copied().unwrap_or(last_offset + 1);
         (!verdict.commits).then_some(Aborted { producer_id, first_offset, last_offset, last_stable_offset })
@@ -295,6 +299,10 @@ impl Producers {
             return None;
         }
         self.settle(high_watermark);
+        debug_assert!(
+            self.open.first().is_none_or(|first| self.unstable.contains(first)),
+            "the last stable offset passes an open transaction"
+        );
         self.unstable.first().copied()
     }
 

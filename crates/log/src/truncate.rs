@@ -33,6 +33,7 @@ impl Log {
         if (offset <= self.log_start_offset() && !keeps_producers)
             || self.segments.read().keys().next().is_none_or(|base| offset < *base)
         {
+            base::mark!("log.truncation_empties_log");
             let start = self.log_start_offset().min(offset);
             self.start_over(&mut writer, start, aside_ms, None).map_err(|error| self.fail(error))?;
             return Ok(self.log_end_offset());
@@ -56,10 +57,12 @@ impl Log {
         writer.last_header = None;
         if self.last_aborted.load(Ordering::Acquire) >= offset {
             // The truncation reopens an aborted transaction. Until it is known which one, no offset is stable.
+            base::mark!("log.truncation_reopens_aborted_transaction");
             self.first_unstable.store(i64::MIN, Ordering::Release);
         }
         if self.config().cleanup.compact && offset < self.active().base_offset {
             // A compacted segment may become the last one.
+            base::mark!("log.truncation_into_compacted_segment");
             self.allow_gaps()?;
         }
         let removed = {
@@ -76,6 +79,7 @@ impl Log {
             self.rename_segment_for_deletion(writer, segment, &config)?;
         }
         if !removed.is_empty() {
+            base::mark!("log.truncation_removes_segments");
             self.sync_dir()?;
         }
         self.remove_segment_ends(|end| end > offset)?;
@@ -97,6 +101,9 @@ impl Log {
         // The log start offset may be within the removed batch.
         self.set_end(active.next_offset()?.max(self.log_start_offset()))?;
         let end = self.log_end_offset();
+        debug_assert!(end <= offset, "a truncation to {offset} has left the records up to {end}");
+        debug_assert!(self.flushed_offset() <= end && self.high_watermark() <= end);
+        debug_assert!(self.epochs.read().latest().is_none_or(|last| last.start_offset < end));
         writer.cut_to = writer.cut_to.min(end);
         self.change_extent(writer, |extent| Extent { contiguous: extent.contiguous.min(end), ..extent })?;
         self.load_producers(writer)

@@ -79,6 +79,7 @@ impl Partition {
     pub(super) fn forget_unattributed(&self) -> Result<(), LogError> {
         let (committed, end) = (self.log.high_watermark(), self.log.log_end_offset());
         if self.log.latest_epoch().is_none() && end > committed {
+            base::mark!("broker.truncates_records_without_epoch");
             tracing::info!(partition = %self, end, to = committed, "removing records without a leader epoch");
             self.cut(|| self.log.truncate_and_set_aside(committed))?;
         }
@@ -132,6 +133,10 @@ impl Partition {
             if start > self.log.log_start_offset() {
                 self.log.delete_records_before(start)?;
             }
+            debug_assert!(
+                self.log.high_watermark() <= self.log.log_end_offset(),
+                "{self} commits records that it lacks"
+            );
             appended.map(|()| true)
         });
         if before != (self.log.high_watermark(), self.log.log_start_offset()) {
@@ -160,6 +165,7 @@ impl Partition {
         let append = || match self.log.append_with_offsets(batches) {
             Err(LogError::UnexpectedOffset { offset, end }) if self.starts_within(batches, end) => {
                 // The leader's log starts in the middle of a batch, and so does this empty one.
+                base::mark!("broker.follower_starts_within_batch");
                 self.log.truncate_fully_and_start_at(offset)?;
                 self.log.append_with_offsets(batches)
             }
@@ -207,6 +213,7 @@ impl Partition {
                 // This log lacks the leader's epoch, so it truncates to the end of its previous epoch and fetches again.
                 _ => own_epoch_end.min(own_end),
             };
+            base::mark!("broker.follower_diverges");
             self.truncate(leader_epoch, to)
         })
     }
@@ -227,9 +234,11 @@ impl Partition {
             self.log.check_leader_epochs(leader_epoch);
             let end = self.log.log_end_offset();
             if end == offset && leader_end < end {
+                base::mark!("broker.follower_is_beyond_leader_end");
                 return self.truncate(leader_epoch, leader_end);
             }
             if end == offset && leader_start > end {
+                base::mark!("broker.follower_is_below_leader_start");
                 tracing::warn!(partition = %self, end, leader_start, "the replica is behind the leader's log start offset; truncating fully");
                 self.cut(|| self.log.truncate_fully_and_start_at(leader_start))?;
             }

@@ -20,6 +20,7 @@ impl Partition {
         let Some(committed) = leadership.committed(end, now, peer_brokers.lag_max_ms(), may_join) else {
             return;
         };
+        debug_assert!(leadership.is_leader() && committed <= end, "{self} commits {committed} of {end}");
         let before = self.log.high_watermark();
         if committed <= before && self.unseen_bytes.load(Ordering::Acquire) == 0 {
             return;
@@ -114,6 +115,7 @@ impl Partition {
             self.propose();
         }
         if lost {
+            base::mark!("broker.isr_member_lacks_committed_records");
             // A member that returned with missing records must not remain electable.
             self.check_lag();
         }
@@ -233,6 +235,7 @@ impl Partition {
                 self.advance();
             }
             Err(IsrError::Unavailable) => {
+                base::mark!("broker.isr_change_has_unknown_outcome");
                 let again = leadership.mark_uncertain(change.leader_epoch, &change.isr);
                 drop(leadership);
                 if again || self.is_corrupt() || self.log.offline_reason().is_some() {

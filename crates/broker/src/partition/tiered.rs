@@ -328,6 +328,7 @@ impl Partition {
         let remote = tier.log.load();
         let (log_end, offset) = (self.log.log_end_offset(), remote.end_offset());
         if log_end < offset || self.diverges_from(&remote) {
+            base::mark!("broker.leader_restarts_from_bucket");
             tracing::warn!(partition = %self, log_end, uploaded_end = offset, "the new leader lacks records that are in the bucket; it continues after them");
             leadership.awaits_restart = true;
             let segment =

@@ -104,6 +104,7 @@ impl Tiering {
             for id in run {
                 let segment = self.store.metadata(fence.partition, id).await?.segment;
                 self.commit(partitions, fence, remote.state.generation, &segment).await?;
+                base::mark!("broker.upload_without_znode_is_adopted");
                 tracing::warn!(%partition, segment = %id, "recovered a remote segment that had no znode");
             }
             return Ok(GapState::Reduced(0));
@@ -118,6 +119,7 @@ impl Tiering {
                 let request = Some(Backfill { node, end: gap.end, declined_below: None });
                 if remote.state.backfill != request {
                     self.controller.set_backfill(fence, remote.state, request).await?;
+                    base::mark!("broker.follower_fills_remote_gap");
                     tracing::info!(%partition, node, offsets = ?gap, "asked a follower to upload records that this leader lacks");
                 }
                 Ok(waiting)
@@ -234,6 +236,7 @@ impl Tiering {
                 self.commit(partitions, fence, id.generation(), &metadata.segment).await?;
             }
         }
+        base::mark!("broker.remote_gap_is_lost");
         let (first, last) = (lost.start, lost.end - 1);
         tracing::error!(%partition, "offsets {first} to {last} are lost: neither the bucket nor a replica has them; consumers skip them");
         Ok(())

@@ -47,6 +47,7 @@ impl ApplyQueue {
     /// Removes the first batch after it has been applied.
     pub(crate) fn advance(&mut self) {
         self.applied += 1;
+        debug_assert!(self.applied <= self.decoded.len(), "an entry is applied that was not decoded");
     }
 
     /// Whether all entries are applied.
