@@ -21,12 +21,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tree::{Op, Tree, View, Zxid};
+use tree::{Op, Owner, Tree, View, Zxid};
 
 /// The first and the longest backoff after an error.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
-/// How far a failover raises the sequence counters. They have 31 bits, so the time cannot bound them as it does the zxids.
-const SEQUENCE_JUMP: i32 = 1_000_000;
+/// How far a failover raises versions and sequence counters. They have 31 bits, so the time cannot bound them as it does the zxids.
+const COUNTER_JUMP: i32 = 1_000_000;
 
 /// The tree's part of a link. Clones share the progress.
 #[derive(Clone)]
@@ -143,13 +143,17 @@ impl TreeLink {
         Ok(Promotion { cluster_id: cluster_id(&self.ensemble).map_err(text)?, generation })
     }
 
-    /// Moves the zxids past the source's and makes the tree writable. A failover also raises the sequence counters.
+    /// Moves the zxids past the source's and makes the tree writable. A failover also raises the versions and sequence counters.
     pub async fn release(&self, is_failover: bool) -> Result<(), String> {
         let ensemble = &self.ensemble;
         let Some(mut follower) = Follower::load(ensemble).await.map_err(text)? else { return Ok(()) };
         let check = self.check_link(|state| !state.copies() && state != LinkState::Starting)?;
-        let raises =
-            if is_failover { blocking(ensemble, sequence_jumps).await.map_err(text)? } else { Vec::new() };
+        // An incomplete copy can still have this cluster's own counters, which the source has passed in its own failover.
+        let jump = if follower.progress.position.is_some() { COUNTER_JUMP } else { 2 * COUNTER_JUMP };
+        let raises = match is_failover {
+            true => blocking(ensemble, move |it| counter_jumps(it, jump)).await.map_err(text)?,
+            false => Vec::new(),
+        };
         let mut ops = follower.commit_all_but_last(raises).await.map_err(text)?;
         ops.extend(StoredState::restrict_writes(None).into_iter().chain([check]));
         let Follower { mut stored, progress, .. } = follower;
@@ -279,17 +283,31 @@ fn has_own_znodes(tree: &Tree) -> bool {
     false
 }
 
-/// The operations that raise the sequence counter of each znode that has had a child, as far as there is room.
-fn sequence_jumps(ensemble: &Ensemble) -> Result<Vec<Op>, String> {
+/// The operations that raise the version, the ACL version and the sequence counter of each copied znode. The source may have used
+/// the next values of any of them.
+fn counter_jumps(ensemble: &Ensemble, jump: i32) -> Result<Vec<Op>, String> {
     let (scope, mut ops) = (ensemble.read(|view| Scope::of(view.tree())), Vec::new());
     ensemble.copy_tree(|view| {
         if let View::Node(node) = view
-            && node.stat.cversion > 0
             && scope.includes(node.path)
+            && !matches!(node.owner, Owner::Session(_))
         {
-            let jump = SEQUENCE_JUMP.min((i32::MAX - node.stat.cversion) / 2);
-            ops.push(changes::counters(node.path.into(), node.stat.version, node.stat.cversion + jump));
+            let stat = node.stat;
+            // With a raised counter, a container that has never had a child would be deleted.
+            let is_unused_container = matches!(node.owner, Owner::Container) && stat.cversion == 0;
+            let cversion = if is_unused_container { 0 } else { raised(stat.cversion, jump) };
+            let version = raised(stat.aversion, jump);
+            ops.push(Op::SetAcl { path: node.path.into(), acl: node.acl.clone(), version });
+            ops.push(changes::counters(node.path.into(), raised(stat.version, jump), cversion));
         }
     })?;
     Ok(ops)
+}
+
+/// Raises a counter as far as there is room. As an expected version, -1 means any, so it is skipped.
+fn raised(counter: i32, jump: i32) -> i32 {
+    match counter + jump.min(i32::MAX.saturating_sub(counter) / 2) {
+        -1 => 0,
+        raised => raised,
+    }
 }

@@ -11,6 +11,8 @@ use tree::{AclList, AuthId, Create, CreateMode, Op, Request, Tree};
 
 const ITEMS: &str = "/items";
 const LAST: &str = "/last";
+/// A failover raises versions by a multiple of this.
+const FAILOVER_JUMP: usize = 1_000_000;
 
 /// The values by path.
 pub(super) type Items = BTreeMap<String, String>;
@@ -46,7 +48,7 @@ pub(super) fn items(tree: &Tree) -> Result<Items, String> {
         |node: tree::NodeRef<'_>| String::from_utf8_lossy(node.data().unwrap_or_default()).into_owned();
     let children = tree.get(ITEMS).into_iter().flat_map(|parent| parent.child_nodes());
     let items: Items = children.map(|child| (child.path().to_string(), text(child))).collect();
-    let last = tree.get(LAST).map(|node| (text(node), node.stat().version as usize + 1));
+    let last = tree.get(LAST).map(|node| (text(node), node.stat().version as usize % FAILOVER_JUMP + 1));
     let expected = items.values().next_back().map(|value| (value.clone(), items.len()));
     if last == expected {
         Ok(items)
