@@ -27,6 +27,7 @@ function draw({ link: status, rows, direct_clients, direct_clients_total }, _, o
       ["Topics", status.topic_filter ? h("code", status.topic_filter) : "all"],
       ["Lag", lag(status)],
       status.tree && ["Znode lag", status.tree.stopped ? [badge("stopped", "bad"), " ", status.tree.stopped] : lag(status.tree)],
+      ["Next steps", status.next_steps.map((text) => h("div", text))],
       status.throttle_bytes_per_second && ["Throttle", `${bytes(status.throttle_bytes_per_second)}/s per node`],
     ])),
     direct_clients_total > 0 && card(`${count(direct_clients_total, "direct client")} of the source`, table([

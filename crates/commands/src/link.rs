@@ -3,7 +3,7 @@
 use crate::balance::items;
 use crate::failure::Failure;
 use crate::link_report::{print_failover, print_notices, print_status};
-use crate::output::{Output, counted, note};
+use crate::output::{Output, counted, note, warn};
 use crate::quota::parse_byte_rate;
 use crate::target::{Context, Target};
 use crate::terminal::Confirmation;
@@ -41,9 +41,14 @@ enum Action {
         /// Limits the copying to this many bytes per second and node, such as 50MB
         #[arg(long, value_name = "RATE", value_parser = parse_byte_rate)]
         throttle: Option<u64>,
+        /// Starts the fail-back although the source has deleted records that this cluster still has
+        #[arg(long, requires = "failback")]
+        accept_data_loss: bool,
         #[command(flatten)]
         confirmation: Confirmation,
     },
+    /// Changes the addresses, credentials, topics or delete delay of the link
+    Update(Changes),
     /// Shows the state, the lag, stopped partitions and the source's direct clients
     Status {
         /// Lists every partition instead of every topic
@@ -62,7 +67,8 @@ enum Action {
         /// Bytes per second and node, such as 50MB, or `none`
         rate: String,
     },
-    /// Applies the source's deletion, recreation or truncation of a topic to the copy; during a failover, deletes an offline topic
+    /// Applies the source's deletion, recreation or truncation of a topic to the copy; deletes the copy of a deselected topic,
+    /// and during a failover an offline topic
     Release {
         /// The topic, or __znodes for the tree
         topic: String,
@@ -98,7 +104,51 @@ enum Action {
         confirmation: Confirmation,
     },
     /// Ends the link after a promotion or a failover
-    Finalize(Confirmation),
+    Finalize {
+        /// Continues although the source has records that this cluster lacks
+        #[arg(long)]
+        accept_data_loss: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+}
+
+#[derive(Clone, Debug, clap::Args)]
+#[group(required = true, multiple = true)]
+struct Changes {
+    /// Other bootstrap servers of the same source
+    #[arg(long, value_name = "HOST:PORT")]
+    from: Option<String>,
+    /// The client properties for the source, at the same path on every node
+    #[arg(long, value_name = "FILE")]
+    source_config: Option<PathBuf>,
+    /// Connects to the source without client properties
+    #[arg(long, conflicts_with = "source_config")]
+    no_source_config: bool,
+    /// Copies the topics whose whole name matches, or with '' all. Copies of other topics are held until they are released
+    #[arg(long, value_name = "REGEX")]
+    topics: Option<String>,
+    /// Lets the groups whose whole name matches consume on the standby, or with '' none
+    #[arg(long, value_name = "REGEX")]
+    local_groups: Option<String>,
+    /// Keeps records for this long after the source has deleted them
+    #[arg(long, value_name = "DURATION", value_parser = parse_ms)]
+    delete_delay: Option<i64>,
+}
+
+impl Changes {
+    fn request(&self) -> Result<Value, Failure> {
+        let path = self.source_config.as_ref().map(std::path::absolute).transpose()?;
+        let path = path.or_else(|| self.no_source_config.then(PathBuf::new));
+        Ok(json!({
+            "action": "update",
+            "source": self.from,
+            "command_config": path.as_ref().map(|path| path.to_string_lossy()),
+            "topic_filter": self.topics,
+            "local_groups": self.local_groups,
+            "delete_delay_ms": self.delete_delay,
+        }))
+    }
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -132,6 +182,9 @@ struct Switch {
     /// Cancels the switch if writes are paused for longer
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_ms)]
     pause_timeout: i64,
+    /// Continues although the cluster that takes over lacks data of the other one
+    #[arg(long)]
+    accept_data_loss: bool,
     #[command(flatten)]
     confirmation: Confirmation,
 }
@@ -178,16 +231,16 @@ impl Link {
             Action::Failover { dry_run, confirmation } => {
                 return fail_over(kafka, dry_run, confirmation, out).await;
             }
-            Action::Start { source, throttle, confirmation } => {
+            Action::Start { source, throttle, accept_data_loss, confirmation } => {
                 if source.failback {
                     confirmation
                         .to("make this cluster read-only and set aside the data that the source lacks")?;
                 }
-                (
-                    source.request("start", throttle)?,
-                    "The link is started. `zoolog link status` shows the lag.",
-                )
+                let mut request = source.request("start", throttle)?;
+                request["accept_data_loss"] = accept_data_loss.into();
+                (request, "The link is started. `zoolog link status` shows the lag.")
             }
+            Action::Update(changes) => (changes.request()?, "The link is updated."),
             Action::Pause => (json!({"action": "pause"}), "The link is paused."),
             Action::Resume => (json!({"action": "resume"}), "The link is resumed."),
             Action::Throttle { rate } => {
@@ -199,7 +252,9 @@ impl Link {
             }
             Action::Release { topic, confirmation } => {
                 confirmation.to(&match status(kafka).await?["failover"].is_null() {
-                    true => format!("remove the records of {topic} that the source no longer has"),
+                    true => format!(
+                        "remove the records of {topic} that the link no longer copies from the source"
+                    ),
                     false => format!("delete the topic {topic} with all its partitions"),
                 })?;
                 (json!({"action": "release", "topic": topic}), "The topic is released.")
@@ -216,18 +271,30 @@ impl Link {
                     "pause_timeout_ms": switch.pause_timeout,
                     "no_write_back": no_write_back,
                     "no_fence": no_fence,
+                    "accept_data_loss": switch.accept_data_loss,
                 });
                 (request, "This cluster is promoted and accepts writes.")
             }
-            Action::Demote(Switch { pause_timeout, confirmation }) => {
+            Action::Demote(Switch { pause_timeout, accept_data_loss, confirmation }) => {
                 confirmation.to("abort open transactions and switch all writes back to the source")?;
                 let outcome = "Writes are forwarded to the source again. Restart transactional producers.";
-                (json!({"action": "demote", "pause_timeout_ms": pause_timeout}), outcome)
+                let request = json!({
+                    "action": "demote",
+                    "pause_timeout_ms": pause_timeout,
+                    "accept_data_loss": accept_data_loss,
+                });
+                (request, outcome)
             }
-            Action::Finalize(confirmation) => {
-                status(kafka).await?;
+            Action::Finalize { accept_data_loss, confirmation } => {
+                let status = status(kafka).await?;
+                if let Some(error) = status["errors"][0].as_str().filter(|_| status["state"] == "promoted") {
+                    warn(format!("a source that is unreachable is not checked for stray writes: {error}"));
+                }
                 confirmation.to("end the link permanently")?;
-                (json!({"action": "finalize"}), "The link is finalized.")
+                (
+                    json!({"action": "finalize", "accept_data_loss": accept_data_loss}),
+                    "The link is finalized.",
+                )
             }
         };
         let status = send(kafka, &request).await?;

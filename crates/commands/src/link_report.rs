@@ -28,7 +28,7 @@ pub(crate) fn print_status(out: &mut Output, status: &Value, lists_partitions: b
         "source": status["source"],
         "paused": status["is_paused"],
         "groups": if status["copies_coordinators"] == true { "copied" } else { "offsets polled" },
-        "lag_records": status["lag_records"],
+        "lag_records": or_unknown(&status["lag_records"]),
         "lag_seconds": seconds(status["lag_ms"].as_i64()),
         "rows": rows,
         "problems": problems(status),
@@ -51,6 +51,7 @@ pub(crate) fn print_status(out: &mut Output, status: &Value, lists_partitions: b
     out.show(&shown)?;
     out.flush()?;
     print_notices(status);
+    items(status, "next_steps").iter().filter_map(Value::as_str).for_each(|it| note(&format!("next: {it}")));
     Ok(())
 }
 
@@ -58,9 +59,10 @@ pub(crate) fn print_failover(out: &mut Output, report: &Value, is_dry_run: bool)
     if out.is_json {
         return out.json(report);
     }
-    let incomplete = items(report, "incomplete_partitions").iter().map(partition_row).collect();
+    let incomplete = items(report, "incomplete_partitions").iter().map(incomplete_row).collect();
     for (heading, rows) in [
         ("Partitions that may lack records:", &incomplete),
+        ("The copy ends at these offsets, and new records get the next ones:", &end_rows(report)),
         ("Open transactions and their outcomes:", &report["transactions"]),
         ("Group offsets that are lowered to the end of the copy:", &report["lowered_offsets"]),
     ] {
@@ -99,6 +101,30 @@ fn partition_row(partition: &Value) -> Value {
         "lag_records": partition["lag_records"],
         "lag_seconds": seconds(partition["lag_ms"].as_i64()),
     })
+}
+
+fn or_unknown(value: &Value) -> Value {
+    if value.is_null() { "unknown".into() } else { value.clone() }
+}
+
+fn incomplete_row(partition: &Value) -> Value {
+    let mut row = partition_row(partition);
+    for field in ["end_offset", "source_end_offset", "lag_records"] {
+        row[field] = or_unknown(&row[field].as_u64().into());
+    }
+    row
+}
+
+/// Only the JSON has the coordinators' topics, because no application stores their offsets.
+fn end_rows(report: &Value) -> Value {
+    let mut rows = Vec::new();
+    for (topic, ends) in report["end_offsets"].as_object().into_iter().flatten() {
+        if !["__consumer_offsets", "__transaction_state"].contains(&&**topic) {
+            let row = |(partition, end): (usize, &Value)| json!({"topic": topic, "partition": partition, "end_offset": or_unknown(end)});
+            rows.extend(ends.as_array().into_iter().flatten().enumerate().map(row));
+        }
+    }
+    rows.into()
 }
 
 fn topic_row(partitions: &[Value]) -> Value {

@@ -18,6 +18,11 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(45);
 /// The pause before a request to a node is repeated.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
+/// The source's bootstrap servers and known brokers. They were validated before they were stored.
+pub(crate) fn servers_of(link: &LinkRecord) -> Vec<Address> {
+    client::parse_servers(&link.servers(), PORT_DEFAULT).unwrap_or_default()
+}
+
 /// The components of the node on which a link runs.
 #[derive(Clone)]
 pub struct LinkContext {
@@ -41,8 +46,7 @@ impl LinkContext {
     /// The link's source. Its connections stay open while any handle exists.
     pub fn source(&self, link: &LinkRecord) -> SourceCluster {
         self.connector.open(SourceSpec {
-            // The addresses were validated when the link was created.
-            servers: client::parse_servers(&link.source, PORT_DEFAULT).unwrap_or_default(),
+            servers: servers_of(link),
             command_config: link.command_config.as_ref().map(Into::into),
             cluster_id: Some(link.source_cluster_id.clone()).filter(|id| !id.is_empty()),
         })

@@ -1,9 +1,11 @@
 //! Runs a cluster link. `controller::link` has its states and znodes.
 //!
 //! - `service` is the entry point on every node, and `status` combines the nodes' reports.
-//! - `driver` changes the state. It uses `check` before a start and `direct` before a promotion.
+//! - `transition` decides each change of state, and `driver` performs its actions. That uses `check` before a start and `direct`
+//!   before a promotion. `advice` names the commands that lead out of each state.
 //! - `data` copies records, `sync` copies metadata, and `tree` copies znodes.
 //! - `schemas` forwards changes of the schema registry, and `compaction` limits the followers' compaction during a write-back.
+mod advice;
 pub mod check;
 mod compaction;
 mod context;
@@ -16,7 +18,9 @@ pub mod schemas;
 mod service;
 mod status;
 pub mod sync;
+mod transition;
 pub mod tree;
+mod verify;
 
 pub use context::LinkContext;
 pub use service::LinkRuntime;

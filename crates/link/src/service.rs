@@ -1,7 +1,7 @@
 //! The link's entry point on a node: dispatches requests, and runs the link's tasks while a link exists.
 use super::LinkContext;
 use super::data::DataLink;
-use super::driver::{Command, Driver, Result, leader_epoch_sum};
+use super::driver::{Command, Driver, DriverError, Outcome, Result, leader_epoch_sum};
 use super::tree::TreeLink;
 use super::{compaction, status};
 use base::Mutex;
@@ -9,7 +9,8 @@ use bytes::Bytes;
 use controller::admin::AdminError;
 use controller::layout::encode;
 use controller::link::{
-    LinkComponent, LinkFuture, LinkRequest, LinkService, LinkState, LinkView, NodeRequest, NodeStatus,
+    LinkComponent, LinkFuture, LinkRecord, LinkRequest, LinkService, LinkState, LinkView, NodeRequest,
+    NodeStatus,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,15 +78,26 @@ impl LinkRuntime {
             is_controller && link.follows_tree && link.state.copies() && !link.is_paused
         };
         let copy = |link: Arc<LinkView>| {
-            let (source, tree) = (self.context.source(&link).kafka(), self.tree.clone());
+            let (source, runtime) = (self.context.source(&link).kafka(), &*self);
             async move {
-                tree.follow(&source).await;
+                futures_util::future::join(runtime.tree.follow(&source), runtime.add_new_brokers(&source))
+                    .await;
             }
         };
         self.run_while(is_wanted, copy).await;
     }
 
+    /// Gives a client the source's brokers whenever the driver stores them.
+    async fn add_new_brokers(&self, source: &client::kafka::Kafka) {
+        let mut views = self.context.controller.subscribe();
+        while views.changed().await.is_ok() {
+            let link = views.borrow().link.clone();
+            source.add_servers(link.iter().flat_map(|link| super::context::servers_of(link)).collect());
+        }
+    }
+
     /// Runs a task whenever there is a link that satisfies `is_wanted`, which also learns whether this node is the controller.
+    /// The task starts again when the source's addresses or credentials are updated.
     async fn run_while<F: Future<Output = ()>>(
         &self,
         is_wanted: impl Fn(&LinkView, bool) -> bool,
@@ -98,14 +110,14 @@ impl LinkRuntime {
         loop {
             let found = views.wait_for(|view| wanted(view).is_some()).await.map(|view| wanted(&view));
             let Ok(Some(link)) = found else { return };
-            let id = link.id;
+            let is_replaced_by = |new: Arc<LinkView>| new.id != link.id || !new.has_same_connection(&link);
             let running = async {
-                task(link).await;
+                task(link.clone()).await;
                 std::future::pending().await
             };
             tokio::select! {
                 biased;
-                _ = views.wait_for(|view| wanted(view).is_none_or(|link| link.id != id)) => {}
+                _ = views.wait_for(|view| wanted(view).is_none_or(is_replaced_by)) => {}
                 () = running => {}
             }
         }
@@ -113,7 +125,7 @@ impl LinkRuntime {
 
     async fn dispatch(&self, request: LinkRequest) -> Result<Bytes, AdminError> {
         let outcome = match request {
-            LinkRequest::Status => return Ok(self.status_json().await),
+            LinkRequest::Status => return Ok(self.status_json(Vec::new()).await),
             LinkRequest::Check(options) => Ok(encode(&self.check(&options).await)),
             LinkRequest::Failover { dry_run: true } => self.preview_failover().await.map(|it| encode(&it)),
             LinkRequest::Node { generation, request } => {
@@ -127,35 +139,50 @@ impl LinkRuntime {
                 is_queued
                     .map_err(|_| AdminError::Unavailable("too many link requests are waiting".to_owned()))?;
                 match received.await.map_err(|_| AdminError::NotController)? {
-                    Ok(Some(report)) => Ok(encode(&report)),
-                    Ok(None) => Ok(self.status_json().await),
+                    Ok(Outcome::FailedOver(report)) => Ok(encode(&report)),
+                    Ok(Outcome::Changed(warnings)) => Ok(self.status_json(warnings).await),
                     Err(error) => Err(error),
                 }
             }
         };
-        // Failures of coordination keep their retriable error codes.
-        outcome.map_err(|error| {
-            error.downcast().map_or_else(|it| AdminError::InvalidRequest(it.to_string()), |it| *it)
-        })
+        Ok(outcome?)
     }
 
     fn data(&self) -> Result<Arc<DataLink>, AdminError> {
         self.data.lock().clone().ok_or_else(|| AdminError::Unavailable("the link is starting".to_owned()))
     }
 
-    async fn status_json(&self) -> Bytes {
+    async fn status_json(&self, warnings: Vec<String>) -> Bytes {
         let Some(link) = self.context.controller.view().link.clone() else { return encode(&()) };
-        encode(&status::with_direct_clients(&self.context, &link).await)
+        let mut status = status::with_direct_clients(&self.context, &link).await;
+        let added: Vec<String> = warnings.into_iter().filter(|it| !status.warnings.contains(it)).collect();
+        status.warnings.extend(added);
+        status.next_steps = super::advice::next_steps(&status);
+        encode(&status)
     }
 
     async fn serve_node(&self, generation: i64, request: NodeRequest) -> Result<Bytes> {
         let mut views = self.context.broker.applied();
         let is_applied = |link: &Arc<LinkView>| link.generation >= generation;
-        let link = views.wait_for(|view| view.link.as_ref().is_some_and(is_applied)).await?.link.clone();
-        let link = link.ok_or("the link was deleted")?;
+        let link = views
+            .wait_for(|view| view.link.as_ref().is_some_and(is_applied))
+            .await
+            .ok()
+            .and_then(|view| view.link.clone())
+            .ok_or(DriverError::NoLink)?;
         Ok(match request {
             NodeRequest::Status => encode(&self.node_status()),
             NodeRequest::WrittenBack => encode(&compaction::led_offsets(&self.context)),
+            NodeRequest::Connect { servers, command_config } => {
+                let record = LinkRecord {
+                    source: servers,
+                    source_brokers: Vec::new(),
+                    command_config,
+                    ..link.record.clone()
+                };
+                self.context.source(&record).kafka().cluster_with(&[]).await?;
+                encode(&())
+            }
             NodeRequest::PrepareDemotion => encode(&self.data()?.prepare_demotion().await?),
             NodeRequest::FailOver { is_dry_run, lag_ms } => {
                 let epochs = leader_epoch_sum(&views.borrow());
@@ -190,12 +217,14 @@ impl LinkService for LinkRuntime {
     fn node_status(&self) -> NodeStatus {
         let mut status = self.data().map(|data| data.status()).unwrap_or_default();
         let Some(link) = self.context.controller.view().link.clone() else { return status };
+        let is_failing = !status.errors.is_empty();
         if self.context.controller.is_active() {
             let NodeStatus { errors, warnings, .. } = self.driver_status.lock().clone();
             status.errors.extend(errors);
             status.warnings.extend(warnings);
             status.tree = (link.follows_tree && link.state.is_mirror()).then(|| self.tree.status());
         }
+        status::correct_lags(&mut status, &link, is_failing, self.context.world.clock.wall_ms());
         self.front_end.report(&mut status);
         status
     }

@@ -1,10 +1,11 @@
 //! Combines the reports of all nodes into the status of the link.
 //!
-//! Invariant: every linked partition is listed. One whose leader has not reported has an unknown lag, never none.
+//! Invariant: every linked partition is listed. Its lag is unknown, never none, if its leader has not reported or the source is silent.
 use super::LinkContext;
+use super::data::CONFIRMED_MS;
 use controller::ClusterView;
 use controller::link::{
-    DirectClient, LinkState, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus,
+    DirectClient, LinkRecord, LinkState, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus,
 };
 use futures_util::future::{join, join_all};
 use std::collections::BTreeMap;
@@ -12,6 +13,40 @@ use std::time::Duration;
 
 /// How long the status waits for a node or for the source.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// A source that has not confirmed a complete copy for this long counts as silent, although no request has failed yet.
+const SILENT_MS: i64 = 5_000;
+
+/// Corrects a node's lags, which are those of the source's last responses. `is_failing` says whether a request to it has failed.
+pub(super) fn correct_lags(status: &mut NodeStatus, link: &LinkRecord, is_failing: bool, now_ms: i64) {
+    if !link.state.is_mirror() {
+        return;
+    }
+    let is_unknown = |lag_records: Option<i64>, lag_ms: i64, is_failing: bool| {
+        link.is_paused
+            || (is_failing && lag_ms >= CONFIRMED_MS)
+            || (lag_records == Some(0) && lag_ms >= SILENT_MS)
+    };
+    for it in &mut status.partitions {
+        if it.source_end_offset.is_none() {
+            it.lag_ms = it.lag_ms.max(stored_lag_ms(link, now_ms));
+        }
+        // A throttle also delays the responses for complete partitions.
+        let unthrottled_lag = it.lag_records.filter(|_| link.throttle_bytes_per_second.is_none());
+        if is_unknown(unthrottled_lag, it.lag_ms, is_failing) {
+            it.lag_records = None;
+        }
+    }
+    if let Some(tree) =
+        status.tree.as_mut().filter(|it| is_unknown(it.lag_records, it.lag_ms, it.stopped.is_some()))
+    {
+        tree.lag_records = None;
+    }
+}
+
+/// The lag of a partition whose leader knows nothing of the source.
+fn stored_lag_ms(link: &LinkRecord, now_ms: i64) -> i64 {
+    link.complete_ms.filter(|_| link.state.is_mirror()).map_or(0, |ms| now_ms.saturating_sub(ms).max(0))
+}
 
 /// The status as the nodes know it, without a request to the source.
 pub(super) async fn collect(context: &LinkContext, link: &LinkView) -> LinkStatus {
@@ -25,7 +60,8 @@ pub(super) async fn collect(context: &LinkContext, link: &LinkView) -> LinkStatu
             Err(_) => (node, failed(format!("node {node} did not report its status within {TIMEOUT:?}"))),
         }
     });
-    combine(&view, view.link.as_deref().unwrap_or(link), join_all(reports).await)
+    let reports = join_all(reports).await;
+    combine(&view, view.link.as_deref().unwrap_or(link), reports, context.world.clock.wall_ms())
 }
 
 /// The status for an operator.
@@ -54,7 +90,7 @@ pub(super) async fn direct_clients(
     Ok(clients)
 }
 
-fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>) -> LinkStatus {
+fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>, now_ms: i64) -> LinkStatus {
     let mut status = LinkStatus { link: link.record.clone(), ..LinkStatus::default() };
     if link.is_restored {
         let advice = "this cluster was restored, so the link is paused and its state may be outdated. Find out which cluster has the \
@@ -91,6 +127,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>)
                 partition: index,
                 end_offset: -1,
                 high_watermark: -1,
+                lag_ms: stored_lag_ms(link, now_ms),
                 stopped: (partition.leader < 0).then(|| "the partition has no leader".to_owned()),
                 ..PartitionStatus::default()
             }));
@@ -104,4 +141,41 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>)
         messages.dedup();
     }
     status
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn corrected(
+        link: &LinkRecord,
+        is_failing: bool,
+        lag_records: Option<i64>,
+        lag_ms: i64,
+    ) -> (Option<i64>, i64) {
+        let partition =
+            PartitionStatus { source_end_offset: lag_records, lag_records, lag_ms, ..Default::default() };
+        let mut status = NodeStatus { partitions: vec![partition], ..Default::default() };
+        correct_lags(&mut status, link, is_failing, 100_000);
+        (status.partitions[0].lag_records, status.partitions[0].lag_ms)
+    }
+
+    #[test]
+    fn the_lag_in_records_is_unknown_while_the_source_is_silent() {
+        let link = LinkRecord { state: LinkState::Following, ..Default::default() };
+        assert_eq!(corrected(&link, false, Some(0), 0), (Some(0), 0));
+        assert_eq!(corrected(&link, false, Some(9), 60_000), (Some(9), 60_000));
+        assert_eq!(corrected(&link, true, Some(9), 60_000), (None, 60_000));
+        assert_eq!(corrected(&link, true, Some(0), 0), (Some(0), 0), "another broker has failed");
+        assert_eq!(corrected(&link, false, Some(0), SILENT_MS), (None, SILENT_MS));
+        assert_eq!(corrected(&LinkRecord { is_paused: true, ..link }, false, Some(0), 0), (None, 0));
+    }
+
+    #[test]
+    fn a_leader_that_has_not_reached_the_source_uses_the_stored_time() {
+        let link =
+            LinkRecord { state: LinkState::Following, complete_ms: Some(75_000), ..Default::default() };
+        assert_eq!(corrected(&link, true, None, 100), (None, 25_000));
+        assert_eq!(corrected(&link, false, Some(0), 0), (Some(0), 0));
+    }
 }

@@ -105,6 +105,16 @@ impl Kafka {
         self.known.lock().servers.clone()
     }
 
+    /// Adds bootstrap servers.
+    pub fn add_servers(&self, servers: Vec<Address>) {
+        let known = &mut self.known.lock().servers;
+        for server in servers {
+            if !known.contains(&server) {
+                known.push(server);
+            }
+        }
+    }
+
     /// A client that has no connection yet.
     pub fn new(bootstrap: Vec<Address>, access: Access<KafkaLogin>) -> Kafka {
         let known = Arc::new(Mutex::new(Known { servers: bootstrap, ..Known::default() }));

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// ```
 ///
 /// A promotion can also start from `following`, and returns to its first state if it fails.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum LinkState {
     /// Local writes to linked topics are refused. Nothing is copied or truncated yet.
@@ -99,6 +99,13 @@ pub struct LinkRecord {
     pub delete_delay_ms: u64,
     /// The source's bootstrap servers: `HOST:PORT`, separated by commas.
     pub source: String,
+    /// The source's last known brokers, which serve as further bootstrap servers. From cluster level 5 on.
+    #[serde(default)]
+    pub source_brokers: Vec<String>,
+    /// The copy has everything that the source had at this time, in milliseconds since the Unix epoch. It is stored at intervals,
+    /// from cluster level 5 on.
+    #[serde(default)]
+    pub complete_ms: Option<i64>,
     /// The source's cluster ID. A cluster with another ID at the same address is not the source.
     pub source_cluster_id: String,
     /// The path, on every node, of the client properties for the source.
@@ -138,6 +145,18 @@ pub struct LinkRecord {
 }
 
 impl LinkRecord {
+    /// The bootstrap servers and the other known brokers, separated by commas.
+    pub fn servers(&self) -> String {
+        let others =
+            self.source_brokers.iter().filter(|it| !self.source.split(',').any(|known| known == *it));
+        others.fold(self.source.clone(), |servers, broker| format!("{servers},{broker}"))
+    }
+
+    /// Whether both records reach the source with the same addresses and credentials.
+    pub fn has_same_connection(&self, other: &LinkRecord) -> bool {
+        self.source == other.source && self.command_config == other.command_config
+    }
+
     /// The record in a restored tree. The link may have had later states, and the original cluster may still run, so it changes
     /// nothing at the source until an operator resumes it.
     pub fn restored(self) -> LinkRecord {
@@ -152,7 +171,7 @@ impl LinkRecord {
 }
 
 /// How the source is kept from accepting the writes of other clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum SourceFence {
     /// ACLs deny writing to everyone except super users.
@@ -171,9 +190,18 @@ pub struct LinkedTopic {
     pub local_id: Option<String>,
     /// Why the topic is kept unchanged until an operator releases it.
     pub hold: Option<String>,
-    /// Whether diverging records may be set aside, and the source's deletions apply without delay. It is set by a release, a
-    /// fail-back or a demotion, and cleared when all partitions follow the source again.
+    /// Whether diverging records may be set aside. It is set by a release, a fail-back or a demotion, and cleared when all
+    /// partitions follow the source again.
     pub is_released: bool,
+    /// Whether it was a fail-back that released the topic. No operator has then approved the source's deletions.
+    pub is_failback: bool,
     /// The end offset of each partition at the last promotion or demotion.
     pub cut: Vec<i64>,
+}
+
+impl LinkedTopic {
+    /// Whether the source's deletions apply at once.
+    pub fn skips_delete_delay(&self) -> bool {
+        self.is_released && !self.is_failback
+    }
 }

@@ -17,6 +17,8 @@ pub enum LinkRequest {
     Check(StartOptions),
     /// Creates the link.
     Start(StartOptions),
+    /// Changes the link's settings.
+    Update(UpdateOptions),
     /// Stops copying.
     Pause,
     /// Continues copying.
@@ -41,6 +43,9 @@ pub enum LinkRequest {
     Demote {
         /// How long writes may be paused.
         pause_timeout_ms: u64,
+        /// Continues although the source lacks data of this cluster.
+        #[serde(default)]
+        accept_data_loss: bool,
     },
     /// Makes this cluster order the writes, without the source. The response is a `FailoverReport`.
     Failover {
@@ -48,7 +53,11 @@ pub enum LinkRequest {
         dry_run: bool,
     },
     /// Deletes the link.
-    Finalize,
+    Finalize {
+        /// Continues although this cluster lacks data of the source.
+        #[serde(default)]
+        accept_data_loss: bool,
+    },
     /// A request of another node.
     Node {
         /// The generation of the link that the receiver must have applied first.
@@ -78,9 +87,27 @@ pub struct StartOptions {
     pub no_tree: bool,
     /// Allows local data that diverges from the source to be set aside.
     pub failback: bool,
+    /// Starts a fail-back although it deletes records that the source lacks.
+    pub accept_data_loss: bool,
     /// Set by the front end, never by the client.
     #[serde(skip)]
     pub is_by_super_user: bool,
+}
+
+/// The changes of a running link. `None` keeps a setting, and an empty string removes an optional one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct UpdateOptions {
+    /// Other bootstrap servers of the same source.
+    pub source: Option<String>,
+    /// The path, on every node, of the client properties for the source.
+    pub command_config: Option<String>,
+    /// A regular expression for the topics to copy.
+    pub topic_filter: Option<String>,
+    /// A regular expression for the groups that use this cluster's coordinators.
+    pub local_groups: Option<String>,
+    /// How long a standby keeps the records that the source has deleted.
+    pub delete_delay_ms: Option<u64>,
 }
 
 /// The options of a promotion.
@@ -95,11 +122,19 @@ pub struct PromoteOptions {
     pub no_write_back: bool,
     /// Changes no ACLs or topic settings at the source.
     pub no_fence: bool,
+    /// Continues although this cluster lacks data of the source.
+    pub accept_data_loss: bool,
 }
 
 impl Default for PromoteOptions {
     fn default() -> PromoteOptions {
-        PromoteOptions { quiet_ms: 60_000, pause_timeout_ms: 10_000, no_write_back: false, no_fence: false }
+        PromoteOptions {
+            quiet_ms: 60_000,
+            pause_timeout_ms: 10_000,
+            no_write_back: false,
+            no_fence: false,
+            accept_data_loss: false,
+        }
     }
 }
 
@@ -117,6 +152,13 @@ pub enum NodeRequest {
         is_dry_run: bool,
         /// The highest lag of a partition.
         lag_ms: i64,
+    },
+    /// Tests whether the node reaches the source with these settings. The response is `null`. From cluster level 5 on.
+    Connect {
+        /// The bootstrap servers.
+        servers: String,
+        /// The path of the client properties.
+        command_config: Option<String>,
     },
     /// Aborts open transactions and raises producer epochs at the source. The response is `null`.
     PrepareDemotion,

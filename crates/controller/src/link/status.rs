@@ -27,6 +27,9 @@ pub struct LinkStatus {
     pub errors: Vec<String>,
     /// What is not copied, and why.
     pub warnings: Vec<String>,
+    /// The commands that lead out of the current problems and the current state.
+    #[serde(default)]
+    pub next_steps: Vec<String>,
 }
 
 /// One node's part of the status.
@@ -61,6 +64,8 @@ pub struct PartitionStatus {
     pub topic: String,
     /// The partition.
     pub partition: i32,
+    /// The local log start offset; `None` if the leader has not reported it.
+    pub start_offset: Option<i64>,
     /// The local log end offset.
     pub end_offset: i64,
     /// The local high watermark.
@@ -127,6 +132,8 @@ pub struct DirectClient {
 pub struct FailoverReport {
     /// The partitions that were behind the source, stopped, or whose lag is unknown.
     pub incomplete_partitions: Vec<PartitionStatus>,
+    /// For each topic, the offset at which the copy of each partition ends; `None` if that is unknown. Later offsets are used again.
+    pub end_offsets: BTreeMap<String, Vec<Option<i64>>>,
     /// Records that the source accepted during this time before the failover may be missing.
     pub lag_ms: i64,
     /// The transactions that were open in the copy.

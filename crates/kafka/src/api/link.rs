@@ -5,7 +5,7 @@
 use super::Call;
 use crate::errors::Failure;
 use bytes::Bytes;
-use controller::link::{LinkRequest, LinkStatus, StartOptions};
+use controller::link::{LinkRequest, LinkStatus};
 use controller::{ClusterLevel, layout};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
@@ -26,7 +26,11 @@ pub(super) async fn alter(
         LinkRequest::Node { .. } if !call.peer.is_link => {
             return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED.into());
         }
-        LinkRequest::Start(options) | LinkRequest::Check(options) => authorize_source(call, options)?,
+        LinkRequest::Start(options) | LinkRequest::Check(options) => {
+            options.is_by_super_user = call.peer.subject.is_super();
+            authorize_source(call)?;
+        }
+        LinkRequest::Update(_) => authorize_source(call)?,
         _ => {}
     }
     if !call.peer.is_link {
@@ -63,13 +67,12 @@ pub(super) async fn status(call: &Call<'_>) -> Result<Bytes, Failure> {
     Ok(layout::encode(&status))
 }
 
-fn authorize_source(call: &Call<'_>, options: &mut StartOptions) -> Result<(), Failure> {
+fn authorize_source(call: &Call<'_>) -> Result<(), Failure> {
     let is_unsecured = call.peer.can_be_node
         && !call.permissions().are_limited()
         && call.frontend.ensemble.config().client_policy.check(&call.peer.identities).is_ok();
-    options.is_by_super_user = call.peer.subject.is_super();
-    if !is_unsecured && !options.is_by_super_user {
-        let reason = "On a secured cluster, only a user in super.users can start or check a link.";
+    if !is_unsecured && !call.peer.subject.is_super() {
+        let reason = "On a secured cluster, only a user in super.users can start, check or update a link.";
         return Err(Failure::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, reason.to_owned()));
     }
     let allowed = call.view().level.require(ClusterLevel::LINKS, "Cluster links");

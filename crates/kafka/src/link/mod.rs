@@ -201,10 +201,12 @@ impl Forwarder {
             };
             tokio::select! {
                 biased;
-                () = self.while_link(|it| it.id == link.id) => {}
+                () = self.while_link(|it| it.id == link.id && !upstream.is_outdated_by(it)) => {}
                 _ = Box::pin(monitors) => {}
             }
-            self.upstream.lock().take_if(|it| it.link_id == link.id);
+            if self.link().is_none_or(|it| it.id != link.id) {
+                self.upstream.lock().take_if(|it| it.link_id == link.id);
+            }
         }
     }
 
@@ -271,7 +273,10 @@ impl Forwarder {
     fn upstream(&self, link: &LinkView) -> Arc<Upstream> {
         let mut current = self.upstream.lock();
         current.take_if(|it| it.link_id != link.id);
-        current.get_or_insert_with(|| Arc::new(Upstream::new(&self.connector, link))).clone()
+        let previous = current.take_if(|it| it.is_outdated_by(link));
+        current
+            .get_or_insert_with(|| Arc::new(Upstream::new(&self.connector, link, previous.as_deref())))
+            .clone()
     }
 
     fn permit(&self) -> WritePermit<'_> {

@@ -51,9 +51,11 @@ impl CoordinatorKind {
 /// What a node knows about the source of one link.
 pub(super) struct Upstream {
     pub(super) link_id: i64,
+    /// The link with whose addresses and credentials the source was opened.
+    opened_for: LinkView,
     pub(super) source: SourceCluster,
     pub(super) versions: Mutex<SourceVersions>,
-    pub(super) activity: Mutex<Activity>,
+    pub(super) activity: Arc<Mutex<Activity>>,
     pub(super) admin_requests: Semaphore,
     pub(super) kafka: Kafka,
     leaders: Mutex<BTreeMap<PartitionName, Arc<Address>>>,
@@ -79,23 +81,30 @@ pub(super) struct LeaderRequests {
 pub(super) type PartitionResult<T> = (Str, i32, ErrorCode, T);
 
 impl Upstream {
-    pub(super) fn new(connector: &SourceConnector, link: &LinkView) -> Upstream {
+    /// `previous` is the same link's before an update. What it has forwarded must not count as the writes of direct clients.
+    pub(super) fn new(connector: &SourceConnector, link: &LinkView, previous: Option<&Upstream>) -> Upstream {
         let source = connector.open(SourceSpec {
             // The addresses were validated when the link was created. Without any, every call fails.
-            servers: client::parse_servers(&link.source, PORT_DEFAULT).unwrap_or_default(),
+            servers: client::parse_servers(&link.servers(), PORT_DEFAULT).unwrap_or_default(),
             command_config: link.command_config.as_ref().map(Into::into),
             cluster_id: Some(link.source_cluster_id.clone()).filter(|id| !id.is_empty()),
         });
         Upstream {
             link_id: link.id,
+            opened_for: link.clone(),
             kafka: source.kafka().with_timeout(LOOKUP_TIMEOUT),
             source,
             versions: Mutex::default(),
-            activity: Mutex::default(),
+            activity: previous.map(|it| it.activity.clone()).unwrap_or_default(),
             admin_requests: Semaphore::new(ADMIN_REQUESTS_MAX),
             leaders: Mutex::default(),
             coordinators: Mutex::default(),
         }
+    }
+
+    /// Whether `zoolog link update` has changed the addresses or credentials since the source was opened.
+    pub(super) fn is_outdated_by(&self, link: &LinkView) -> bool {
+        link.generation > self.opened_for.generation && !link.has_same_connection(&self.opened_for)
     }
 
     /// The source's metadata for these topics, and the addresses of its brokers by ID.

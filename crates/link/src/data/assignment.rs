@@ -77,6 +77,9 @@ impl DataLink {
                 let topics = Some(names.into_iter().map(topic).collect());
                 let request =
                     MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+                kafka.add_servers(
+                    view.link.iter().flat_map(|link| crate::context::servers_of(link)).collect(),
+                );
                 match kafka.call_any(&request).await {
                     Ok(mut response) => {
                         response.topics.sort_by(|a, b| a.name.as_deref().cmp(&b.name.as_deref()));
@@ -166,7 +169,8 @@ fn locate(
         return transient("the topic was deleted and created again at the source");
     }
     let Ok(found) = topic.partitions.binary_search_by_key(&index, |it| it.partition_index) else {
-        return transient("the source does not have this partition");
+        let count = view.topic(name)?.partitions.len();
+        return transient(&crate::advice::for_extra_partitions(name, count));
     };
     let state = &topic.partitions[found];
     let Some(broker) = metadata.brokers.iter().find(|it| it.node_id == state.leader_id) else {

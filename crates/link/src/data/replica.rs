@@ -240,6 +240,7 @@ impl Replica {
         let mut status = PartitionStatus {
             topic: topic.to_string(),
             partition: self.partition.index(),
+            start_offset: Some(self.partition.log_start_offset()),
             end_offset,
             high_watermark,
             source_end_offset: progress.source_end,

@@ -1,17 +1,22 @@
 //! Finds a cut: end offsets that are equal in both clusters for all partitions at one moment.
 //!
-//! Invariant: the source's end offsets are read before and after this cluster's. Offsets only rise, so equal results prove that
-//! nothing was committed in between, not even by a timer of the source's coordinators.
-use super::{Driver, Result, listed};
+//! Invariants: the source's end offsets are read before and after this cluster's. Offsets only rise, so equal results prove that
+//! nothing was committed in between, not even by a timer of the source's coordinators. Offsets are compared only between topics
+//! with the IDs that the link has stored.
+use super::run::Run;
+use super::{Driver, DriverError, Result, listed};
 use crate::status;
-use client::kafka::Kafka;
-use client::kafka::list_offsets::{self, LATEST, Offsets};
+use crate::transition::can_keep_transactions;
+use base::CollectBTree as _;
+use client::kafka::list_offsets::{self, EARLIEST, LATEST, Offsets};
+use client::kafka::{Cluster, Kafka};
 use controller::link::{LinkState, LinkView, LinkedTopic, PartitionStatus};
 use controller::view::is_coordinator_topic;
-use futures_util::future::try_join_all;
-use std::collections::BTreeMap;
+use futures_util::future::{try_join, try_join_all};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// How often a condition is checked while writes wait.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -20,15 +25,14 @@ const PAUSE_MAX: Duration = Duration::from_secs(120);
 
 /// The end offsets of each topic's partitions.
 pub(super) type Cut = BTreeMap<Arc<str>, Vec<i64>>;
+/// The partitions that start later in the cluster that takes the writes over, as `TOPIC-NUMBER`.
+pub(super) type LaterStarts = BTreeSet<String>;
 
-pub(super) fn pause_limit(requested_ms: u64) -> Result<Duration> {
-    let limit = Some(Duration::from_millis(requested_ms)).filter(|it| !it.is_zero() && *it <= PAUSE_MAX);
-    Ok(limit.ok_or_else(|| format!("--pause-timeout must be between 1ms and {PAUSE_MAX:?}"))?)
-}
-
-/// Whether transactions can stay open across the cut. The source aborts them later, at offsets that a write-back would need.
-pub(super) fn can_keep_transactions(link: &LinkView) -> bool {
-    link.copies_coordinators && !link.writes_back
+pub(super) fn check_pause_timeout(requested_ms: u64) -> Result<()> {
+    match requested_ms > 0 && Duration::from_millis(requested_ms) <= PAUSE_MAX {
+        true => Ok(()),
+        false => Err(format!("--pause-timeout must be between 1ms and {PAUSE_MAX:?}").into()),
+    }
 }
 
 /// `TOPIC-NUMBER`.
@@ -37,21 +41,31 @@ pub(super) fn name_of(partition: &PartitionStatus) -> String {
 }
 
 impl Driver {
-    /// Retries until there is a cut. `obstacle` has the reason why there is none yet, for the caller's timeout.
-    pub(super) async fn find_cut(&mut self, link: &LinkView, obstacle: &mut String) -> Cut {
-        let source = self.source(link);
-        "the source has not reported its end offsets".clone_into(obstacle);
+    /// Retries until there is a cut, or fails at a new difference between start offsets.
+    pub(super) async fn find_cut(&self, source: &Kafka, run: &mut Run) -> Result<Cut> {
+        let verified = (!run.options.accept_data_loss).then_some(&run.later_starts);
         loop {
-            match self.try_cut(&source, link).await {
-                Ok(cut) => return cut,
-                Err(error) => *obstacle = error.to_string(),
+            match self.try_cut(source, &run.link, verified).await {
+                Err(error) if !matches!(error, DriverError::DataLoss(_)) => run.obstacle = error.to_string(),
+                outcome => return outcome,
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn try_cut(&self, source: &Kafka, link: &LinkView) -> Result<Cut> {
-        let before = source_end_offsets(source, link).await?;
+    /// The differences between start offsets, for the verification. It omits topics that the source does not list yet.
+    pub(super) async fn later_starts(&self, source: &Kafka, link: &LinkView) -> Result<LaterStarts> {
+        let (cluster, mut names) = (source.cluster().await?, compared_topics(link));
+        names.retain(|name| !is_coordinator_topic(name) && cluster.topic(name).is_ok());
+        let starts = source_offsets(source, &cluster, &names, EARLIEST).await?;
+        Ok(later_starts(link, &starts, &status::collect(&self.context, link).await.partitions))
+    }
+
+    async fn try_cut(&self, source: &Kafka, link: &LinkView, verified: Option<&LaterStarts>) -> Result<Cut> {
+        let names = compared_topics(link);
+        let cluster = self.identified_topics(source, link, &names).await?;
+        let read = |timestamp| source_offsets(source, &cluster, &names, timestamp);
+        let (before, starts) = try_join(read(LATEST), read(EARLIEST)).await?;
         let partitions = status::collect(&self.context, link).await.partitions;
         compare(&before, &partitions)?;
         if let Some(open) =
@@ -59,14 +73,42 @@ impl Driver {
         {
             return Err(format!("{} has an open transaction", name_of(open)).into());
         }
-        let after = source_end_offsets(source, link).await?;
+        if let Some(verified) = verified {
+            let later = later_starts(link, &starts, &partitions);
+            let loss =
+                |name| format!("{name} has just lost its first records in the cluster that would take over");
+            let losses: Vec<String> = later.difference(verified).map(loss).collect();
+            if !losses.is_empty() {
+                base::mark!("link.cut_found_later_start");
+                return Err(DriverError::DataLoss(losses));
+            }
+        }
+        let cluster = self.identified_topics(source, link, &names).await?;
+        let after = source_offsets(source, &cluster, &names, LATEST).await?;
         match before.iter().find(|(topic, offsets)| after.get(*topic) != Some(offsets)) {
             Some((topic, _)) => Err(format!("the source is still receiving writes to {topic}").into()),
             None => Ok(after),
         }
     }
 
+    /// The source's metadata, unless either cluster has recreated one of the topics.
+    async fn identified_topics(&self, source: &Kafka, link: &LinkView, names: &[&str]) -> Result<Cluster> {
+        let (cluster, view) = (source.cluster_with(names).await?, self.context.controller.view());
+        for name in names {
+            let (entry, local) = link
+                .topics
+                .get(*name)
+                .zip(view.topic(name))
+                .ok_or_else(|| format!("the topic {name} was deleted"))?;
+            if let Some(reason) = identity_difference(entry, link.state, local.id, cluster.topic(name)?.id) {
+                return Err(format!("the topic {name} {reason}").into());
+            }
+        }
+        Ok(cluster)
+    }
+
     pub(super) async fn store_cut(&self, link: &LinkView, cut: Cut) -> Result<()> {
+        debug_assert!(link.state.holds_writes(), "a cut is valid only while writes are paused");
         let view = self.context.controller.view();
         let entry = |(name, cut): (Arc<str>, Vec<i64>)| {
             let local_id = view.topic(&name).map(|it| log::id::format_id(it.id));
@@ -74,6 +116,7 @@ impl Driver {
                 cut,
                 local_id,
                 is_released: false,
+                is_failback: false,
                 ..LinkedTopic::clone(link.topics.get(&name)?)
             };
             Some((name, Some(topic)))
@@ -83,13 +126,48 @@ impl Driver {
     }
 }
 
-/// The source's high watermarks of the linked topics. The coordinators' topics are not written back, so a demotion omits them.
-async fn source_end_offsets(source: &Kafka, link: &LinkView) -> Result<Cut> {
-    let mut names: Vec<&str> = link.topics.keys().map(|name| &**name).collect();
-    names.retain(|name| link.state != LinkState::Demoting || !is_coordinator_topic(name));
-    let cluster = source.cluster_with(&names).await?;
+/// The linked topics. The coordinators' topics are not written back, so a demotion omits them.
+fn compared_topics(link: &LinkView) -> Vec<&str> {
+    let names = link.topics.keys().map(|name| &**name);
+    names.filter(|name| link.state.copies() || !is_coordinator_topic(name)).collect()
+}
+
+/// Why two topics with these IDs are not the ones whose offsets correspond. The source's ID is nil if it has no topic IDs.
+fn identity_difference(entry: &LinkedTopic, state: LinkState, local: Uuid, source: Uuid) -> Option<String> {
+    let differs = |stored: &Option<String>, id: Uuid| {
+        !id.is_nil() && stored.as_deref().is_some_and(|it| log::id::parse_id(it) != Some(id))
+    };
+    if differs(&entry.source_id, source) {
+        return Some("was recreated at the source".to_owned());
+    }
+    // The local ID is stored only while records are written back.
+    if state == LinkState::Demoting && differs(&entry.local_id, local) {
+        return Some("was recreated in this cluster".to_owned());
+    }
+    entry.hold.as_ref().map(|reason| format!("is held: {reason}"))
+}
+
+/// Compaction and demotions move the start of the coordinators' topics independently, so those are not compared.
+fn later_starts(link: &LinkView, source_starts: &Cut, partitions: &[PartitionStatus]) -> LaterStarts {
+    let is_later = |it: &&PartitionStatus| {
+        let at_source = source_starts.get(&*it.topic).and_then(|starts| starts.get(it.partition as usize));
+        it.start_offset.zip(at_source).is_some_and(|(here, at_source)| match link.state.copies() {
+            true => here > *at_source,
+            false => *at_source > here,
+        })
+    };
+    partitions
+        .iter()
+        .filter(|it| !is_coordinator_topic(&it.topic))
+        .filter(is_later)
+        .map(name_of)
+        .collect_btree()
+}
+
+/// The source's high watermarks or log start offsets of these topics.
+async fn source_offsets(source: &Kafka, cluster: &Cluster, names: &[&str], timestamp: i64) -> Result<Cut> {
     let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for name in &names {
+    for name in names {
         for partition in &cluster.topic(name)?.partitions {
             by_leader
                 .entry(cluster.leader(name, partition.index)?)
@@ -99,12 +177,12 @@ async fn source_end_offsets(source: &Kafka, link: &LinkView) -> Result<Cut> {
     }
     let mut calls = Vec::new();
     for (leader, partitions) in by_leader {
-        let request = list_offsets::request(partitions, LATEST);
+        let request = list_offsets::request(partitions, timestamp);
         calls.push(async move { source.call(leader, &request).await });
     }
     let (mut offsets, mut cut) = (Offsets::default(), Cut::new());
     try_join_all(calls).await?.into_iter().for_each(|response| offsets.take(response));
-    for name in names {
+    for &name in names {
         let ends = cluster
             .topic(name)?
             .partitions
@@ -113,7 +191,7 @@ async fn source_end_offsets(source: &Kafka, link: &LinkView) -> Result<Cut> {
         let ends: Option<Vec<i64>> = ends.collect();
         cut.insert(
             name.into(),
-            ends.ok_or_else(|| format!("the source did not report all end offsets of {name}"))?,
+            ends.ok_or_else(|| format!("the source did not report all offsets of {name}"))?,
         );
     }
     Ok(cut)
@@ -179,5 +257,29 @@ mod tests {
             let error = compare(&cut, &partitions).unwrap_err().to_string();
             assert!(error.contains(reason), "{error}");
         }
+    }
+
+    #[test]
+    fn only_the_cluster_that_takes_over_must_not_start_later() {
+        let starts = Cut::from([("orders".into(), vec![10, 10, 10, 10])]);
+        let local = (0..).zip([Some(9), Some(10), Some(11), None]).map(|(partition, start_offset)| {
+            PartitionStatus { topic: "orders".into(), partition, start_offset, ..Default::default() }
+        });
+        let (local, mut link) = (Vec::from_iter(local), LinkView::default());
+        for (state, expected) in [(LinkState::Switching, "orders-2"), (LinkState::Demoting, "orders-0")] {
+            link.record.state = state;
+            assert_eq!(later_starts(&link, &starts, &local), LaterStarts::from([expected.to_owned()]));
+        }
+    }
+
+    #[test]
+    fn a_recreated_topic_has_no_cut() {
+        let [local, source, other] = [1, 2, 3].map(Uuid::from_u128);
+        let stored = |id| Some(log::id::format_id(id));
+        let entry = LinkedTopic { local_id: stored(local), source_id: stored(source), ..Default::default() };
+        let difference = |local, source| identity_difference(&entry, LinkState::Demoting, local, source);
+        assert_eq!((difference(local, source), difference(local, Uuid::nil())), (None, None));
+        assert!(difference(local, other).unwrap().contains("at the source"));
+        assert!(difference(other, source).unwrap().contains("in this cluster"));
     }
 }

@@ -1,13 +1,15 @@
 //! Makes this cluster writable without the source.
 //!
-//! Invariants: no request goes to the source. What a step changes is stored in the report before the step, so that a driver that
-//! repeats it still reports everything.
-use super::{Driver, NO_LINK, Result, require};
+//! Invariants: no request goes to the source. The report lists a partition as complete only if the source has confirmed its end
+//! after the failover was requested.
+use super::run::Run;
+use super::{Driver, DriverError, Result};
+use crate::transition::require;
 use crate::{LinkRuntime, data, status};
+use base::CollectBTree as _;
 use controller::ClusterView;
-use controller::link::{FailoverReport, LinkState, LinkView, NodeRequest};
-use std::collections::BTreeSet;
-use std::sync::Arc;
+use controller::link::{FailoverReport, LinkState, LinkView, NodeRequest, PartitionStatus};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -15,6 +17,8 @@ use tokio::time::Instant;
 const STORED_BYTES_MAX: usize = 256 << 10;
 /// How long a step is retried before the client gets an error. The driver continues afterwards.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the report waits for followers to replicate the end of the copy.
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A number that changes with every partition leader election.
@@ -35,19 +39,13 @@ fn require_leaders(view: &ClusterView, link: &LinkView) -> Result<(), String> {
     Ok(())
 }
 
-fn require_copy(link: &LinkView) -> Result<()> {
-    if link.state.copies() {
-        Ok(())
-    } else {
-        require(link, "failover", &[LinkState::Following, LinkState::Forwarding])
-    }
-}
-
 impl LinkRuntime {
     /// What a failover would do now.
     pub(crate) async fn preview_failover(&self) -> Result<FailoverReport> {
-        let link = self.context.controller.view().link.clone().ok_or(NO_LINK)?;
-        require_copy(&link)?;
+        let link = self.context.controller.view().link.clone().ok_or(DriverError::NoLink)?;
+        if !link.state.copies() {
+            require(&link, "failover", &[LinkState::Following, LinkState::Forwarding])?;
+        }
         let missing = self.missing_data(&link).await;
         let resolved = self.resolve_on_nodes(&link, true, missing.lag_ms).await?;
         Ok(merged(missing, resolved))
@@ -82,17 +80,25 @@ impl LinkRuntime {
         Ok(report)
     }
 
-    async fn missing_data(&self, link: &LinkView) -> FailoverReport {
+    pub(super) async fn missing_data(&self, link: &LinkView) -> FailoverReport {
+        let is_confirmed = |it: &PartitionStatus| it.lag_records == Some(0) && it.lag_ms < data::CONFIRMED_MS;
         let mut status = status::collect(&self.context, link).await;
-        if status.lag_records.is_none() {
-            // A leader that has never reached the source does not know since when records are missing.
-            status.lag_ms =
-                status.lag_ms.max(self.context.world.clock.wall_ms().saturating_sub(link.started_ms));
+        // The status shows no lag for a short time after the source's last response. After that time, only a later response counts.
+        if status.partitions.iter().any(is_confirmed) {
+            tokio::time::sleep(Duration::from_millis(data::CONFIRMED_MS.unsigned_abs())).await;
+            status = status::collect(&self.context, link).await;
         }
-        // The status shows no lag for a short time after the source's last response, but records of that time can be missing.
+        let is_followed = |it: &&PartitionStatus| !status.held_topics.contains_key(&it.topic);
+        if status.partitions.iter().filter(is_followed).any(|it| it.source_end_offset.is_none()) {
+            base::mark!("link.failover_without_source_end");
+            // A leader that has never reached the source does not know since when records are missing.
+            let complete_ms = link.complete_ms.unwrap_or(link.started_ms);
+            status.lag_ms = status.lag_ms.max(self.context.world.clock.wall_ms().saturating_sub(complete_ms));
+        }
         status.lag_ms = status.lag_ms.max(data::CONFIRMED_MS);
-        // A paused link does not know the source's end offsets.
-        status.partitions.retain(|it| link.is_paused || it.lag_records != Some(0) || it.stopped.is_some());
+        let end_offsets = end_offsets(&status.partitions);
+        status.partitions.retain(|it| !is_confirmed(it) || it.stopped.is_some());
+        status.partitions.iter_mut().for_each(|it| it.lag_records = it.lag_records.filter(|lag| *lag > 0));
         let held =
             status.held_topics.iter().map(|(topic, reason)| format!("the topic {topic} was held: {reason}"));
         let tree = status
@@ -106,7 +112,8 @@ impl LinkRuntime {
             .filter(|it| !it.is_complete)
             .map(|_| "the first copy of the znodes is incomplete".to_owned());
         FailoverReport {
-            warnings: held.chain(tree).chain(partial).collect(),
+            warnings: held.chain(tree).chain(partial).chain(status.warnings).collect(),
+            end_offsets,
             incomplete_partitions: status.partitions,
             lag_ms: status.lag_ms,
             tree: status.tree,
@@ -115,35 +122,39 @@ impl LinkRuntime {
     }
 }
 
+impl Run {
+    pub(super) fn set_report(&mut self, report: FailoverReport) {
+        (self.observed.report, self.report) = (shortened(report.clone()), report);
+    }
+}
+
 impl Driver {
-    /// Starts or continues the failover.
-    pub(super) async fn fail_over(
-        &mut self,
-        mut link: Arc<LinkView>,
-    ) -> Result<(Arc<LinkView>, FailoverReport)> {
-        let mut report = link.failover.clone().unwrap_or_default();
-        if !matches!(link.state, LinkState::Detaching | LinkState::FailingOver | LinkState::FailedOver) {
-            require_copy(&link)?;
-            report = self.runtime.missing_data(&link).await;
-            link = self.advance(&link, LinkState::Detaching, &report).await?;
-            self.reset();
-        }
-        if link.state == LinkState::Detaching {
-            // First, so that ZooKeeper clients do not wait for an unavailable partition.
-            if link.follows_tree {
-                self.runtime.tree.release(true).await?;
+    /// Nothing is copied any more and no marker is written yet, so the logs end where the copy does.
+    pub(super) async fn plan_failover(&self, run: &mut Run) -> Result<()> {
+        let planned = self.resolve(&run.link, true).await?;
+        let deadline = Instant::now() + REPLICATION_TIMEOUT;
+        let partitions = loop {
+            let partitions = status::collect(&self.context, &run.link).await.partitions;
+            let is_replicated =
+                |it: &PartitionStatus| it.end_offset >= 0 && it.high_watermark == it.end_offset;
+            if partitions.iter().all(is_replicated) || Instant::now() >= deadline {
+                break partitions;
             }
-            report = merged(report, self.resolve(&link, true).await?);
-            link = self.advance(&link, LinkState::FailingOver, &report).await?;
-        }
-        if link.state == LinkState::FailingOver {
-            report = merged(report, self.resolve(&link, false).await?);
-            tracing::warn!(report = %serde_json::to_string(&report)?, "this cluster has failed over");
-            link = self.advance(&link, LinkState::FailedOver, &report).await?;
-            self.runtime.driver_status.lock().errors.clear();
-        }
-        self.confirm(&link).await?;
-        Ok((link, report))
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        };
+        let report = merged(std::mem::take(&mut run.report), planned);
+        run.set_report(FailoverReport { end_offsets: end_offsets(&partitions), ..report });
+        Ok(())
+    }
+
+    pub(super) async fn resolve_failover(&self, run: &mut Run) -> Result<()> {
+        let resolved = self.resolve(&run.link, false).await?;
+        let report = merged(std::mem::take(&mut run.report), resolved);
+        let json = controller::layout::encode(&report);
+        tracing::warn!(report = %String::from_utf8_lossy(&json), "this cluster has failed over");
+        run.set_report(report);
+        self.runtime.driver_status.lock().errors.clear();
+        Ok(())
     }
 
     /// Gives up a topic that keeps the failover from completing.
@@ -160,27 +171,7 @@ impl Driver {
         Ok(controller.update_linked_topics(&link, &[(name.into(), None)]).await?)
     }
 
-    async fn advance(
-        &self,
-        link: &LinkView,
-        state: LinkState,
-        report: &FailoverReport,
-    ) -> Result<Arc<LinkView>> {
-        // A new epoch makes consumers validate their positions, which can be beyond the end of the copy.
-        let floor = match state {
-            LinkState::FailingOver => self.runtime.epoch_floor_above(link.leader_epoch_floor)?,
-            _ => link.leader_epoch_floor,
-        };
-        self.change(link, |record| {
-            (record.state, record.leader_epoch_floor) = (state, floor);
-            (record.is_paused, record.is_restored, record.writes_back) = (false, false, false);
-            record.failover = Some(shortened(report.clone()));
-        })
-        .await
-    }
-
     async fn resolve(&self, link: &LinkView, is_dry_run: bool) -> Result<FailoverReport> {
-        self.confirm(link).await?;
         let lag_ms = link.failover.as_ref().map_or(0, |report| report.lag_ms);
         let deadline = Instant::now() + STEP_TIMEOUT;
         loop {
@@ -196,6 +187,15 @@ impl Driver {
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
+}
+
+/// The high watermarks by topic. A later leader can lack the records above them.
+fn end_offsets(partitions: &[PartitionStatus]) -> BTreeMap<String, Vec<Option<i64>>> {
+    let mut ends: BTreeMap<String, Vec<_>> = BTreeMap::new();
+    for it in partitions {
+        ends.entry(it.topic.clone()).or_default().push(Some(it.high_watermark).filter(|end| *end >= 0));
+    }
+    ends
 }
 
 /// Adds what a later step has found. Earlier entries stay, because they describe the copy before any change.
@@ -216,6 +216,15 @@ fn merged(mut report: FailoverReport, later: FailoverReport) -> FailoverReport {
 /// Halves the lists until the report fits into the link's znode.
 fn shortened(mut report: FailoverReport) -> FailoverReport {
     while controller::layout::encode(&report).len() > STORED_BYTES_MAX {
+        // The end offsets cannot be found later, so they are shortened last.
+        if report.incomplete_partitions.is_empty()
+            && report.transactions.is_empty()
+            && report.lowered_offsets.is_empty()
+            && report.warnings.len() == 1
+        {
+            let kept = report.end_offsets.len() / 2;
+            report.end_offsets = report.end_offsets.into_iter().take(kept).collect_btree();
+        }
         report.incomplete_partitions.truncate(report.incomplete_partitions.len() / 2);
         report.transactions.truncate(report.transactions.len() / 2);
         report.lowered_offsets.truncate(report.lowered_offsets.len() / 2);

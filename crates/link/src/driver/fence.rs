@@ -3,7 +3,7 @@
 //! Invariants: a change completes only when every broker of the source shows it. Removing a fence restores what this cluster had
 //! copied before it.
 use super::cut::POLL_INTERVAL;
-use super::{Result, SOURCE_TIMEOUT};
+use super::{DriverError, Result, SOURCE_TIMEOUT};
 use crate::LinkContext;
 use crate::sync::PROBE_TOPIC;
 use client::Error;
@@ -37,7 +37,7 @@ async fn is_super_user(source: &Kafka) -> Result<bool> {
     let probe = [deny(ResourceType::Topic, PROBE_TOPIC, AclOperation::All)];
     match set_acls(source, &probe, true).await {
         // There is no authorizer, or the link may not change ACLs.
-        Err(error) if error.downcast_ref::<Error>().is_some_and(|it| !it.is_retriable()) => return Ok(false),
+        Err(DriverError::Source(error)) if !error.is_retriable() => return Ok(false),
         outcome => outcome?,
     }
     let described = source.cluster_with(&[PROBE_TOPIC]).await;

@@ -1,58 +1,79 @@
 //! The driver: the task on the controller's node that changes the link's state and copies the source's metadata.
 //!
-//! `start`, `promote`, `demote` and `failover` have the transitions. `cut` compares the end offsets of the two clusters, `fence`
-//! stops the source's clients, `transaction_checks` prepares it for the write-back, and `hand_back` returns the groups to it.
+//! `run` performs the actions that [`crate::transition`] decides. They are in `promote`, `demote` and `failover`, and in these files:
+//! `verification` compares the clusters, `cut` their offsets, `fence` stops the source's clients, `transaction_checks` prepares it
+//! for the write-back, and `hand_back` returns the groups to it. `start` creates the record, and `update` changes its settings.
 //!
-//! Invariants: the driver can be cancelled at any point. The record alone determines what the next driver does: it completes a
-//! start, a failover or a finalization, and rolls back a promotion or a demotion. Metadata is not copied from a fenced source.
+//! Invariants: the driver can be cancelled at any point. Only a transition changes the state, the fallback state or the fence.
 mod cut;
 mod demote;
+mod error;
 mod failover;
 mod fence;
 mod hand_back;
 mod promote;
+mod run;
 mod start;
 mod transaction_checks;
+mod update;
+mod verification;
 
+pub(super) use error::DriverError;
 pub(super) use failover::leader_epoch_sum;
 
 use super::sync::MetadataSync;
+use super::transition::{Event, require_ready};
 use super::{LinkContext, LinkRuntime};
 use client::kafka::Kafka;
 use controller::link::{
-    FailoverReport, LinkRecord, LinkRequest, LinkState, LinkView, LinkedTopic, NodeRequest,
+    FailoverReport, LinkRecord, LinkRequest, LinkState, LinkView, LinkedTopic, NodeRequest, PromoteOptions,
 };
+use run::Run;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 /// How often the source's metadata is copied, and a failed step is repeated.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a request to the source is retried.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
-pub(super) const NO_LINK: &str = "this cluster has no link; `zoolog link start` creates one";
 
-/// The error is a message for the operator.
-pub(super) type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
+pub(super) type Result<T, E = DriverError> = std::result::Result<T, E>;
 
 /// A request that changes the link. Dropping it tells the client that this node is not the controller.
 pub(super) struct Command {
     pub(super) request: LinkRequest,
-    pub(super) response: oneshot::Sender<Result<Option<FailoverReport>>>,
+    pub(super) response: oneshot::Sender<Result<Outcome>>,
+}
+
+/// The result of a command.
+pub(super) enum Outcome {
+    /// The response is the status, with these further warnings.
+    Changed(Vec<String>),
+    FailedOver(Box<FailoverReport>),
 }
 
 pub(super) struct Driver {
     runtime: Arc<LinkRuntime>,
     context: LinkContext,
     sync: MetadataSync,
-    /// The client of a link's source, by link ID. It remembers the brokers beyond the bootstrap servers.
-    source: Option<(i64, Kafka)>,
+    /// The client of the source, and the link for which it was opened.
+    source: Option<(LinkView, Kafka)>,
+    /// When the time of the last complete copy was last updated.
+    checkpointed_at: Option<Instant>,
 }
 
 impl Driver {
     pub(super) fn new(runtime: Arc<LinkRuntime>) -> Driver {
         let context = runtime.context.clone();
-        Driver { sync: MetadataSync::new(context.clone()), source: None, context, runtime }
+        Driver {
+            sync: MetadataSync::new(context.clone()),
+            source: None,
+            checkpointed_at: None,
+            context,
+            runtime,
+        }
     }
 
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
@@ -104,83 +125,52 @@ impl Driver {
 
     async fn maintain_once(&mut self) -> Result<()> {
         let Some(link) = self.context.controller.synced_link().await? else { return Ok(()) };
-        if link.state == LinkState::Finalizing {
-            return self.finalize(link).await;
-        }
         let link = self.recover(link).await?;
         if link.state.copies() && !link.is_paused {
             self.end_releases(&link).await?;
-            self.copy_metadata(&link).await?;
-            self.keep_epochs_ahead(&link).await?;
+            // One topic that cannot be copied must not keep the link from learning the source's brokers.
+            let copied = self.copy_metadata(&link).await;
+            let remembered = self.remember_source(&link).await;
+            copied?;
+            self.keep_epochs_ahead(&*remembered?).await?;
         } else if link.state == LinkState::Promoted && link.writes_back && !link.is_paused {
             let source = self.source(&link);
             self.sync.write_back(&source, &link, false).await?;
+            self.remember_source(&link).await?;
         }
         Ok(())
     }
 
-    /// Completes or rolls back a transition that was interrupted.
-    async fn recover(&mut self, link: Arc<LinkView>) -> Result<Arc<LinkView>> {
-        match link.state {
-            LinkState::Starting => self.complete_start(link).await,
-            LinkState::Detaching | LinkState::FailingOver => Ok(self.fail_over(link).await?.0),
-            LinkState::Demoting => self.change(&link, |it| it.state = LinkState::Promoted).await,
-            LinkState::Promoted => self.complete_promotion(link).await,
-            LinkState::FailedOver | LinkState::Finalizing => Ok(link),
-            LinkState::Following | LinkState::Forwarding | LinkState::Draining | LinkState::Switching => {
-                self.return_to_source(link).await
-            }
-        }
-    }
-
-    async fn execute(&mut self, request: LinkRequest) -> Result<Option<FailoverReport>> {
+    async fn execute(&mut self, request: LinkRequest) -> Result<Outcome> {
         let link = self.context.controller.synced_link().await?;
+        let mut warnings = Vec::new();
         match (request, link) {
-            (LinkRequest::Start(options), link) => self.start(link, &options).await?,
-            (LinkRequest::Finalize, None) => {}
-            (_, None) => return Err(NO_LINK.into()),
-            (LinkRequest::Finalize, Some(link)) => self.finalize(link).await?,
-            (LinkRequest::Failover { .. }, Some(link)) => return Ok(Some(self.fail_over(link).await?.1)),
-            (LinkRequest::Promote(options), Some(link)) => self.promote(link, &options).await?,
-            (LinkRequest::Demote { pause_timeout_ms }, Some(link)) => {
-                self.demote(link, pause_timeout_ms).await?
-            }
-            (LinkRequest::Pause, Some(link)) => {
-                require(&link, "pause", &[LinkState::Following])?;
-                self.change_everywhere(&link, |it| it.is_paused = true).await?;
-            }
-            (LinkRequest::Resume, Some(link)) => {
-                require(
-                    &link,
-                    "resume",
-                    &[LinkState::Following, LinkState::Forwarding, LinkState::Promoted],
-                )?;
-                self.change_everywhere(&link, |it| (it.is_paused, it.is_restored) = (false, false)).await?;
-            }
+            (LinkRequest::Start(options), link) => warnings = self.start(link, &options).await?,
+            (LinkRequest::Finalize { .. }, None) => {}
+            (_, None) => return Err(DriverError::NoLink),
+            (LinkRequest::Update(options), Some(link)) => self.update(link, &options).await?,
             (LinkRequest::Throttle { bytes_per_second }, Some(link)) => {
                 check_throttle(bytes_per_second)?;
                 self.change(&link, |it| it.throttle_bytes_per_second = bytes_per_second).await?;
             }
             (LinkRequest::Release { topic }, Some(link)) => self.release(link, &topic).await?,
-            (LinkRequest::Forward, Some(link)) => self.forward(link).await?,
-            (LinkRequest::Follow, Some(link)) => {
-                require(&link, "follow", &[LinkState::Following, LinkState::Forwarding])?;
-                self.change_everywhere(&link, |it| it.state = LinkState::Following).await?;
-            }
-            (LinkRequest::Status | LinkRequest::Check(_) | LinkRequest::Node { .. }, Some(_)) => {
-                return Err("the request does not change the link".into());
+            (request, Some(mut link)) => {
+                let (event, options) = event_of(request).ok_or("the request does not change the link")?;
+                cut::check_pause_timeout(options.pause_timeout_ms)?;
+                // The other commands must also work while an interrupted step cannot reach the source.
+                if matches!(event, Event::Forward | Event::Promote | Event::Demote) {
+                    link = self.recover(link).await?;
+                }
+                let mut run = Run::new(link, options);
+                self.command(&mut run, event).await?;
+                if event == Event::Failover {
+                    return Ok(Outcome::FailedOver(Box::new(run.report)));
+                }
+                warnings = run.warnings;
             }
         }
         self.runtime.driver_status.lock().errors.clear();
-        Ok(None)
-    }
-
-    async fn forward(&mut self, link: Arc<LinkView>) -> Result<()> {
-        let link = self.recover(link).await?;
-        require_copying(&link, "forward")?;
-        self.require_forwardable(&link).await?;
-        self.copy_metadata(&link).await?;
-        self.change_everywhere(&link, |it| it.state = LinkState::Forwarding).await.map(drop)
+        Ok(Outcome::Changed(warnings))
     }
 
     async fn release(&mut self, link: Arc<LinkView>, name: &str) -> Result<()> {
@@ -188,7 +178,11 @@ impl Driver {
             return self.delete_unavailable_topic(&link, name).await;
         }
         let link = self.recover(link).await?;
-        require_copying(&link, "release")?;
+        if link.state == LinkState::Promoted && link.writes_back {
+            require_ready(&link, "release", &[LinkState::Promoted])?;
+        } else {
+            require_ready(&link, "release", &[LinkState::Following, LinkState::Forwarding])?;
+        }
         if name == ensemble::ZNODES_TOPIC && link.follows_tree {
             return Ok(self.runtime.tree.accept_source().await?);
         }
@@ -209,7 +203,7 @@ impl Driver {
             {
                 ended.push((
                     name.clone(),
-                    Some(LinkedTopic { is_released: false, ..LinkedTopic::clone(topic) }),
+                    Some(LinkedTopic { is_released: false, is_failback: false, ..LinkedTopic::clone(topic) }),
                 ));
             }
         }
@@ -217,39 +211,14 @@ impl Driver {
     }
 
     async fn require_forwardable(&self, link: &LinkView) -> Result<()> {
+        update::require_selected(link)?;
         let obstacles = super::check::forwarding_obstacles(&self.context, link).await;
         if obstacles.is_empty() { Ok(()) } else { Err(obstacles.join("; ").into()) }
     }
 
-    async fn finalize(&mut self, link: Arc<LinkView>) -> Result<()> {
-        if !link.state.accepts_writes() && link.state != LinkState::Starting {
-            let state = link.state.as_str();
-            return Err(format!(
-                "the link is {state}; run `zoolog link promote` or `zoolog link failover` first"
-            )
-            .into());
-        }
-        let link = self.change(&link, |it| it.state = LinkState::Finalizing).await?;
-        if link.follows_tree {
-            self.runtime.tree.release(false).await?;
-        }
-        if !link.is_restored {
-            // The source may already be shut down.
-            let restored =
-                tokio::time::timeout(SOURCE_TIMEOUT, transaction_checks::restore(&self.source(&link), &link))
-                    .await;
-            if let Err(error) = restored.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                transaction_checks::warn_not_restored(&link, &error.to_string());
-            }
-        }
-        self.context.controller.delete_link(&link).await?;
-        self.reset();
-        Ok(())
-    }
-
     fn source(&mut self, link: &LinkView) -> Kafka {
-        self.source.take_if(|(id, _)| *id != link.id);
-        let open = || (link.id, self.context.source(link).kafka().with_timeout(SOURCE_TIMEOUT));
+        self.source.take_if(|(opened, _)| opened.id != link.id || !opened.has_same_connection(link));
+        let open = || (link.clone(), self.context.source(link).kafka().with_timeout(SOURCE_TIMEOUT));
         self.source.get_or_insert_with(open).1.clone()
     }
 
@@ -270,33 +239,13 @@ impl Driver {
             .ok_or("another node has changed the link")?)
     }
 
-    /// Changes the record by compare-and-set.
+    /// Changes settings in the record by compare-and-set.
     async fn change(&self, link: &LinkView, edit: impl FnOnce(&mut LinkRecord)) -> Result<Arc<LinkView>> {
         let mut record = link.record.clone();
         edit(&mut record);
-        if record.state != link.state {
-            record.state_since_ms = self.context.world.clock.wall_ms();
-        }
-        let changed = self.context.controller.update_link(link, &record).await?;
-        if record.state != link.state {
-            tracing::info!(
-                from = link.state.as_str(),
-                to = record.state.as_str(),
-                "the cluster link changed its state"
-            );
-        }
-        Ok(changed)
-    }
-
-    /// Like [`Driver::change`], and waits until no node acts on the previous record.
-    async fn change_everywhere(
-        &self,
-        link: &LinkView,
-        edit: impl FnOnce(&mut LinkRecord),
-    ) -> Result<Arc<LinkView>> {
-        let link = self.change(link, edit).await?;
-        self.confirm(&link).await?;
-        Ok(link)
+        let decided = |it: &LinkRecord| (it.state, it.fallback_state, it.fence);
+        debug_assert_eq!(decided(&record), decided(link), "only a transition may change these");
+        Ok(self.context.controller.update_link(link, &record).await?)
     }
 
     async fn confirm(&self, link: &LinkView) -> Result<()> {
@@ -308,25 +257,24 @@ impl Driver {
     }
 }
 
-fn require(link: &LinkView, command: &str, states: &[LinkState]) -> Result<()> {
-    if states.contains(&link.state) {
-        return Ok(());
-    }
-    let states = states.iter().map(|state| state.as_str()).collect::<Vec<_>>().join(" or ");
-    Err(format!(
-        "the link is {}, but `zoolog link {command}` requires that it is {states}",
-        link.state.as_str()
-    )
-    .into())
-}
-
-fn require_copying(link: &LinkView, command: &str) -> Result<()> {
-    require(link, command, &[LinkState::Following, LinkState::Forwarding])?;
-    require_resumed(link)
-}
-
-fn require_resumed(link: &LinkView) -> Result<()> {
-    if link.is_paused { Err("the link is paused; run `zoolog link resume` first".into()) } else { Ok(()) }
+/// The event of a command that changes the state, and its options.
+fn event_of(request: LinkRequest) -> Option<(Event, PromoteOptions)> {
+    let defaults = PromoteOptions::default();
+    Some(match request {
+        LinkRequest::Pause => (Event::Pause, defaults),
+        LinkRequest::Resume => (Event::Resume, defaults),
+        LinkRequest::Forward => (Event::Forward, defaults),
+        LinkRequest::Follow => (Event::Follow, defaults),
+        LinkRequest::Promote(options) => (Event::Promote, options),
+        LinkRequest::Demote { pause_timeout_ms, accept_data_loss } => {
+            (Event::Demote, PromoteOptions { pause_timeout_ms, accept_data_loss, ..defaults })
+        }
+        LinkRequest::Failover { dry_run: false } => (Event::Failover, defaults),
+        LinkRequest::Finalize { accept_data_loss } => {
+            (Event::Finalize, PromoteOptions { accept_data_loss, ..defaults })
+        }
+        _ => return None,
+    })
 }
 
 fn check_throttle(bytes_per_second: Option<u64>) -> Result<()> {

@@ -1,17 +1,14 @@
-//! Promotes this cluster at a consistent cut.
-//!
-//! Invariants: one compare-and-set decides the promotion, and any failure before it returns the writes to the source. The record
-//! names a fence before the source gets it, so the next driver can remove it.
-use super::cut::{POLL_INTERVAL, can_keep_transactions, name_of, pause_limit};
-use super::{Driver, Result, SYNC_INTERVAL, fence, listed, require_copying, transaction_checks};
+//! The conditions of a promotion: a low lag, no open transactions, and no direct clients at the source.
+use super::cut::{POLL_INTERVAL, name_of};
+use super::{Driver, Result, SYNC_INTERVAL, listed};
 use crate::status;
 use client::kafka::{Kafka, check};
-use controller::link::{DirectClient, LinkState, LinkStatus, LinkView, PromoteOptions, SourceFence};
+use controller::link::{DirectClient, LinkStatus, LinkView};
 use controller::view::is_internal_topic;
 use kafka_wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// The highest lag at which writes are paused for a promotion or a demotion.
 const LAG_MAX_MS: i64 = 5_000;
@@ -21,102 +18,20 @@ const WATCH_WAIT_MAX: Duration = Duration::from_secs(70);
 const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 
 impl Driver {
-    pub(super) async fn promote(&mut self, link: Arc<LinkView>, options: &PromoteOptions) -> Result<()> {
-        let limit = pause_limit(options.pause_timeout_ms)?;
-        let link = self.recover(link).await?;
-        if link.state == LinkState::Promoted {
-            return Ok(());
+    pub(super) async fn await_transactions(&self, source: &Kafka, link: &LinkView, obstacle: &mut String) {
+        while self.has_open_transactions(source, link, obstacle).await {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
-        require_copying(&link, "promote")?;
-        let link = self.copy_metadata(&link).await?;
-        self.require_low_lag(&link, limit).await?;
-        self.refuse_direct_clients(&link, options.quiet_ms).await?;
-        let writes_back = !options.no_write_back && !link.follows_tree;
-        let fence =
-            if options.no_fence { None } else { fence::choose(&self.source(&link), writes_back).await? };
-        let link = self
-            .change(&link, |it| (it.fallback_state, it.writes_back) = (Some(it.state), writes_back))
-            .await?;
-        let (state, mut obstacle) = (link.state.as_str(), String::new());
-        let switched = match self.disable_transaction_checks(link).await {
-            Ok(link) => timeout(limit, self.switch(link, fence, options.quiet_ms, &mut obstacle)).await,
-            Err(error) => Ok(Err(error)),
-        };
-        let reason = match switched {
-            Ok(Ok(link)) => {
-                let link = self.change(&link, |it| it.state = LinkState::Promoted).await?;
-                self.reset();
-                return self.complete_promotion(link).await.map(drop);
-            }
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => format!("after {limit:?}, {obstacle}"),
-        };
-        let link = self.context.controller.synced_link().await?.ok_or(super::NO_LINK)?;
-        Err(match self.recover(link).await {
-            Ok(_) => format!("the promotion was cancelled, and the link is {state} again: {reason}"),
-            Err(error) => {
-                format!("the promotion was cancelled: {reason}. Its rollback is being retried: {error}")
-            }
-        }
-        .into())
     }
 
-    /// Pauses writes and stores the cut. `obstacle` has what it is waiting for.
-    async fn switch(
-        &mut self,
-        mut link: Arc<LinkView>,
-        fence: Option<SourceFence>,
-        quiet_ms: u64,
+    /// `obstacle` gets their names.
+    pub(super) async fn has_open_transactions(
+        &self,
+        source: &Kafka,
+        link: &LinkView,
         obstacle: &mut String,
-    ) -> Result<Arc<LinkView>> {
-        const UNCONFIRMED: &str = "a node has not confirmed the pause";
-        let (source, is_forwarding) = (self.source(&link), link.state.forwards());
-        let can_keep_transactions = can_keep_transactions(&link);
-        loop {
-            if !can_keep_transactions {
-                if is_forwarding {
-                    UNCONFIRMED.clone_into(obstacle);
-                    link = self.change_everywhere(&link, |it| it.state = LinkState::Draining).await?;
-                }
-                while self.has_open_transactions(&link, obstacle).await {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                }
-            }
-            UNCONFIRMED.clone_into(obstacle);
-            link = self.change_everywhere(&link, |it| it.state = LinkState::Switching).await?;
-            if can_keep_transactions || !self.has_open_transactions(&link, obstacle).await {
-                break;
-            }
-        }
-        "the source's metadata has not been copied".clone_into(obstacle);
-        link = self.copy_metadata(&link).await?;
-        if fence.is_some() {
-            "the source has not applied the fence".clone_into(obstacle);
-            link = self.change(&link, |it| it.fence = fence).await?;
-            fence::set(&self.context, &source, &link, true).await?;
-        }
-        let cut = self.find_cut(&link, obstacle).await;
-        // A delayed request can have begun a transaction that has no records yet.
-        if !can_keep_transactions && self.has_open_transactions(&link, obstacle).await {
-            return Err(obstacle.clone().into());
-        }
-        // Only the complete copy shows the last writes of direct clients. A node looks for them before it confirms.
-        UNCONFIRMED.clone_into(obstacle);
-        self.confirm(&link).await?;
-        let status = status::collect(&self.context, &link).await;
-        refuse_recent(&status.direct_clients, quiet_ms)?;
-        require_watched(&status, quiet_ms)?;
-        "the cut has not been stored".clone_into(obstacle);
-        self.store_cut(&link, cut).await?;
-        if link.follows_tree {
-            "the znodes have not been copied completely".clone_into(obstacle);
-            self.runtime.tree.cut(&source, link.generation).await?;
-        }
-        Ok(link)
-    }
-
-    async fn has_open_transactions(&mut self, link: &LinkView, obstacle: &mut String) -> bool {
-        let open = match open_transactions(&self.source(link), link).await {
+    ) -> bool {
+        let open = match open_transactions(source, link).await {
             Ok(open) => open,
             // The source may not support the request, or restrict it.
             Err(error) if !error.is_retriable() => {
@@ -140,7 +55,7 @@ impl Driver {
         loop {
             let status = status::collect(&self.context, link).await;
             if let Some((topic, reason)) = status.held_topics.first_key_value() {
-                return Err(format!("the topic {topic} is held: {reason}").into());
+                return Err(format!("the topic {topic} is held: {reason}; see `zoolog link status`").into());
             }
             let (mut lagging, is_last_attempt) = (Vec::new(), Instant::now() >= deadline);
             for partition in
@@ -170,54 +85,28 @@ impl Driver {
         }
     }
 
-    /// Also waits, without pausing writes, until new partition leaders have watched the source for the quiet period.
-    async fn refuse_direct_clients(&mut self, link: &LinkView, quiet_ms: u64) -> Result<()> {
+    /// Returns the link with the topics that the source has created meanwhile.
+    pub(super) async fn await_quiet_source(
+        &mut self,
+        mut link: Arc<LinkView>,
+        quiet_ms: u64,
+    ) -> Result<Arc<LinkView>> {
         let deadline = Instant::now() + WATCH_WAIT_MAX;
         loop {
-            let watched = require_watched(&status::collect(&self.context, link).await, quiet_ms);
-            refuse_recent(&status::direct_clients(&self.context, link).await?, quiet_ms)?;
+            let watched = require_watched(&status::collect(&self.context, &link).await, quiet_ms);
+            refuse_recent(&status::direct_clients(&self.context, &link).await?, quiet_ms)?;
             if watched.is_ok() || Instant::now() >= deadline {
-                return watched;
+                return watched.map(|()| link);
             }
             tokio::time::sleep(Duration::from_millis(quiet_ms).min(SYNC_INTERVAL)).await;
-            self.copy_metadata(link).await?;
+            link = self.copy_metadata(&link).await?;
         }
     }
 
-    /// The steps after the decision. `fallback_state` stays set until they are done.
-    pub(super) async fn complete_promotion(&mut self, link: Arc<LinkView>) -> Result<Arc<LinkView>> {
-        if link.fallback_state.is_none() {
-            return Ok(link);
-        }
-        if link.follows_tree {
-            self.runtime.tree.release(false).await?;
-        }
-        self.change_everywhere(&link, |it| it.fallback_state = None).await
-    }
-
-    /// Ends the pause of an unfinished promotion, and removes what a promotion has changed at the source.
-    pub(super) async fn return_to_source(&mut self, mut link: Arc<LinkView>) -> Result<Arc<LinkView>> {
-        let Some(fallback) = link.fallback_state.filter(|_| !link.is_restored) else { return Ok(link) };
-        let state = if matches!(link.state, LinkState::Draining | LinkState::Switching) {
-            fallback
-        } else {
-            link.state
-        };
-        // This fence would reject forwarded records with an error that producers do not retry.
-        let must_wait = link.fence == Some(SourceFence::MessageSize) && state.forwards();
-        // Even without a new state, this write keeps an earlier driver from completing its promotion.
-        link = self.change(&link, |it| it.state = if must_wait { it.state } else { state }).await?;
-        let source = self.source(&link);
-        if link.follows_tree {
-            self.runtime.tree.cancel_cut(&source, link.generation).await?;
-        }
-        fence::set(&self.context, &source, &link, false).await?;
-        transaction_checks::restore(&source, &link).await?;
-        self.change(&link, |it| {
-            (it.replaced_settings, it.write_back_warning) = Default::default();
-            (it.state, it.fence, it.fallback_state, it.writes_back) = (state, None, None, false)
-        })
-        .await
+    pub(super) async fn require_quiet_source(&self, link: &LinkView, quiet_ms: u64) -> Result<()> {
+        let status = status::collect(&self.context, link).await;
+        refuse_recent(&status.direct_clients, quiet_ms)?;
+        require_watched(&status, quiet_ms)
     }
 }
 

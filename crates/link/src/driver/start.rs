@@ -1,10 +1,14 @@
 //! Creates a link.
 //!
 //! Invariants: a refused start changes nothing. Nothing is copied or set aside until every node refuses local writes.
-use super::{Driver, Result, SOURCE_TIMEOUT, check_throttle, listed};
-use crate::LinkRuntime;
+use super::run::Run;
+use super::{Driver, Result, SOURCE_TIMEOUT, check_throttle, listed, update};
+use crate::transition::Event;
+use crate::verify::Step;
+use crate::{LinkRuntime, advice};
 use client::kafka::{Cluster, Isolation, Kafka, OffsetSpec, PORT_DEFAULT};
-use controller::link::{Finding, LinkRecord, LinkState, LinkView, Severity, StartOptions};
+use controller::ClusterLevel;
+use controller::link::{Finding, LinkRecord, LinkState, LinkView, PromoteOptions, Severity, StartOptions};
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
 use kafka_wire::messages::MetadataRequest;
 use std::sync::Arc;
@@ -44,6 +48,10 @@ impl LinkRuntime {
         let cluster =
             source.cluster().await.map_err(|error| format!("cannot connect to the source: {error}"))?;
         record.source_cluster_id = cluster.id.clone().unwrap_or_default();
+        if self.context.controller.view().level >= ClusterLevel::VERIFIED_LINKS {
+            (record.source_brokers, record.complete_ms) =
+                (update::addresses(&cluster), Some(record.started_ms));
+        }
         let own_id = self.context.controller.view().cluster_id.clone();
         if *record.source_cluster_id == *own_id {
             return Err(format!(
@@ -136,7 +144,7 @@ impl LinkRuntime {
             });
             copied.map(|_| is_found)
         });
-        Ok(search.await??)
+        Ok(search.await.map_err(|error| error.to_string())??)
     }
 
     /// A leader epoch far above this one and all of this cluster's.
@@ -192,17 +200,22 @@ async fn check_source_link(source: &Kafka, own_id: &str) -> Result<()> {
 }
 
 impl Driver {
+    /// Returns warnings for the response.
     pub(super) async fn start(
         &mut self,
         existing: Option<Arc<LinkView>>,
         options: &StartOptions,
-    ) -> Result<()> {
+    ) -> Result<Vec<String>> {
         if let Some(link) = existing.clone().filter(|link| link.state != LinkState::FailedOver) {
             if is_repetition(&link, options) {
-                return self.recover(link).await.map(drop);
+                return self.recover(link).await.map(|_| Vec::new());
             }
             let (source, state) = (&link.source, link.state.as_str());
-            return Err(format!("this cluster already has a link from {source}, which is {state}").into());
+            return Err(format!(
+                "this cluster already has a link from {source}, which is {state}. `zoolog link update` changes its settings; {}",
+                advice::for_state(&link)
+            )
+            .into());
         }
         let mut findings = Vec::new();
         let record = self.runtime.plan(options, &mut findings).await?;
@@ -210,11 +223,19 @@ impl Driver {
         if !findings.is_empty() {
             return Err(findings.into_iter().map(|it| it.message).collect::<Vec<_>>().join("; ").into());
         }
+        let mut warnings = Vec::new();
+        if options.failback {
+            let planned =
+                LinkView { pattern: record.topic_pattern()?, record: record.clone(), ..LinkView::default() };
+            let source = self.context.source(&record).kafka().with_timeout(SOURCE_TIMEOUT);
+            warnings =
+                self.refuse_losses(&source, &planned, Step::FailBack, options.accept_data_loss).await?;
+        }
         if let Some(link) = existing {
-            self.finalize(link).await?;
+            self.command(&mut Run::new(link, PromoteOptions::default()), Event::Finalize).await?;
         }
         let link = self.context.controller.create_link(&record).await?;
-        let started = self.complete_start(link).await.map(drop);
+        let started = self.recover(link).await.map(|_| warnings);
         Ok(started.map_err(|error| {
             format!(
                 "the link was created and keeps trying to start; `zoolog link finalize` cancels it: {error}"
@@ -230,17 +251,6 @@ impl Driver {
             self.change(link, |it| it.leader_epoch_floor = floor).await?;
         }
         Ok(())
-    }
-
-    pub(super) async fn complete_start(&mut self, link: Arc<LinkView>) -> Result<Arc<LinkView>> {
-        if link.follows_tree {
-            self.runtime.tree.begin(&link.source_cluster_id).await?;
-        }
-        self.confirm(&link).await?;
-        let link = self.copy_metadata(&link).await?;
-        // A node that confirms a new generation has also applied the topics that were linked before it.
-        let link = self.change_everywhere(&link, |_| {}).await?;
-        self.change_everywhere(&link, |it| it.state = LinkState::Following).await
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the link's record has the previous value of a key before the source gets the new one, so any driver can restore it.
 use super::fence::until_all_brokers;
-use super::{Driver, Result};
+use super::{Driver, DriverError, Result};
 use crate::check::{VERIFICATION_KEY, optional, required_upgrade, transactional_ids};
 use client::Error;
 use client::kafka::{Kafka, Resource, Setting, Source};
@@ -37,7 +37,7 @@ impl Driver {
             Err(error) => (link, Err(error.into())),
         };
         let refusal = match outcome {
-            Err(error) if is_refusal(&*error) => error,
+            Err(error) if is_refusal(&error) => error,
             outcome => return outcome.map(|()| link),
         };
         let reason = format!(
@@ -60,7 +60,7 @@ impl Driver {
 /// Restores the settings that the record names. A refusal is only logged, because it would otherwise block every later command.
 pub(super) async fn restore(source: &Kafka, link: &LinkView) -> Result<()> {
     match apply(source, &link.replaced_settings).await {
-        Err(error) if is_refusal(&*error) => {
+        Err(error) if is_refusal(&error) => {
             warn_not_restored(link, &error.to_string());
             Ok(())
         }
@@ -75,8 +75,8 @@ pub(super) fn warn_not_restored(link: &LinkView, reason: &str) {
     );
 }
 
-fn is_refusal(error: &(dyn std::error::Error + 'static)) -> bool {
-    matches!(error.downcast_ref(), Some(error @ Error::Kafka { .. }) if !error.is_retriable())
+fn is_refusal(error: &DriverError) -> bool {
+    matches!(error, DriverError::Source(error @ Error::Kafka { .. }) if !error.is_retriable())
 }
 
 fn cluster_value(settings: &[Setting], key: &str) -> Option<String> {

@@ -11,6 +11,7 @@ mod topics;
 
 pub(super) use resources::PROBE_TOPIC;
 pub use resources::fence_acls;
+pub(super) use topics::is_deselected;
 
 use super::LinkContext;
 use client::kafka::Kafka;

@@ -26,6 +26,12 @@ const LINKED_PARTITIONS_MAX: usize = 100_000;
 const DELETED: &str = "the source has deleted the topic, or hides it from the link's principal";
 const RECREATED: &str = "the source has recreated the topic";
 const CONFLICT: &str = "this cluster has a different topic with the same name";
+const DESELECTED: &str = "--topics no longer selects the topic";
+
+/// Whether a linked topic is outside the link's filter, which `zoolog link update` has changed.
+pub(crate) fn is_deselected(link: &controller::link::LinkView, name: &str) -> bool {
+    !is_internal_topic(name) && name != SCHEMAS_TOPIC && !link.matches(name)
+}
 
 impl Round<'_> {
     pub(super) async fn copy_topics(&self, metadata: &MetadataResponse, report: &mut Report) -> Result<()> {
@@ -51,7 +57,8 @@ impl Round<'_> {
         }
         let mut entries: Vec<(Arc<str>, Option<LinkedTopic>)> = Vec::new();
         for (name, entry) in self.link.topics.iter().filter(|(name, _)| !selected.contains_key(&***name)) {
-            let held = LinkedTopic { hold: Some(DELETED.to_owned()), ..(**entry).clone() };
+            let reason = if is_deselected(self.link, name) { DESELECTED } else { DELETED };
+            let held = LinkedTopic { hold: Some(reason.to_owned()), ..(**entry).clone() };
             entries.push((name.clone(), view.topic(name).map(|_| held)));
         }
         let (mut new, mut existing) = (Vec::new(), Vec::new());
@@ -61,7 +68,9 @@ impl Round<'_> {
                     .add(&format!("topic {name}"), check(topic.error_code, "the source").map_err(Into::into));
             } else if let Some(local) = view.topic(name) {
                 let mut entry = entry_for(local, self.link.topics.get(name).map(|it| &**it), topic);
-                entry.is_released |= self.link.is_failback && !self.link.links(name) && entry.hold.is_none();
+                if self.link.is_failback && !self.link.links(name) && entry.hold.is_none() {
+                    (entry.is_released, entry.is_failback) = (true, true);
+                }
                 existing.push((local, topic, entry.hold.clone()));
                 entries.push((name.into(), Some(entry)));
             } else {
@@ -171,7 +180,15 @@ impl Round<'_> {
             return Err(SyncError::Refused(format!("the link does not copy a topic named {name}")));
         };
         let entry = match entry.hold {
-            None => Some(LinkedTopic { is_released: true, ..(**entry).clone() }),
+            _ if is_deselected(self.link, name) => None,
+            None => {
+                let count = local.partitions.len();
+                if self.find(name).await?.is_some_and(|it| (1..count).contains(&it.partitions.len())) {
+                    let advice = crate::advice::for_extra_partitions(name, count);
+                    return Err(SyncError::Refused(format!("{name}-{}: {advice}", count - 1)));
+                }
+                Some(LinkedTopic { is_released: true, is_failback: false, ..(**entry).clone() })
+            }
             Some(_) => {
                 let found = self.find(name).await?;
                 found.map(|topic| entry_for(local, Some(entry), &topic)).filter(|entry| entry.hold.is_none())
@@ -207,7 +224,7 @@ fn entry_for(local: &TopicView, known: Option<&LinkedTopic>, source: &MetadataRe
         entry.hold = Some(CONFLICT.to_owned());
     } else if has_other_id || entry.hold.as_deref() == Some(DELETED) {
         entry.hold = Some(RECREATED.to_owned());
-    } else if entry.hold.is_none() {
+    } else if entry.hold.take_if(|it| it == DESELECTED).is_some() || entry.hold.is_none() {
         // An upgrade of the source can give its topics IDs.
         entry.source_id = entry.source_id.or(source_id);
     }

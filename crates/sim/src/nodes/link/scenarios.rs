@@ -76,7 +76,7 @@ impl Simulation {
         self.records.lock().restarts += 1;
         self.change(
             NEW,
-            &LinkRequest::Demote { pause_timeout_ms: PAUSE_TIMEOUT_MS },
+            &LinkRequest::Demote { pause_timeout_ms: PAUSE_TIMEOUT_MS, accept_data_loss: false },
             Some(LinkState::Forwarding),
         )?;
         self.records.lock().restarts += 1;
@@ -271,7 +271,7 @@ impl Simulation {
 
     /// Ends the link of the active cluster, and checks the logs of both.
     fn finish(&mut self, active: usize) -> Result<(), String> {
-        self.change(active, &LinkRequest::Finalize, None)?;
+        self.change(active, &LinkRequest::Finalize { accept_data_loss: false }, None)?;
         (self.hosts.faults_until_ms, self.znode_clusters) = (0, &[]);
         self.stop_applications()?;
         if !self.records.lock().has_expired_records {

@@ -1,0 +1,64 @@
+//! Compares the clusters before a step that gives one of them up.
+//!
+//! Invariant: it runs before writes pause. The cut repeats only the comparison of offsets and topic IDs.
+use super::run::Run;
+use super::{Driver, DriverError, Result};
+use crate::verify::{self, Step};
+use client::kafka::Kafka;
+use controller::link::LinkView;
+use std::time::Duration;
+
+/// How long a finalization waits for a source that may be shut down.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Driver {
+    pub(super) async fn verify(&self, source: &Kafka, run: &mut Run, step: Step) -> Result<()> {
+        let link = self.current(&run.link)?;
+        if matches!(step, Step::Promote | Step::Demote) && !run.options.accept_data_loss {
+            // First, so that the cut finds every difference that the comparison has not seen.
+            run.later_starts = self.later_starts(source, &link).await?;
+        }
+        let accepted = self.refuse_losses(source, &link, step, run.options.accept_data_loss).await?;
+        run.warnings.extend(accepted);
+        Ok(())
+    }
+
+    /// Returns a warning for each loss that the operator has accepted.
+    pub(super) async fn refuse_losses(
+        &self,
+        source: &Kafka,
+        link: &LinkView,
+        step: Step,
+        is_accepted: bool,
+    ) -> Result<Vec<String>> {
+        let compared = async {
+            if step == Step::Finalize {
+                let probe = tokio::time::timeout(PROBE_TIMEOUT, source.cluster_with(&[])).await;
+                probe.map_err(|_| "the source does not respond")?.map_err(|error| error.to_string())?;
+            }
+            Box::pin(verify::losses(&self.context, source, link, step)).await
+        };
+        let warnings = match compared.await {
+            Ok(losses) if losses.is_empty() || is_accepted => {
+                losses.iter().map(|loss| format!("accepted a loss of data: {loss}")).collect()
+            }
+            Ok(losses) => {
+                base::mark!("link.loss_refused");
+                return Err(DriverError::DataLoss(losses));
+            }
+            // A finalization deletes no records, and its source is often shut down.
+            Err(reason) if is_accepted || step == Step::Finalize => {
+                vec![format!("the clusters were not compared: {reason}")]
+            }
+            Err(reason) => {
+                return Err(
+                    format!("cannot compare the clusters (--accept-data-loss skips this): {reason}").into()
+                );
+            }
+        };
+        for warning in &warnings {
+            tracing::warn!(?step, warning, "a step of the cluster link continues without a verified copy");
+        }
+        Ok(warnings)
+    }
+}
