@@ -231,7 +231,7 @@ def test_each_command_requires_its_permission(cluster):
     target.terminate(1)
     target.nodes[1].settings |= AUTHORIZER | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"}
     target.start_node(1)
-    for command in ("check", "start"):
+    for command in ("check", "start", "update"):
         assert "super.users" in target.cli.fails(1, "link", command, "--from", source.kafka)
     target.link("pause")
     assert "orders" in target.link("status")

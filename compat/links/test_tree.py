@@ -6,7 +6,7 @@ import uuid
 
 import pytest
 from kazoo.client import KazooClient
-from kazoo.exceptions import NotReadOnlyCallError
+from kazoo.exceptions import BadVersionError, NotReadOnlyCallError
 from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_digest_acl
 
 from harness import ports
@@ -74,6 +74,16 @@ def test_failover_fail_back_and_a_planned_switch(cluster, connect):
     assert "read-only" in second.cli.fails(1, "rm", "/zookeeper/read-only", "--yes")
 
     second.link("failover", "--yes")
+    # The source uses the next version, ACL version and sequence number of a znode that has never been changed.
+    fixed = "/app/before/fixed"
+    versions = old.set(fixed, b"lost").version, old.set_acls(fixed, OPEN_ACL_UNSAFE).aversion
+    new.set(fixed, b"unseen")
+    new.set_acls(fixed, OPEN_ACL_UNSAFE)
+    with pytest.raises(BadVersionError):
+        new.set(fixed, b"overwritten", versions[0])
+    with pytest.raises(BadVersionError):
+        new.set_acls(fixed, OPEN_ACL_UNSAFE, versions[1])
+    assert new.create(f"{fixed}/", sequence=True) > old.create(f"{fixed}/", sequence=True)
     old_lock, new_lock = change(old, "lost"), change(new, "after")
     assert new_lock > old_lock and new.exists(new_lock).czxid > old.exists(old_lock).czxid + 2**30
     assert "/app/after" in second.cli("read", "__znodes", "--long")

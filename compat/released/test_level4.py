@@ -10,6 +10,7 @@ from harness import raw
 from harness.command import SECONDS
 from harness.node import from_environment
 from links import logs, steps
+from links.clusters import ZoologCluster
 from moving.new_hosts import NewHosts
 from moving.rolling import FENCE, Ensemble, connect
 from moving.servers import succeeded, zoolog
@@ -102,18 +103,46 @@ def test_a_link_continues_until_it_is_finalized(archive, state, tmp_path):
 @pytest.mark.parametrize("first", ["source", "target"])
 @pytest.mark.parametrize("state", ["following", "forwarding", "promoted"])
 @pytest.mark.parametrize("commit", COMMITS)
-def test_linked_clusters_are_upgraded_and_rolled_back_one_at_a_time(commit, state, first, tmp_path):
+def test_linked_clusters_are_upgraded_one_at_a_time(commit, state, first, tmp_path):
     old, records = release(commit), states.unpack(archive_of(commit, links.ARCHIVE), state, tmp_path)["records"]
     with links.pair_in(tmp_path, old) as pair:
         order = [pair.source.start(), pair.target.start()][::1 if first == "source" else -1]
-        for cluster, binary in ((order[0], None), (order[1], None), (order[0], old), (order[1], old)):
+        for cluster in order:
             folders.stop(cluster)
-            cluster.nodes[1].binary = binary
+            cluster.nodes[1].binary = None
             cluster.start()
             write(pair.source if state == "following" else pair.target, f"record {len(records)}", records)
             logs.wait_equal(pair.source.kafka, pair.target.kafka, links.TOPIC, epochs=False)
             pair.wait_state(state)
         assert_records(pair.target, records)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("commit", COMMITS)
+def test_a_link_switches_at_each_step_of_a_rolling_upgrade_and_of_its_rollback(commit):
+    old, records = release(commit), []
+    with closing(ZoologCluster(binary=old)) as source, closing(ZoologCluster(3, binary=old)) as target:
+        source.start().cli("topic", "create", links.TOPIC, "--partitions", 1)
+        target.start().link("start", "--from", source.kafka, "--no-tree")
+        target.link("forward")
+        switches = {"forwarding": links.PROMOTE, "promoted": ("link", "demote", "--yes")}
+        for number, binary in ((1, None), (1, old), (1, None), (2, None), (3, None)):
+            state = target.status()["state"]
+            if number == 3:
+                target.cli.fails(1, "link", "update", "--delete-delay", "5m")
+                assert not target.status().get("source_brokers")
+            target.terminate(number)
+            target.nodes[number].binary = binary
+            target.start_node(number)
+            target.wait_in_sync()
+            assert target.status()["state"] == state
+            write(target, f"record {len(records)}", records)
+            logs.wait_equal(source.kafka, target.kafka, links.TOPIC, epochs=False)
+            target.cli(*switches[state])
+        steps.eventually(lambda: target.status()["source_brokers"], [source.kafka])
+        target.link("update", "--delete-delay", "5m")
+        target.link("finalize", "--yes")
+        assert_records(target, records)
 
 
 def ensemble_on(archive, state, directory):

@@ -1,0 +1,136 @@
+"""Changing a running link, what a switch refuses to lose, and what the status and the failover report say without a source."""
+
+import time
+
+import pytest
+
+from harness import ports, topics
+from links import logs
+from links.steps import eventually, write, write_error
+
+pytestmark = pytest.mark.timeout(600)
+PROMOTE = ("link", "promote", "--yes", "--quiet-period", "0s")
+
+
+def linked(cluster, *options, names=("orders",)):
+    source, target = cluster(), cluster()
+    for name in names:
+        topics.create(source.kafka, name, 1, 1)
+        write(source, name, *range(10))
+    target.link("start", "--from", source.kafka, "--no-tree", *options)
+    logs.wait_equal(source.kafka, target.kafka, "orders")
+    return source, target
+
+
+def next_steps(one):
+    return " ".join(one.status()["next_steps"])
+
+
+def partition(one, topic, index=0):
+    return next(it for it in one.status()["partitions"] if (it["topic"], it["partition"]) == (topic, index))
+
+
+def test_update_changes_the_topics_and_the_address_of_a_running_link(cluster, tmp_path):
+    source, target = linked(cluster, "--topics", "orders", names=("orders", "refunds", "both"))
+    topics.create(target.kafka, "both", 1, 1)
+    update = ("link", "update")
+    target.cli.fails(2, *update)
+    for words, reason in [
+        (["--topics", "("], "regular expression"),
+        (["--topics", ""], "topics named both"),
+        (["--from", target.kafka], "belongs to cluster"),
+        (["--source-config", tmp_path / "absent"], "every node needs this file"),
+    ]:
+        assert reason in target.cli.fails(1, *update, *words)
+
+    status = target.cli.json(*update, "--topics", "refunds", "--delete-delay", "5m")
+    assert status["delete_delay_ms"] == 300_000 and "no longer selects" in status["held_topics"]["orders"]
+    logs.wait_equal(source.kafka, target.kafka, "refunds", "orders")
+    assert write_error(target, "orders") == "POLICY_VIOLATION"
+    assert "link release orders" in target.cli.fails(1, "link", "forward")
+    assert target.cli.json(*update, "--topics", "orders|refunds")["held_topics"] == {}
+    target.cli(*update, "--topics", "orders")
+    target.link("release", "refunds", "--yes")
+    assert "refunds" not in target.cli("topic", "list")
+    target.link("forward")
+    assert "link follow" in target.cli.fails(1, *update, "--topics", "refunds")
+
+    source.terminate(1)
+    eventually(lambda: "zoolog link update" in next_steps(target), True)
+    node = source.nodes[1]
+    node.kafka = source.doors[1]["kafka"] = f"127.0.0.1:{ports.block(1)}"
+    node.settings["advertised.listeners"] = f"PLAINTEXT://{node.kafka}"
+    source.start_node(1)
+    assert target.cli.json(*update, "--from", source.kafka)["source_brokers"] == [source.kafka]
+    assert write(target, "orders", "forwarded") == [10]
+    logs.wait_equal(source.kafka, target.kafka, "orders")
+
+
+def test_a_lost_source_makes_the_lag_unknown_and_the_status_names_the_failover(cluster):
+    source, target = linked(cluster)
+    target.link("forward")
+    eventually(lambda: target.cli.json("link", "failover", "--dry-run")["incomplete_partitions"], [])
+    source.kill_all()
+    killed = time.monotonic()
+    (orders,) = (it for it in target.cli.json("link", "failover", "--dry-run")["incomplete_partitions"] if it["topic"] == "orders")
+    assert orders["lag_records"] is None
+    eventually(lambda: target.status()["lag_records"], None)
+    eventually(lambda: "zoolog link failover" in next_steps(target), True)
+    assert "zoolog link failover" in target.cli.fails(1, *PROMOTE)
+
+    target.kill_all()
+    target.start()
+    outage_ms = (time.monotonic() - killed) * 1000
+    assert target.status()["lag_ms"] >= outage_ms
+    assert "unknown" in target.link("failover", "--yes")
+    assert write(target, "orders", "later") == [10]
+    assert target.status()["failover"]["end_offsets"]["orders"] == [10]
+
+
+def test_finalize_and_a_fail_back_stop_at_records_that_they_would_lose(cluster):
+    old, new = linked(cluster, names=("orders", "grown"))
+    new.cli(*PROMOTE, "--no-write-back", "--no-fence")
+    write(old, "orders", "stray")
+    old.cli("topic", "set", "grown", "--partitions", 2, "--yes")
+    refusal = new.cli.fails(1, "link", "finalize", "--yes")
+    assert "orders" in refusal and "--accept-data-loss" in refusal
+    assert new.status()["state"] == "promoted"
+    new.link("finalize", "--yes", "--accept-data-loss")
+
+    new.cli("topic", "delete-records", "orders", "--before", 8, "--yes")
+    fail_back = ("link", "start", "--from", new.kafka, "--no-tree", "--failback", "--yes")
+    assert "--accept-data-loss" in old.cli.fails(1, *fail_back)
+    assert "no link" in old.cli.fails(3, "link", "status")
+    old.cli(*fail_back, "--accept-data-loss")
+    write(new, "orders", "replacement")
+    eventually(lambda: old.cli("read", "orders", "--template", "{value}").split()[-1:], ["replacement"])
+    assert partition(old, "orders")["start_offset"] == 0, "the delete delay applies"
+
+    advice = "zoolog topic set grown --partitions 2"
+    old.wait_status(advice)
+    assert advice in old.cli.fails(1, "link", "release", "grown", "--yes")
+    new.cli(*advice.split()[1:], "--yes")
+    old.link("release", "orders", "--yes")
+    eventually(lambda: partition(old, "orders")["start_offset"], 8)
+    old.link("status", "--wait")
+    old.cli(*PROMOTE, "--no-write-back")
+
+
+@pytest.mark.long
+def test_a_restarted_standby_remembers_the_brokers_and_its_last_complete_copy(cluster):
+    source, target = cluster(count=3), cluster()
+    topics.create(source.kafka, "orders", 1, 3)
+    target.link("start", "--from", source.address(1, "kafka"))
+    source.terminate(1)
+    target.kill_all()
+    target.start()
+    write(source, "orders", "copied")
+    eventually(lambda: partition(target, "orders")["end_offset"], 1)
+
+    started_ms = target.status()["started_ms"]
+    eventually(lambda: target.status()["complete_ms"] > started_ms + 10_000, True)
+    source.kill_all()
+    target.kill_all()
+    target.start()
+    report = target.cli.json("link", "failover", "--yes")
+    assert report["lag_ms"] < time.time() * 1000 - started_ms - 10_000
