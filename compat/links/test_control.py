@@ -72,8 +72,8 @@ def test_a_lost_source_makes_the_lag_unknown_and_the_status_names_the_failover(c
     eventually(lambda: target.cli.json("link", "failover", "--dry-run")["incomplete_partitions"], [])
     source.kill_all()
     killed = time.monotonic()
-    (orders,) = (it for it in target.cli.json("link", "failover", "--dry-run")["incomplete_partitions"] if it["topic"] == "orders")
-    assert orders["lag_records"] is None
+    incomplete = target.cli.json("link", "failover", "--dry-run")["incomplete_partitions"]
+    assert [it["lag_records"] for it in incomplete if it["topic"] == "orders"] == [None]
     eventually(lambda: target.status()["lag_records"], None)
     eventually(lambda: "zoolog link failover" in next_steps(target), True)
     assert "zoolog link failover" in target.cli.fails(1, *PROMOTE)
