@@ -19,6 +19,7 @@ from harness.node import Node
 from harness.paths import jars
 from harness.waiting import wait_until
 from moving.clients import Worker
+from moving.releases import CURRENT
 from moving.servers import START_SECONDS, ZOOKEEPER_MAIN, ZooKeeperPlace, succeeded, zoolog
 from security.authority import PASSWORD, Authority
 
@@ -44,11 +45,19 @@ def srvr(port: int) -> str:
 class Ensemble:
     """The servers 1 to `count` vote, and `observers` more follow. With `dynamic`, a dynamic configuration file lists them."""
 
-    def __init__(self, count: int, observers: int = 0, settings: Mapping[str, object] | None = None, dynamic: bool = False):
+    def __init__(
+        self,
+        count: int,
+        observers: int = 0,
+        settings: Mapping[str, object] | None = None,
+        dynamic: bool = False,
+        version: str = CURRENT,
+    ):
+        self.version = version
         ids = range(1, count + observers + 1)
         first = ports.block(3 * len(ids))
         members = {number: first + 3 * number - 2 for number in ids}
-        self.places = {number: ZooKeeperPlace(port - 1, number, members) for number, port in members.items()}
+        self.places = {number: ZooKeeperPlace(port - 1, number, members, version) for number, port in members.items()}
         self.hosts = ",".join(place.address for place in self.places.values())
         self.java_options: list[str] = []
         self.overrides: dict[str, object] = {"clientPort": None, "clientPortAddress": None}
@@ -72,7 +81,7 @@ class Ensemble:
     def launch_apache(self, number: int) -> subprocess.Popen[bytes]:
         """Starts one Apache server without waiting."""
         place = self.places[number]
-        line = java.command("zookeeper-3.9.5", ZOOKEEPER_MAIN, place.file, options=self.java_options)
+        line = java.command(place.jars, ZOOKEEPER_MAIN, place.file, options=self.java_options)
         with open(place.log, "ab") as log:
             process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=place.folder)
         place.process = process

@@ -11,6 +11,7 @@ from harness import java
 from harness.node import Node
 from harness.paths import server_binary
 from harness.peers import SINGLE_NODE, Peer
+from moving.releases import CURRENT, jar_set
 
 START_SECONDS = 90.0
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
@@ -91,13 +92,14 @@ class Place(Peer):
 
 
 class ZooKeeperPlace(Place):
-    """That of a ZooKeeper 3.9.5, which writes snapshots often. `members` are the ports of each server of an ensemble."""
+    """That of a ZooKeeper server, which writes snapshots often. `members` are the ports of each server of an ensemble."""
 
-    def __init__(self, port: int, number: int = 0, members: Mapping[int, int] | None = None):
+    def __init__(self, port: int, number: int = 0, members: Mapping[int, int] | None = None, version: str = CURRENT):
         lines = {f"server.{one}": f"127.0.0.1:{first}:{first + 1}" for one, first in (members or {}).items()}
         common = {"tickTime": 2000, "initLimit": 20, "syncLimit": 10, "snapCount": 200, "maxSessionTimeout": 120_000}
         door = {"clientPort": port, "clientPortAddress": "127.0.0.1", "admin.enableServer": "false"}
         super().__init__("zoo.cfg", port, lines | common | door | {"extendedTypesEnabled": "true", "preAllocSize": 64})
+        self.jars = jar_set(version)
         self.configure({"dataDir": self.data})
         self.data.mkdir()
         if members:
@@ -105,7 +107,7 @@ class ZooKeeperPlace(Place):
 
     def start_apache(self) -> None:
         """Starts Apache's server."""
-        self.spawn(java.command("zookeeper-3.9.5", ZOOKEEPER_MAIN, self.file), self.port)
+        self.spawn(java.command(self.jars, ZOOKEEPER_MAIN, self.file), self.port)
 
     def move_out(self) -> str:
         """Stops Zoolog, exports, and points the file to the result."""
