@@ -6,7 +6,7 @@ use super::connection::{self, End};
 use super::login::log_in;
 use super::rejection::Rejections;
 use super::tcp::{BYTES_MAX, CALLS_MAX};
-use super::{CallError, Lane, NodeLogin, dial};
+use super::{CallError, ConnectGuard, Lane, NodeLogin, dial};
 use crate::{Address, Stream, TlsClient};
 use base::Mutex;
 use bytes::Bytes;
@@ -83,6 +83,7 @@ pub(crate) struct Lanes {
     /// The TLS configuration of the connections.
     tls: Option<Arc<TlsClient>>,
     login: Option<NodeLogin>,
+    guard: Option<Arc<dyn ConnectGuard>>,
 }
 
 /// The sending side of a lane's queue.
@@ -98,8 +99,9 @@ impl Lanes {
         idle_max: Duration,
         tls: Option<Arc<TlsClient>>,
         login: Option<NodeLogin>,
+        guard: Option<Arc<dyn ConnectGuard>>,
     ) -> Arc<Lanes> {
-        Arc::new(Lanes { by_key: Mutex::default(), runtime, idle_max, tls, login })
+        Arc::new(Lanes { by_key: Mutex::default(), runtime, idle_max, tls, login, guard })
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -126,7 +128,8 @@ impl Lanes {
         let (sender, queue) = mpsc::unbounded_channel();
         let (lanes, tls, login) = (Arc::downgrade(self), self.tls.clone(), self.login.clone());
         let (calls, rejections) = (Calls::default(), Rejections::new(to.clone(), lane));
-        let task = LaneTask { to, lane, lanes, tls, login, rejections, calls, queue };
+        let task =
+            LaneTask { to, lane, lanes, tls, login, guard: self.guard.clone(), rejections, calls, queue };
         self.runtime.spawn(base::boxed(task.run(self.idle_max)));
         LaneSender { queue: sender, load: Arc::default() }
     }
@@ -190,6 +193,7 @@ struct LaneTask {
     lanes: Weak<Lanes>,
     tls: Option<Arc<TlsClient>>,
     login: Option<NodeLogin>,
+    guard: Option<Arc<dyn ConnectGuard>>,
     rejections: Rejections,
     calls: Calls,
     queue: mpsc::UnboundedReceiver<Queued>,
@@ -209,6 +213,11 @@ impl LaneTask {
         while self.has_calls(idle_max).await {
             let attempt = async {
                 tokio::time::sleep(pause).await;
+                if let Some(guard) = &self.guard
+                    && !guard.permits(&self.to).await
+                {
+                    return Err(io::ErrorKind::ConnectionRefused.into());
+                }
                 let socket = dial::connect(&self.to).await?;
                 if matches!(self.lane, Lane::Link(_)) && base::Descriptors::of_process().is_reserved(&socket)
                 {

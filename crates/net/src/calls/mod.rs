@@ -114,5 +114,11 @@ pub trait Transport: Send + Sync + 'static {
     }
 }
 
+/// Decides before each connection attempt whether an address may be contacted.
+pub trait ConnectGuard: std::fmt::Debug + Send + Sync {
+    /// If this returns false, the calls fail as if the host had refused the connection.
+    fn permits<'a>(&'a self, to: &'a Address) -> Pin<Box<dyn Future<Output = bool> + Send + 'a>>;
+}
+
 /// A shared transport.
 pub type Peers = Arc<dyn Transport>;

@@ -3,7 +3,7 @@
 //! Invariants: a call is in its lane's queue when [`Transport::call`] returns. Each lane is one task, which owns its connection.
 //! A lane holds at most [`CALLS_MAX`] calls and [`BYTES_MAX`] bytes. An idle lane ends and closes its connection.
 use super::lane::{Lanes, Queued, Share};
-use super::{CallError, Lane, NodeLogin, PendingCall, Transport};
+use super::{CallError, ConnectGuard, Lane, NodeLogin, PendingCall, Transport};
 use crate::{Address, TlsClient};
 use kafka_wire::{Request, RequestHeader, Str};
 use std::sync::Arc;
@@ -39,6 +39,8 @@ pub struct TcpOptions {
     pub tls: Option<Arc<TlsClient>>,
     /// The node's credentials, if its peers require authentication.
     pub login: Option<NodeLogin>,
+    /// Keeps connections away from processes that they would disturb.
+    pub guard: Option<Arc<dyn ConnectGuard>>,
 }
 
 impl TcpOptions {
@@ -50,6 +52,7 @@ impl TcpOptions {
             runtime,
             tls: None,
             login: None,
+            guard: None,
         }
     }
 }
@@ -65,9 +68,9 @@ pub struct Tcp {
 impl Tcp {
     /// A transport without connections.
     pub fn new(options: TcpOptions) -> Tcp {
-        let TcpOptions { client_id, idle_max, runtime, tls, login } = options;
+        let TcpOptions { client_id, idle_max, runtime, tls, login, guard } = options;
         Tcp {
-            lanes: Lanes::new(runtime, idle_max, tls, login),
+            lanes: Lanes::new(runtime, idle_max, tls, login, guard),
             client_id: Str::from(client_id),
             next_correlation_id: AtomicI32::new(0),
         }
