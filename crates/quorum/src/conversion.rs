@@ -3,8 +3,10 @@
 //! A converted log names no voters, so its first election would need all of them. A majority is enough if each of its members converted a
 //! voter's directory under the same membership: one of them has every committed transaction, and the old ensemble cannot commit without them.
 //!
-//! Invariant: the first leader's epoch exceeds that of every converted log, including the logs that are converted later.
+//! Invariants: the first leader's epoch exceeds that of every converted log, including the logs that are converted later. A replica helps
+//! to elect no log that ends before a transaction that it has seen the old ensemble commit.
 
+use crate::LogOffset;
 use crate::log_view::LogView;
 use crate::quorum::Quorum;
 
@@ -35,6 +37,11 @@ impl Quorum {
         let ensemble = self.config.conversion?.ensemble;
         let listed = Conversion::new(self.config.voters.iter().map(|voter| voter.replica.id), 0).ensemble;
         (ensemble == listed && !self.damaged && log.end().offset > 0).then_some(ensemble)
+    }
+
+    /// Whether a log lacks transactions that the old ensemble has committed. In a majority of intact directories, at least one has them.
+    pub(crate) fn lacks_source_entries(&self, end: LogOffset) -> bool {
+        end.offset < self.source_committed
     }
 
     /// Whether a converted log may already use this epoch.

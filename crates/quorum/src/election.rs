@@ -60,7 +60,10 @@ impl Quorum {
         }
         let may_lack_entries = self.damaged && !self.shared_end.is_some_and(|end| request.last.covers(end));
         // A new server that lists this one is about to join it, and must not bootstrap a cluster with its vote.
-        if may_lack_entries || (request.last.offset == 0 && self.is_unconfirmed_only_voter()) {
+        if may_lack_entries
+            || self.lacks_source_entries(request.last)
+            || (request.last.offset == 0 && self.is_unconfirmed_only_voter())
+        {
             return Ok(false);
         }
         if !request.last.covers(step.log.end()) {
@@ -144,7 +147,7 @@ impl Quorum {
 
     pub(crate) fn poll_unattached(&mut self, step: &mut Step<'_>) {
         let Role::Unattached(unattached) = &self.role else { return };
-        if self.may_campaign() {
+        if self.may_campaign() && !self.lacks_source_entries(step.log.end()) {
             if unattached.deadline <= step.now || (self.is_only_voter() && !self.is_unconfirmed_only_voter())
             {
                 self.become_prospective(step);
@@ -197,7 +200,7 @@ impl Quorum {
             Role::Candidate(election) => (election, false),
             _ => return,
         };
-        if !self.may_campaign() {
+        if !self.may_campaign() || self.lacks_source_entries(step.log.end()) {
             let role = self.unattached(step.now, self.config.election_timeout_ms);
             return self.detach(role, step);
         }

@@ -66,6 +66,9 @@ pub enum Event {
     EpochSeen(i32),
     /// These nodes run a release whose leader ignores configuration files, so its followers must request their own votes.
     LegacyNodes(Vec<i32>),
+    /// The ensemble that this replica was converted from has committed everything below this offset. A shorter log cannot be elected
+    /// with this replica's vote.
+    SourceCommitted(i64),
     /// The round-trip time to the leader has changed. The window must be a single fetch unless the leader supports pipelining.
     FetchWindow(FetchWindow),
     /// A request arrived. Every request gets an [`crate::Action::Reply`] with its correlation ID, immediately or later.

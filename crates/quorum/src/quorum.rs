@@ -42,6 +42,8 @@ pub struct Quorum {
     pub(crate) started_empty: bool,
     /// See [`Event::LegacyNodes`].
     pub(crate) legacy_nodes: Vec<i32>,
+    /// See [`Event::SourceCommitted`].
+    pub(crate) source_committed: i64,
     pub(crate) high_watermark: i64,
     pub(crate) damaged: bool,
     /// See [`Start::shared_end`].
@@ -128,6 +130,7 @@ impl Quorum {
             succeeds: false,
             started_empty: log.end().offset == 0,
             legacy_nodes: Vec::new(),
+            source_committed: 0,
             vote,
             durable,
             role: Role::Unattached(Unattached { deadline: Millis::NEVER, probe: 0 }),
@@ -293,6 +296,7 @@ impl Quorum {
             Event::Recalled { committed } => self.recall(committed, step),
             Event::EpochSeen(epoch) => drop(self.learn(CurrentLeader { id: None, epoch }, step)),
             Event::LegacyNodes(ids) => self.legacy_nodes = ids,
+            Event::SourceCommitted(end) => self.source_committed = self.source_committed.max(end),
             Event::FetchWindow(window) => self.config.fetch_window = window,
             Event::Request { correlation, request } => self.on_request(correlation, request, step),
             Event::Response { from, correlation, response } => {

@@ -58,6 +58,21 @@ fn a_majority_bootstraps_if_all_running_voters_allow_it() {
 }
 
 #[test]
+fn no_log_is_elected_that_lacks_what_the_converted_ensemble_has_committed() {
+    for seed in 0..10 {
+        let mut cluster = three(seed, |_, _| {});
+        let leader = cluster.settle();
+        let (informed, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+        cluster.run_for(3_000);
+        let end = cluster.log(leader).entries.len() as i64;
+        cluster.crash(leader);
+        cluster.step(informed, Event::SourceCommitted(end + 1));
+        cluster.run_for(30_000);
+        assert_eq!(cluster.leader(), None, "node {informed} neither runs nor votes for node {other}");
+    }
+}
+
+#[test]
 fn a_slow_voter_with_data_prevents_a_bootstrap_by_majority() {
     for seed in 0..10 {
         let mut cluster = three(seed, |_, config| config.allows_majority_bootstrap = true);
