@@ -5,6 +5,7 @@ use crate::status::TIMEOUT;
 use crate::target::Context;
 use crate::terminal::Confirmation;
 use client::zookeeper::four_letter_command;
+use client::zookeeper::srvr::{ApacheServer, parse_zxid};
 use futures_util::future::join_all;
 use net::Address;
 use serde_json::{Value, json};
@@ -95,14 +96,17 @@ pub(crate) struct Guidance<'a> {
     is_safe: bool,
     next_step: String,
     way_back: Option<&'a str>,
+    /// The least zxid of an Apache server that has the writes of the nodes.
+    minimum_zxid: Option<i64>,
 }
 
 impl<'a> Guidance<'a> {
     /// The guidance in the servers' responses to `srvr`; an unreachable server has an empty one. If the nodes disagree, one that advises
-    /// against continuing counts. Their advice can be a few seconds old, so it also must match every response.
+    /// against continuing counts, preferably with other advice than to wait. Their advice can be a few seconds old, so it also must match every response.
     pub(crate) fn of(responses: &[(&Address, &'a str)]) -> Option<Guidance<'a>> {
         let all = || responses.iter().filter_map(|&(_, response)| Guidance::parse(response));
-        let mut guidance = all().min_by_key(|guidance| guidance.is_safe)?;
+        let mut guidance = all().min_by_key(|it| (it.is_safe, it.next_step.starts_with("wait")))?;
+        guidance.minimum_zxid = all().filter_map(|it| it.minimum_zxid).max();
         let blocked = all().filter_map(|it| it.way_back).find(|it| it.starts_with("blocked:"));
         guidance.way_back = blocked.or(guidance.way_back);
         let mismatch = responses.iter().find_map(|(server, response)| guidance.mismatch(server, response));
@@ -129,7 +133,12 @@ impl<'a> Guidance<'a> {
         // Without guidance it must be an Apache server, which serves clients exactly while Apache ZooKeeper has the majority.
         let is_serving =
             response.lines().any(|line| line.strip_prefix("Mode: ").is_some_and(|mode| mode != "read-only"));
+        let is_behind = ApacheServer::parse(response).is_some_and(|it| Some(it.zxid) < self.minimum_zxid);
         match (stage, is_serving) {
+            ("waiting", true) if is_behind => Some(format!(
+                "do not revert another node: {server} serves clients without the writes that Zoolog has acknowledged. \
+                 Stop Apache ZooKeeper, and check that it uses the directories that `zoolog revert` wrote"
+            )),
             ("replaced", _) | ("switched", true) => Some(format!("wait for {server} to report its stage")),
             ("switched" | "paused", _) | (_, true) => None,
             (_, false) => Some(format!("wait for {server} to serve clients")),
@@ -147,6 +156,7 @@ impl<'a> Guidance<'a> {
             is_safe: field("safe to continue")? == "yes",
             next_step: field("next step")?.to_owned(),
             way_back: field("way back"),
+            minimum_zxid: field("minimum zxid").and_then(parse_zxid),
         })
     }
 
@@ -189,6 +199,17 @@ mod tests {
             let guidance = Guidance::of(&[(&server, own.as_str()), (&server, other)]).unwrap();
             assert!(guidance.next_step.starts_with(next_step), "{stage}, {other}: {}", guidance.next_step);
             assert_eq!(guidance.is_safe, next_step == "next", "{stage}, {other}");
+        }
+    }
+
+    #[test]
+    fn an_apache_server_without_the_writes_of_the_nodes_stops_the_way_back() {
+        let node = "Migration stage: waiting: x\nMigration safe to continue: yes\nMigration next step: next\n\
+                    Migration minimum zxid: 0x400000020\n";
+        let server = Address { host: "zk".to_owned(), port: 2181 };
+        for (zxid, is_safe) in [("0x100000003", false), ("0x600000000", true)] {
+            let apache = format!("Zookeeper version: 3.8.4-abc\nZxid: {zxid}\nMode: leader\n");
+            assert_eq!(Guidance::of(&[(&server, node), (&server, &apache)]).unwrap().is_safe, is_safe);
         }
     }
 }

@@ -73,7 +73,8 @@ pub use member_levels::LEVELS_ZNODE;
 pub use members::{Member, MemberList, Members, Membership, MembershipWatch, ReconfigError, Role};
 pub use metrics::Metrics;
 pub use migration::{
-    MIGRATION_ZNODE, MigrationStatus, StoppedReplica, WayBack, apache_password, migrated_voters,
+    MIGRATION_ZNODE, MigrationStatus, StoppedReplica, WayBack, apache_password, migrated_release,
+    migrated_voters, minimum_apache_zxid,
 };
 pub use offline::{Head, encode_patch, stored_tree};
 pub use quorum::Conversion;

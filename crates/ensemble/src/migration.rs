@@ -18,6 +18,8 @@ use tree::{Acl, AclList, AuthId, Create, CreateMode, Id, Op, Perms, Request, Ses
 pub const MIGRATION_ZNODE: &str = "/zookeeper/migration";
 /// Exists until the operator finalizes the migration. Only nodes can create it.
 const OPEN_ZNODE: &str = "/zookeeper/migration/open";
+/// Its data is the release of Apache ZooKeeper that the old ensemble ran, if a node has seen it.
+const RELEASE_ZNODE: &str = "/zookeeper/migration/release";
 /// The file next to the log that a converted node creates before its first vote.
 pub(crate) const VOTED_MARK: &str = ".zoolog_voted";
 
@@ -54,6 +56,17 @@ pub fn migrated_voters(tree: &Tree) -> Option<BTreeSet<i32>> {
     }
     let text = std::str::from_utf8(tree.get(MIGRATION_ZNODE)?.data()?).ok()?;
     text.split(',').map(|id| id.parse().ok()).collect()
+}
+
+/// The release of Apache ZooKeeper to which the way back leads, if the way back is open and the tree records it.
+pub fn migrated_release(tree: &Tree) -> Option<&str> {
+    let znode = tree.get(RELEASE_ZNODE).filter(|_| WayBack::of(tree) == WayBack::Open)?;
+    std::str::from_utf8(znode.data()?).ok()
+}
+
+/// A lower bound for the zxid of an Apache ZooKeeper ensemble that continues this tree. `None` unless the way back is open.
+pub fn minimum_apache_zxid(tree: &Tree) -> Option<Zxid> {
+    (WayBack::of(tree) == WayBack::Open).then(|| tree.last_zxid())
 }
 
 /// Guidance for the operator, which `srvr` and `zoolog status` show.
@@ -114,6 +127,30 @@ impl Ensemble {
     /// Replaces the guidance.
     pub fn set_migration_status(&self, status: Option<MigrationStatus>) {
         *self.core.migration_status.lock() = status;
+    }
+
+    /// See [`minimum_apache_zxid`]. Takes the tree's read lock.
+    pub fn minimum_apache_zxid(&self) -> Option<Zxid> {
+        self.read(|view| minimum_apache_zxid(view.tree()))
+    }
+
+    /// Keeps this node from electing a log that ends before `end`, because Apache ZooKeeper has committed everything below it.
+    /// Returns whether the node's own log reaches that offset.
+    pub fn require_log_end(&self, end: i64) -> bool {
+        if !self.core.stopped()
+            && let Err(error) = self.core.step(quorum::Event::SourceCommitted(end))
+        {
+            self.core.fail(error);
+        }
+        LogView::end(&self.core.log).offset >= end
+    }
+
+    /// Records the release of the old ensemble in an open migration. Returns whether this call did it.
+    pub async fn record_migrated_release(&self, release: &str) -> bool {
+        let (data, acl) = (Some(release.as_bytes().to_vec().into()), AclList::read_only());
+        let create =
+            Create { path: RELEASE_ZNODE.into(), data, acl, mode: CreateMode::Persistent, ttl_ms: None };
+        self.write(None, &[AuthId::superuser()], Request::Op(Op::Create(create))).await.is_ok()
     }
 
     /// Why `zoolog revert` would refuse this node's log although the migration is not finalized, and what to do instead.

@@ -49,5 +49,6 @@ pub use node::{Node, StartError, Step};
 pub use ports::{NodeEndpoints, Ports};
 pub use prepare::prepare_beside_server;
 pub use recovery::Recovery;
+pub use rolling::check::{OwnServer, RollingCheck, check_rolling, served_by_apache};
 pub use scheduling::use_coordination_time_slice;
 pub use settings::{Network, Settings};

@@ -9,7 +9,7 @@ use crate::node::StartError;
 use crate::settings::{Network, Settings};
 use base::World;
 use ensemble::{Chroot, ForcedQuorum, MemberList, Preloaded, StoppedReplica};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use takeover::zookeeper::Prepared;
 use takeover::{Directories, Report};
 use tree::{Tree, Zxid};
@@ -77,6 +77,8 @@ pub struct Export {
     members: Option<MemberList>,
     /// The chroot of Kafka's metadata, if the tree has any.
     place: Option<Chroot>,
+    /// The `version-2` that Apache ZooKeeper used, which may be gone.
+    old_directory: Option<PathBuf>,
 }
 
 impl Export {
@@ -98,7 +100,17 @@ impl Export {
         let place = takeover::recorded_kafka_chroot(&tree).map_err(StartError::Failed)?;
         let membership = settings.ensemble.membership.as_ref().filter(|_| !voters.is_empty());
         let members = membership.map(|membership| MemberList::stored(membership, &tree, &voters));
-        Ok(Export { world, node_id: settings.ensemble.node_id, dirs, tree, zxid, members, place })
+        let old_directory = settings.data_dir.as_ref().map(|dir| dir.join(takeover::zookeeper::DIR));
+        Ok(Export {
+            world,
+            node_id: settings.ensemble.node_id,
+            dirs,
+            tree,
+            zxid,
+            members,
+            place,
+            old_directory,
+        })
     }
 
     /// The members according to the log; `None` if the node has never had a leader.
@@ -106,15 +118,17 @@ impl Export {
         self.members.as_ref()
     }
 
-    /// Writes a `dataDir` for Apache ZooKeeper.
+    /// Writes a `dataDir` for Apache ZooKeeper. The files get the owner of that directory if it exists, or else of the old server's.
     ///
     /// # Errors
     /// The target directory is not empty, or the disk fails.
     pub fn to_zookeeper(&self, target: &Path) -> Result<Report, StartError> {
         let Export { world, node_id, tree, zxid, place, .. } = self;
         let last = zxid.unwrap_or(tree.last_zxid());
+        let like = self.old_directory.as_deref().filter(|_| !world.disk.exists(target)).unwrap_or(target);
         let mut report =
             takeover::export_zookeeper(&*world.disk, tree, last, place.as_ref(), *node_id, target)?;
+        takeover::zookeeper::copy_ownership(target, like)?;
         report.left.extend(zxid.is_none().then(|| {
             "this node's rank in Apache ZooKeeper's election: start all servers on the version-2 that the last leader exports".to_owned()
         }));

@@ -247,10 +247,7 @@ impl Node {
         let node_id = settings.ensemble.node_id;
         let is_carried = matches!(network, Network::Carried(_));
         let inter_node = settings.inter_node(&*world.random)?;
-        let ways = match &network {
-            Network::Carried(carrier) => carrier.clone().map(PeerTransports::carried),
-            _ => Some(PeerTransports::by_sockets(&settings, &inter_node, broker_runtime.handle())),
-        };
+        let ways = PeerTransports::new(&world, &network, &settings, &inter_node, broker_runtime.handle());
         let source_connector = match &network {
             Network::Carried(Some(transport)) => SourceConnector::with_transport(transport.clone()),
             _ => SourceConnector::sockets(&world, node_id, broker_runtime.handle().clone()),
@@ -270,7 +267,7 @@ impl Node {
             directory_owner::check(&settings, peers, owner, directory_id).await?;
         }
         settings.ensemble.conversion =
-            rolling::conversion(&world, &settings, peers.as_ref().filter(|_| !is_carried)).await?;
+            rolling::conversion(&world, &settings, ways.as_ref().filter(|_| !is_carried)).await?;
         let mut monitors = disk_space::monitor(&world);
         let listeners = ports.listeners()?;
         settings.for_clients =
@@ -303,10 +300,10 @@ impl Node {
             peers.clone(),
             preloaded,
         )?;
-        node_query::serve(ensemble.ensemble(), clock.clone());
-        if let Some(peers) = peers.clone() {
+        node_query::serve(ensemble.ensemble(), clock.clone(), ways.as_ref().map(|it| it.guard.clone()));
+        if let Some((peers, ways)) = peers.clone().zip(ways.as_ref()) {
             if settings.ensemble.conversion.is_some() || !is_carried {
-                monitors.spawn(rolling::monitor(ensemble.ensemble(), &settings, &peers));
+                monitors.spawn(rolling::monitor(ensemble.ensemble(), &settings, ways));
             }
             monitors.spawn(base::boxed(clock.clone().synchronize(ensemble.ensemble().clone(), peers)));
         }

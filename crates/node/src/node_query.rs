@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::cluster_time::ClusterClock;
+use crate::rolling::ApacheGuard;
 
 /// How long a node may take to respond. It also bounds the error of a clock reading.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,8 +50,10 @@ pub(crate) async fn query(peers: Peers, address: Address, node_ids: Vec<i32>) ->
 }
 
 /// Makes the ensemble respond to the queries of other nodes.
-pub(crate) fn serve(ensemble: &Ensemble, clock: Arc<ClusterClock>) {
+pub(crate) fn serve(ensemble: &Ensemble, clock: Arc<ClusterClock>, guard: Option<Arc<ApacheGuard>>) {
     ensemble.serve_node_queries(Box::new(move |ensemble, query| {
+        // A node that has just replaced an Apache server names itself.
+        guard.iter().for_each(|guard| guard.recheck(&query.node_ids));
         let (system_time_ms, cluster_time_ms) = clock.readings();
         let report = NodeReport {
             node_id: ensemble.config().node_id,

@@ -2,8 +2,9 @@
 //! its own TLS and SASL settings.
 //!
 //! Invariant: a password is sent only if this node's own listener of that kind requires one.
-use crate::settings::Settings;
-use base::CollectBTree as _;
+use crate::rolling::ApacheGuard;
+use crate::settings::{Network, Settings};
+use base::{CollectBTree as _, World};
 use controller::config::SecurityProtocol;
 use kafka::InterNode;
 use kafka_wire::Request;
@@ -20,19 +21,33 @@ pub(crate) struct PeerTransports {
     pub(crate) to_quorum: Peers,
     /// For brokers, at their configured server entries or their advertised addresses.
     pub(crate) to_brokers: Peers,
+    /// Keeps both away from Apache ZooKeeper during a migration.
+    pub(crate) guard: Arc<ApacheGuard>,
 }
 
 impl PeerTransports {
-    /// Uses one client for both.
-    pub(crate) fn carried(peers: Peers) -> PeerTransports {
-        PeerTransports { to_quorum: peers.clone(), to_brokers: peers }
-    }
-
-    /// Ways over sockets. The quorum's connections run on the current runtime, those between brokers on `broker_runtime`.
-    pub(crate) fn by_sockets(
+    /// The transports of a node; `None` on a simulated network without peers.
+    pub(crate) fn new(
+        world: &World,
+        network: &Network,
         settings: &Settings,
         inter_node: &InterNode,
         broker_runtime: &Handle,
+    ) -> Option<PeerTransports> {
+        let Network::Carried(carrier) = network else {
+            let guard = Arc::new(crate::rolling::guard(&*world.disk, settings));
+            return Some(PeerTransports::by_sockets(settings, inter_node, broker_runtime, guard));
+        };
+        let peers = carrier.clone()?;
+        Some(PeerTransports { to_quorum: peers.clone(), to_brokers: peers, guard: Arc::default() })
+    }
+
+    /// Ways over sockets. The quorum's connections run on the current runtime, those between brokers on `broker_runtime`.
+    fn by_sockets(
+        settings: &Settings,
+        inter_node: &InterNode,
+        broker_runtime: &Handle,
+        guard: Arc<ApacheGuard>,
     ) -> PeerTransports {
         let broker = &settings.broker;
         let way = |listener: &str, runtime: &Handle| -> Peers {
@@ -40,6 +55,7 @@ impl PeerTransports {
             let options = TcpOptions {
                 login: listener.and_then(|it| it.login.clone()),
                 tls: listener.and_then(|it| it.tls.clone()),
+                guard: Some(guard.clone()),
                 ..TcpOptions::new(settings.ensemble.node_id, runtime.clone())
             };
             Arc::new(Tcp::new(options))
@@ -48,12 +64,12 @@ impl PeerTransports {
         let to_quorum = way(of_quorum, &Handle::current());
         let configured = way(of_quorum, broker_runtime);
         if of_quorum == of_brokers {
-            return PeerTransports { to_quorum, to_brokers: configured };
+            return PeerTransports { to_quorum, to_brokers: configured, guard };
         }
         let lines = settings.ensemble.cluster.places().map(|(_, address)| address.clone()).collect();
         let to_brokers =
             Arc::new(ByAddress { lines, configured, elsewhere: way(of_brokers, broker_runtime) });
-        PeerTransports { to_quorum, to_brokers }
+        PeerTransports { to_quorum, to_brokers, guard }
     }
 }
 

@@ -3,12 +3,14 @@
 //! Invariant: no port is held and none of the server's files is changed while it runs, so the process can be stopped at any time.
 use crate::migration;
 use crate::node::{Node, StartError, Step};
+use crate::rolling::check::OwnServer;
 use crate::settings::{Network, Settings};
 use base::World;
 use ensemble::Preloaded;
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::time::Duration;
+use takeover::Directories;
 use takeover::zookeeper::Prepared;
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -41,6 +43,14 @@ pub fn prepare_beside_server<'a>(
         if let Some(error) = crate::check_authentication(&*world.disk, settings).into_iter().next() {
             return Err(error);
         }
+        if OwnServer::find(settings).await.is_some_and(|it| it.is_member())
+            && crate::rolling::members_of(settings).is_empty()
+        {
+            return Err(StartError::Failed(
+                "the running server belongs to an ensemble, but the configuration lacks its server.N entries"
+                    .to_owned(),
+            ));
+        }
         let prepared = follow_files(world, settings).await?;
         tracing::info!("the Apache ZooKeeper server has stopped; replacing it");
         tokio::time::sleep(EXIT_DELAY).await;
@@ -71,18 +81,22 @@ async fn follow_files(world: &World, settings: &Settings) -> Result<Option<Prepa
         "migration stage preparing: loading the tree of the running server"
     );
     let (mut prepared, mut load_at_ms) = (None::<Prepared>, 0);
-    let (mut has_loaded, mut failures) = (false, 0);
+    let (mut has_loaded, mut failures, mut server) = (false, 0, None);
     let _lock =
         log::LogDir::open(world.clone(), &settings.ensemble.dir).map_err(takeover::TakeoverError::from)?;
     while is_server_running(settings).await {
         let is_loading = prepared.is_none();
         if !is_loading || world.clock.monotonic_ms() >= load_at_ms {
+            if is_loading {
+                server = OwnServer::find(settings).await;
+            }
             let (shared, directories, previous) =
                 (world.clone(), crate::directories_of(settings), prepared.take());
             let step = move || {
                 let result = match previous {
                     Some(previous) => previous.update(&*shared.disk, &directories),
-                    None => Prepared::load(&shared, &directories),
+                    None => Prepared::load(&shared, &directories)
+                        .and_then(|it| verified(it, server, &directories)),
                 };
                 // The server may need the disk space.
                 result.or_else(|error| Prepared::delete_files(&*shared.disk, &directories).and(Err(error)))
@@ -105,17 +119,40 @@ async fn follow_files(world: &World, settings: &Settings) -> Result<Option<Prepa
         }
         if let Some(prepared) = prepared.as_ref().filter(|_| is_loading) {
             has_loaded = true;
+            let next_step = match server
+                .filter(OwnServer::is_member)
+                .and_then(|it| it.rolling_obstacle(settings))
+            {
+                Some(obstacle) => format!(
+                    "prepare all other servers too, then stop all of them together. A rolling replacement is not possible: {obstacle}"
+                ),
+                None => {
+                    "prepare all other servers too, then stop them one at a time, the leader last".to_owned()
+                }
+            };
             tracing::info!(
                 znodes = prepared.node_count(),
                 zxid = %prepared.last_zxid(),
                 safe_to_continue = true,
-                next_step = "prepare all other servers too, then stop them one at a time, the leader last",
+                next_step,
                 "migration stage prepared: following the transaction log of the running server"
             );
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(prepared)
+}
+
+/// Rejects a copy that lacks what the running server had served before it was loaded.
+fn verified(
+    prepared: Prepared,
+    server: Option<OwnServer>,
+    directories: &Directories,
+) -> takeover::Result<Prepared> {
+    match server.map(|server| server.verify(prepared.end())) {
+        Some(Err(reason)) => Err(takeover::refused(&directories.znodes, reason, "Keep the server running.")),
+        _ => Ok(prepared),
+    }
 }
 
 /// Whether a client port or the election port is in use. A follower does not listen on its quorum port, and `reconfig` can

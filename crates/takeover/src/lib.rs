@@ -34,5 +34,5 @@ pub use source::{Directories, ZNODES_DIR, check_import, foreign_dirs};
 pub use timeline::timeline_changes;
 pub use znodes::{Incomplete, settle, write_log};
 pub use zookeeper::export::export_zookeeper;
-pub use zookeeper::rolling::Enrollment;
+pub use zookeeper::rolling::{Enrollment, Observed};
 pub use zookeeper::snapshot::{ApacheSnapshot, read_snapshot, write_snapshot};

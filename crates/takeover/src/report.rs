@@ -1,4 +1,5 @@
 //! The user-facing report of a migration, a dry run or an export.
+use crate::zookeeper::RequiredSettings;
 
 /// How many examples a line names.
 const EXAMPLES_MAX: usize = 3;
@@ -21,6 +22,10 @@ pub struct DryRun {
     pub is_zookeeper: bool,
     /// The shortest timeout of its sessions, if it has any.
     pub shortest_session_ms: Option<u32>,
+    /// The offset at which the converted log would end.
+    pub end: i64,
+    /// The settings that the znodes depend on.
+    pub required_settings: RequiredSettings,
 }
 
 /// `1 znode`, `2 znodes`.

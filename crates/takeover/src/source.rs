@@ -9,6 +9,7 @@ use crate::kafka::partitions::Partitions;
 use crate::marker_file::MigrationMarker;
 use crate::report::{DryRun, Report};
 use crate::timeline;
+use crate::zookeeper::RequiredSettings;
 use crate::zookeeper::data_dir::prepared::Prepared;
 use crate::zookeeper::data_dir::{self as zookeeper, Directory};
 use crate::zookeeper::fence::FENCE;
@@ -157,6 +158,7 @@ impl Directories {
         if let Source::ZooKeeper(directory) = &source {
             directory.require_stopped(disk)?;
             self.require_no_unused_export(disk)?;
+            self.require_log_directory(disk, directory)?;
         }
         let changed_ms = source.changed_ms(disk)?;
         let require_unchanged = || match source.changed_ms(disk)? == changed_ms {
@@ -214,7 +216,28 @@ impl Directories {
         if dirs.is_empty() {
             dirs = self.all();
         }
-        dry_run(disk, &dirs, Some(&self.chroot))
+        if let Some(directory) = Directory::find(disk, &dirs)? {
+            self.require_log_directory(disk, &directory)?;
+        }
+        let mut dry_run = dry_run(disk, &dirs, Some(&self.chroot))?;
+        if self.resumes_saved_log(disk)? {
+            let reason = "Apache ZooKeeper has not used the reverted data, so the node resumes its own log";
+            dry_run.report.left.push(format!("any znodes: {reason}"));
+        }
+        Ok(dry_run)
+    }
+
+    /// Rejects a server's snapshots if its `dataLogDir` lacks the `version-2` that the server creates at each start.
+    fn require_log_directory(&self, disk: &dyn Disk, directory: &Directory) -> Result<()> {
+        match directory.has_lost_logs() && !disk.exists(&self.znodes.join(zookeeper::DIR)) {
+            true => Err(refused(
+                &self.znodes,
+                format!("it lacks the transaction logs for the snapshots in {}", directory.path.display()),
+                "Mount the dataLogDir of the Apache server. To restore a snapshot without the later transactions, \
+                 remove all other files from version-2.",
+            )),
+            false => Ok(()),
+        }
     }
 
     /// Verifies that Apache's server has not written to its files since the migration.
@@ -304,11 +327,13 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
     }
     let partitions = Partitions::read(disk, &dirs)?;
     let (mut is_zookeeper, mut shortest_session_ms) = (false, None);
+    let (mut end, mut required_settings) = (0, RequiredSettings::default());
     let mut report = match Source::find(disk, &dirs)? {
         Some(source) => {
             let converted = source.survey(disk, &partitions, chroot)?;
             is_zookeeper = matches!(source, Source::ZooKeeper(_));
             shortest_session_ms = converted.znodes.sessions.values().min().map(|ms| ms.unsigned_abs());
+            (end, required_settings) = (converted.position.end, RequiredSettings::of(&converted.znodes));
             converted.report
         }
         None if partitions.is_empty() => {
@@ -331,7 +356,7 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
             fence.display()
         ));
     }
-    Ok(DryRun { report, is_zookeeper, shortest_session_ms })
+    Ok(DryRun { report, is_zookeeper, shortest_session_ms, end, required_settings })
 }
 
 /// The subdirectories of a data directory that belong to Apache's servers and are not partitions, despite their names.

@@ -3,7 +3,7 @@
 //! Invariants: `--check` writes and locks nothing, and exits with 1 if startup would reject the data or the configuration.
 //! Nothing is ever written to a source.
 use crate::cli::parse_override;
-use crate::pause_estimate::PauseEstimate;
+use crate::dry_run::Check;
 use crate::signals::Signals;
 use crate::{configured, fail};
 use base::World;
@@ -37,6 +37,7 @@ they have caught up. --from-keeper writes to such directories too, but copies on
 
 Examples:
   zoolog import --check zoo.cfg server.properties
+  zoolog import --check zoo.cfg --rolling
   zoolog import --check /var/lib/zookeeper /var/lib/kafka
   zoolog import server.properties --from-kafka old1:9092            replicates until Ctrl-C
   zoolog import server.properties --from-kafka old1:9092 --finish   after stopping the source's clients
@@ -58,6 +59,10 @@ pub(crate) struct Import {
     /// Does a dry run on one server's configuration files and its data, or only on its data directories
     #[arg(long, value_name = "FILE|DIR", num_args = 0.., value_delimiter = ',', group = "what")]
     check: Vec<PathBuf>,
+
+    /// Makes --check fail unless the running ZooKeeper server can be replaced while the others keep serving
+    #[arg(long, conflicts_with_all = ["from_kafka", "from_zookeeper", "from_keeper", "from_bucket"])]
+    rolling: bool,
 
     /// The bootstrap servers of a running Kafka-compatible cluster
     #[arg(long, value_name = "HOST:PORT,...", group = "what")]
@@ -111,7 +116,7 @@ pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
                 crate::import_bucket::run(&world, url, &import.bucket, settings).await
             }
             Some((_, Err(code))) => Ok(code),
-            None => check_import(&world, import),
+            None => check_import(&world, import).await,
         },
         (_, _, Some(servers)) => match settings() {
             Ok(settings) => from_keeper(&world, servers, &settings, import).await,
@@ -129,37 +134,13 @@ pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
     Ok(outcome.unwrap_or_else(|error| fail(&error.to_string())))
 }
 
-fn check_import(world: &World, import: &Import) -> Outcome {
+async fn check_import(world: &World, import: &Import) -> Outcome {
     let (mut files, dirs): (Vec<PathBuf>, Vec<PathBuf>) =
         import.check.iter().cloned().partition(|path| path.exists() && !path.is_dir());
     files.extend_from_slice(&import.files);
-    let (mut code, mut directories) = (ExitCode::SUCCESS, None);
-    if !files.is_empty() || !import.overrides.is_empty() {
-        let (verdict, settings) = crate::check::run(&files, &import.overrides);
-        verdict.warnings.iter().for_each(|warning| eprintln!("zoolog: warning: {warning}"));
-        verdict.errors.iter().for_each(|error| code = fail(error));
-        let Some(settings) = settings else { return Ok(code) };
-        directories = Some(node::directories_of(&settings));
-    } else if dirs.is_empty() {
-        eprintln!("zoolog: --check needs configuration files or data directories");
-        return Ok(ExitCode::from(crate::USAGE));
-    }
-    let begun_ms = world.clock.monotonic_ms();
-    let dry_run = match directories {
-        Some(directories) => directories.dry_run(&*world.disk, &dirs)?,
-        None => takeover::check_import(&*world.disk, &dirs)?,
-    };
-    let read_ms = world.clock.monotonic_ms() - begun_ms;
-    print(&dry_run.report, "would migrate", "would skip");
-    // A migration reads as much as this check did, and also writes and loads the result.
-    let seconds = (2 * read_ms).div_ceil(1_000).max(1);
-    println!("the migration would take about {seconds} s");
-    if dry_run.is_zookeeper {
-        let estimate = PauseEstimate { read_ms, shortest_session_ms: dry_run.shortest_session_ms };
-        println!("{estimate}");
-        estimate.warning().iter().for_each(|warning| eprintln!("zoolog: warning: {warning}"));
-    }
-    Ok(code)
+    Check { files: &files, dirs: &dirs, overrides: &import.overrides, is_rolling: import.rolling }
+        .run(world)
+        .await
 }
 
 fn client_properties(world: &World, import: &Import) -> Result<Properties, String> {

@@ -10,6 +10,7 @@ mod check;
 mod cli;
 mod dev;
 mod diagnostics;
+mod dry_run;
 mod export;
 mod fence;
 mod import;
@@ -107,7 +108,7 @@ async fn execute(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> {
         Task::Import(import) => import::run(&import).await?,
         Task::Export(export) => export::run(&export),
         Task::Fence(fence) => fence::run(&fence, &mut Signals::listen()?).await,
-        Task::Revert(revert) => revert::run(&revert),
+        Task::Revert(revert) => revert::run(&revert).await,
     })
 }
 

@@ -13,8 +13,8 @@ const HELP: &str = "\
 Returns a stopped node's directories to Apache ZooKeeper, until a rolling migration is finalized.
 
 Revert one node at a time, and start Apache ZooKeeper on it with the same configuration. Clients keep \
-their sessions. Pass the configuration files and overrides that the node runs with, and run the command \
-as the user that owns the directories.
+their sessions. Pass the configuration files and overrides that the node runs with. The files get the owner \
+and mode of the directory version-2.
 
 Example:
   zoolog revert zoo.cfg && zkServer.sh start";
@@ -33,13 +33,14 @@ pub(crate) struct Revert {
 }
 
 /// Runs the command.
-pub(crate) fn run(revert: &Revert) -> ExitCode {
+pub(crate) async fn run(revert: &Revert) -> ExitCode {
     let world = crate::machine::world();
     let settings = match configured(&world, &revert.files, &revert.overrides, &[]) {
         Ok(config) => wiring::settings(config),
         Err(code) => return code,
     };
-    match node::directories_of(&settings).revert(&world, &settings.ensemble) {
+    let served = node::served_by_apache(&settings).await;
+    match node::directories_of(&settings).revert(&world, &settings.ensemble, served) {
         Ok(report) => {
             print(&report, "reverted", "skipped");
             println!(

@@ -7,6 +7,7 @@ mod digest_md5;
 mod history;
 pub mod kafka_layout;
 pub mod promotion;
+pub mod srvr;
 mod znodes;
 
 pub use znodes::{Kind, NewZnode, child_of};

@@ -2,7 +2,7 @@
 //!
 //! Invariant: it is safe to continue only if every server runs, the side with the majority has a leader, and every node that could
 //! serve clients does.
-use super::survey::{Server, State};
+use super::survey::{Server, Service, State};
 use ensemble::MigrationStatus;
 use std::collections::BTreeMap;
 use takeover::TakeoverError;
@@ -40,6 +40,38 @@ pub(crate) fn starting() -> MigrationStatus {
     }
 }
 
+/// The guidance of a voter that is not enrolled, although some of the other `servers` run Apache ZooKeeper. `reason` is why its conversion
+/// was not enrolled; without one, the node had nothing to convert.
+pub(super) fn unenrolled(node_id: i32, servers: &[Server], reason: Option<String>) -> MigrationStatus {
+    let mut apache: Vec<i32> = servers.iter().filter(|it| it.is_apache()).map(|it| it.id).collect();
+    apache.sort_unstable();
+    let next_step = match reason {
+        Some(reason) => format!(
+            "stop node {node_id}, run `zoolog revert` and start Apache ZooKeeper on it. It did not enroll because {reason}"
+        ),
+        None => format!(
+            "stop node {node_id}, and check its dataDir and dataLogDir. It did not enroll because it found no data of Apache ZooKeeper"
+        ),
+    };
+    MigrationStatus {
+        stage: format!(
+            "unenrolled: node {node_id} waits for all voters, and Apache ZooKeeper runs on {}",
+            named(&apache)
+        ),
+        is_safe: false,
+        next_step,
+        way_back: "open: the files of Apache ZooKeeper are unchanged".to_owned(),
+    }
+}
+
+/// Advises against continuing if the data of the two sides does not match.
+pub(super) fn with_objection(status: MigrationStatus, objection: Option<String>) -> MigrationStatus {
+    match objection {
+        Some(next_step) => MigrationStatus { is_safe: false, next_step, ..status },
+        None => status,
+    }
+}
+
 /// Advises against continuing if the fence could not be written.
 pub(super) fn with_fence(status: MigrationStatus, fenced: Result<(), TakeoverError>) -> MigrationStatus {
     let Err(error) = fenced else { return status };
@@ -55,7 +87,10 @@ pub(super) fn status(servers: &[Server], is_going_back: bool, obstacle: Option<S
     let voters = ids(|it| it.is_voter).len();
     let converted = ids(|it| it.is_voter && matches!(it.state, State::Zoolog { .. })).len();
     let (apache, apache_voters) = (ids(Server::is_apache), ids(|it| it.is_voter && it.is_apache()));
-    let apache_has_leader = servers.iter().any(|it| it.state == State::Apache { may_lead: true });
+    // `zoolog status` checks the servers whose client ports this node cannot reach.
+    let apache_has_leader = servers
+        .iter()
+        .any(|it| it.is_voter && it.is_apache() && it.state != State::Apache(Service::NotServing));
     let down = ids(|it| it.state == State::Down);
     let waiting = ids(|it| matches!(it.state, State::Zoolog { is_serving: false, .. }));
     let unenrolled =
@@ -149,8 +184,8 @@ mod tests {
     fn servers_of(letters: &str) -> Vec<Server> {
         let server = |(id, letter): (i32, char)| {
             let state = match letter.to_ascii_uppercase() {
-                'A' => State::Apache { may_lead: true },
-                'F' => State::Apache { may_lead: false },
+                'A' => State::Apache(Service::Unknown),
+                'F' => State::Apache(Service::NotServing),
                 'D' => State::Down,
                 other => State::Zoolog { is_serving: other == 'S', is_migrating: other != 'U' },
             };

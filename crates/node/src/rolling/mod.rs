@@ -1,24 +1,31 @@
 //! A rolling migration from Apache ZooKeeper: enrolls a converted node, and reports the stage until the migration is finalized.
 //!
-//! `survey` finds out what runs on each server, and `guidance` turns that into advice. The files are in `takeover`.
+//! `survey` finds out what runs on each server, `evidence` compares the data of both sides, and `guidance` turns that into advice. `guard`
+//! keeps connections away from Apache's servers. `check` serves the commands that run without a node. The files are in `takeover`.
 //!
 //! Invariant: a node enrolls only if another server still runs Apache ZooKeeper or is already migrating. After all servers were stopped, the
 //! first election needs all voters and Apache's files stay unchanged. Every node of an open migration keeps a fence, enrolled or not.
+pub(crate) mod check;
+mod evidence;
+mod guard;
 mod guidance;
 mod survey;
 
+pub(crate) use guard::ApacheGuard;
 pub(crate) use guidance::starting;
 
 use crate::data_dirs::ZNODES_DIR;
 use crate::migration::directories_of;
 use crate::node::StartError;
+use crate::node_query::Reply;
+use crate::peer_transports::PeerTransports;
 use crate::settings::Settings;
-use base::World;
-use ensemble::{Conversion, Ensemble, Members, Role, WayBack};
+use base::{Disk, World};
+use ensemble::{Conversion, Ensemble, Members, MigrationStatus, Role, WayBack};
+use evidence::Evidence;
 use guidance::Direction;
-use net::Peers;
 use std::time::Duration;
-use survey::{Server, State};
+use survey::{ClientPorts, Server, State, Surveyor};
 use takeover::Directories;
 
 /// How often the node checks whether the leader, or its contact with the voters, has changed.
@@ -39,25 +46,48 @@ pub(crate) fn require_data_behind_fence(world: &World, settings: &mut Settings) 
     }
 }
 
+/// The guard for a node's connections. It starts active if the directories were Apache ZooKeeper's.
+pub(crate) fn guard(disk: &dyn Disk, settings: &Settings) -> ApacheGuard {
+    let is_active = directories_of(settings).has_apache_directory(disk);
+    ApacheGuard::new(&members_of(settings), settings.ensemble.node_id, is_active)
+}
+
+/// The `server.N` entries.
+pub(crate) fn members_of(settings: &Settings) -> Members {
+    settings.ensemble.membership.as_ref().map(|it| it.named.clone()).unwrap_or_default()
+}
+
+fn surveyor(settings: &Settings, transports: &PeerTransports) -> Surveyor {
+    Surveyor {
+        ports: ClientPorts::of(settings),
+        peers: transports.to_quorum.clone(),
+        guard: transports.guard.clone(),
+    }
+}
+
 /// Enrolls a new conversion if this is a rolling migration. The caller must hold the node's ports.
 pub(crate) async fn conversion(
     world: &World,
     settings: &Settings,
-    peers: Option<&Peers>,
+    transports: Option<&PeerTransports>,
 ) -> Result<Option<Conversion>, StartError> {
     let (disk, directories, node_id) = (&*world.disk, directories_of(settings), settings.ensemble.node_id);
     let mut enrollment = directories.enrollment(disk)?;
-    if let (None, Some(peers), Some(membership)) = (&enrollment, peers, &settings.ensemble.membership)
+    if let (None, Some(transports), Some(membership)) =
+        (&enrollment, transports, &settings.ensemble.membership)
         && directories.can_enroll(disk)
-        && survey::finds_migration(&membership.named, node_id, peers).await
+        && let Some(server) = surveyor(settings, transports).find_migration().await
     {
-        match settings.rolling_obstacle {
+        match check::obstacle(settings, server.served().and_then(|it| it.release)) {
             Some(obstacle) => tracing::warn!(
                 "a rolling migration is not possible because {obstacle}; this node waits until all voters run Zoolog. \
                  To cancel, stop it and run `zoolog revert`"
             ),
             None => {
                 enrollment = Some(directories.enroll(disk, node_id, membership.named.voters())?);
+                let mut evidence = Evidence::default();
+                evidence.observe(&[server]);
+                directories.record_observed(disk, &evidence.observed)?;
                 tracing::info!(
                     "rolling migration: Apache ZooKeeper cannot start on this directory until you run `zoolog revert`"
                 );
@@ -65,7 +95,13 @@ pub(crate) async fn conversion(
         }
     }
     // A copy of another node's directory must not vote in that node's place.
-    Ok(enrollment.filter(|it| it.node_id == node_id).map(|it| Conversion::new(it.voters, it.epoch)))
+    let Some(enrollment) = enrollment.filter(|it| it.node_id == node_id) else { return Ok(None) };
+    let listed = if settings.is_standalone() { [node_id].into() } else { members_of(settings).voters() };
+    // A node that joins through other nodes lists no voters.
+    if !listed.is_empty() {
+        directories.require_old_voters(disk, &enrollment, &listed)?;
+    }
+    Ok(Some(Conversion::new(enrollment.voters, enrollment.epoch)))
 }
 
 /// Records the migration in the tree and keeps the fence and the guidance current, until the migration is finalized. Without a
@@ -73,78 +109,155 @@ pub(crate) async fn conversion(
 pub(crate) fn monitor(
     ensemble: &Ensemble,
     settings: &Settings,
-    peers: &Peers,
+    transports: &PeerTransports,
 ) -> impl Future<Output = ()> + use<> {
-    let members = settings.ensemble.membership.as_ref().map(|it| it.named.clone()).unwrap_or_default();
+    let directories = directories_of(settings);
+    let enrollment = directories.enrollment(&*ensemble.world().disk).ok().flatten();
+    let evidence = Evidence::new(enrollment.map(|it| it.observed).unwrap_or_default());
+    // Before the node serves any vote request.
+    evidence.enforce(ensemble);
     ensemble.set_migration_status(ensemble.is_migrating().then(starting));
-    run(ensemble.clone(), directories_of(settings), members, peers.clone())
+    let (surveyor, obstacle) = (surveyor(settings, transports), check::obstacle(settings, None));
+    Monitor { ensemble: ensemble.clone(), directories, surveyor, obstacle }.run(evidence)
 }
 
-/// Whether there is an open migration. A node that is not enrolled learns that from the other nodes or from the replicated tree.
-async fn joins_migration(
-    ensemble: &Ensemble,
-    directories: &Directories,
-    members: &Members,
-    peers: &Peers,
-) -> bool {
-    let mut is_first = true;
-    while !ensemble.is_migrating() {
-        let is_serving = ensemble.is_serving();
-        if is_serving && ensemble.read(|view| WayBack::of(view.tree())) == WayBack::Closed {
-            return false;
+struct Monitor {
+    ensemble: Ensemble,
+    directories: Directories,
+    surveyor: Surveyor,
+    /// Why the configuration rules out a rolling migration.
+    obstacle: Option<String>,
+}
+
+impl Monitor {
+    async fn run(self, evidence: Evidence) {
+        let is_migrating = self.joins_migration().await;
+        if is_migrating {
+            self.surveyor.guard.set_active(true);
+            self.guide(evidence).await;
         }
-        if std::mem::take(&mut is_first) || is_serving {
-            if survey::finds_serving_migration(members, ensemble.config().node_id, peers).await {
-                let fenced = directories.fence(&*ensemble.world().disk);
-                ensemble.set_migration_status(Some(guidance::with_fence(starting(), fenced)));
-            } else if is_serving {
-                return ensemble.is_migrating();
+        self.surveyor.guard.set_active(false);
+        self.ensemble.set_migration_status(None);
+        if is_migrating {
+            match self.directories.end_migration(self.disk()) {
+                Ok(()) => tracing::info!(
+                    "the migration is finalized; uninstall Apache ZooKeeper before you delete version-2"
+                ),
+                Err(error) => {
+                    tracing::warn!(%error, "the migration is finalized, but its state cannot be deleted")
+                }
             }
         }
-        tokio::time::sleep(POLL).await;
     }
-    true
-}
 
-async fn run(ensemble: Ensemble, directories: Directories, members: Members, peers: Peers) {
-    if !joins_migration(&ensemble, &directories, &members, &peers).await {
-        return ensemble.set_migration_status(None);
+    fn disk(&self) -> &dyn Disk {
+        &*self.ensemble.world().disk
     }
-    let (node_id, disk) = (ensemble.config().node_id, &*ensemble.world().disk);
-    let (mut seen, mut polls, mut direction) = (None, 0, Direction::default());
-    while ensemble.is_migrating() {
-        let is_recorded = ensemble.read(|view| WayBack::of(view.tree())) != WayBack::Unrecorded;
-        if !is_recorded
-            && ensemble.is_serving()
-            && let Ok(Some(enrollment)) = directories.enrollment(disk)
+
+    fn is_voter(&self) -> bool {
+        let ports = &self.surveyor.ports;
+        ports.members.get(ports.node_id).is_some_and(|own| own.role == Role::Participant)
+    }
+
+    /// Whether there is an open migration. A node that is not enrolled learns that from the other nodes or from the replicated tree.
+    async fn joins_migration(&self) -> bool {
+        let (ensemble, mut polls) = (&self.ensemble, 0_u32);
+        while !ensemble.is_migrating() {
+            let is_serving = ensemble.is_serving();
+            if is_serving && ensemble.read(|view| WayBack::of(view.tree())) == WayBack::Closed {
+                return false;
+            }
+            if is_serving || polls.is_multiple_of(POLLS_PER_SURVEY) {
+                let replies = self.surveyor.replies().await;
+                if replies
+                    .iter()
+                    .any(|it| matches!(it, Reply::Report(it) if it.is_serving && it.is_migrating))
+                {
+                    let fenced = self.directories.fence(self.disk());
+                    ensemble.set_migration_status(Some(guidance::with_fence(starting(), fenced)));
+                } else if is_serving {
+                    return ensemble.is_migrating();
+                } else if self.surveyor.guard.is_active()
+                    || replies.iter().any(|it| matches!(it, Reply::Silent))
+                {
+                    // The quorum port of an Apache leader accepts connections, but does not respond.
+                    self.report_apache_servers().await;
+                }
+            }
+            polls = polls.wrapping_add(1);
+            tokio::time::sleep(POLL).await;
+        }
+        true
+    }
+
+    /// Explains why the node waits, if it is not enrolled although other servers run Apache ZooKeeper.
+    async fn report_apache_servers(&self) {
+        let servers = self.surveyor.others().await;
+        if !servers.iter().any(Server::is_apache) {
+            return self.ensemble.set_migration_status(None);
+        }
+        self.surveyor.guard.set_active(true);
+        let release = servers.iter().filter_map(|it| it.served()?.release).min();
+        let reason = match (&self.obstacle, check::too_old(release)) {
+            _ if !self.directories.is_converted(self.disk()) => None,
+            (Some(obstacle), _) => Some(obstacle.clone()),
+            (None, Some(too_old)) => Some(too_old),
+            (None, None) => Some(
+                "it found no Apache server on an election port at its first start, or dataDir lacks the epoch files".to_owned(),
+            ),
+        };
+        // No election needs an observer.
+        if self.is_voter() {
+            self.publish(guidance::unenrolled(self.surveyor.ports.node_id, &servers, reason));
+        }
+    }
+
+    async fn guide(&self, mut evidence: Evidence) {
+        let (Monitor { ensemble, directories, surveyor, .. }, disk) = (self, self.disk());
+        let (mut seen, mut polls, mut direction) = (None, 0, Direction::default());
+        while ensemble.is_migrating() {
+            if ensemble.is_serving() {
+                self.record(evidence.observed.release.as_deref()).await;
+            }
+            let local = Some((ensemble.is_serving(), ensemble.leader(), ensemble.election_status().others));
+            polls += 1;
+            if local != seen || polls >= POLLS_PER_SURVEY {
+                (seen, polls) = (local, 0);
+                let fenced = directories.fence(disk);
+                let mut servers = surveyor.others().await;
+                let state = State::Zoolog { is_serving: ensemble.is_serving(), is_migrating: true };
+                servers.push(Server { id: surveyor.ports.node_id, is_voter: self.is_voter(), state });
+                servers.sort_by_key(|server| server.id);
+                let objection = evidence.objection(ensemble, &surveyor.ports, &servers).await;
+                let written = fenced.and(directories.record_observed(disk, &evidence.observed));
+                let status =
+                    guidance::status(&servers, direction.is_back(&servers), ensemble.revert_obstacle());
+                self.publish(guidance::with_fence(guidance::with_objection(status, objection), written));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Writes to the tree what it lacks of the migration.
+    async fn record(&self, release: Option<&str>) {
+        let ensemble = &self.ensemble;
+        if ensemble.read(|view| WayBack::of(view.tree())) == WayBack::Unrecorded
+            && let Ok(Some(enrollment)) = self.directories.enrollment(self.disk())
         {
             ensemble.record_migration(&enrollment.voters).await;
         }
-        let local = Some((ensemble.is_serving(), ensemble.leader(), ensemble.election_status().others));
-        polls += 1;
-        if local != seen || polls >= POLLS_PER_SURVEY {
-            (seen, polls) = (local, 0);
-            let fenced = directories.fence(disk);
-            let mut servers = survey::others(&members, node_id, &peers).await;
-            let is_voter = members.get(node_id).is_some_and(|own| own.role == Role::Participant);
-            let state = State::Zoolog { is_serving: ensemble.is_serving(), is_migrating: true };
-            servers.push(Server { id: node_id, is_voter, state });
-            servers.sort_by_key(|server| server.id);
-            let status = guidance::status(&servers, direction.is_back(&servers), ensemble.revert_obstacle());
-            let status = guidance::with_fence(status, fenced);
-            if ensemble.migration_status().as_ref() != Some(&status) {
-                let (safe_to_continue, next_step) = (status.is_safe, &status.next_step);
-                tracing::info!(safe_to_continue, next_step, "migration stage {}", status.stage);
-                ensemble.set_migration_status(Some(status));
-            }
+        if let Some(release) = release
+            && ensemble.read(|view| ensemble::migrated_release(view.tree()).is_none())
+        {
+            ensemble.record_migrated_release(release).await;
         }
-        tokio::time::sleep(POLL).await;
     }
-    ensemble.set_migration_status(None);
-    match directories.end_migration(disk) {
-        Ok(()) => tracing::info!(
-            "the migration is finalized; uninstall Apache ZooKeeper before you delete version-2"
-        ),
-        Err(error) => tracing::warn!(%error, "the migration is finalized, but its state cannot be deleted"),
+
+    fn publish(&self, status: MigrationStatus) {
+        if self.ensemble.migration_status().as_ref() != Some(&status) {
+            let (safe_to_continue, next_step) = (status.is_safe, &status.next_step);
+            tracing::info!(safe_to_continue, next_step, "migration stage {}", status.stage);
+            self.ensemble.set_migration_status(Some(status));
+        }
     }
 }

@@ -1,39 +1,38 @@
-//! Finds out which program runs on each server of the ensemble.
+//! Finds out which program runs on each server of the ensemble, and what the Apache servers serve.
 //!
-//! Apache ZooKeeper listens on the election port of its `server.N` entry, with or without TLS and SASL, and Zoolog never does. A node
-//! responds to a query on the quorum port.
+//! `guard` recognizes Apache ZooKeeper by its election port. A node responds to a query on the quorum port.
 //!
-//! Invariant: an accepted connection is no evidence, because a TCP proxy accepts connections for a port on which nothing listens.
+//! Invariant: a survey sends nothing to the quorum port of an Apache server.
+use super::guard::ApacheGuard;
 use crate::node_query::{self, Reply};
+use crate::settings::Settings;
+use client::Access;
+use client::zookeeper::four_letter_command;
+use client::zookeeper::srvr::{ApacheServer, Mode};
 use ensemble::{Member, Members, Role};
-use net::Peers;
+use net::{Address, Peers};
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
-/// How long a connection to an election port may take.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long an idle connection must stay open. Apache ZooKeeper may accept no other election connection meanwhile.
-const IDLE_TIME: Duration = Duration::from_millis(100);
-/// How long Apache ZooKeeper may take to reject a message. It is below the usual connect timeouts of proxies.
-const REJECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Neither a TLS record nor an initial message of the election protocol: its version, server ID and length are all -1.
-const INVALID_MESSAGE: [u8; 20] = [0xff; 20];
+/// How long a client port may take to respond.
+pub(super) const CLIENT_PORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What runs on a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Only a leader accepts connections on its quorum port.
-    Apache {
-        may_lead: bool,
-    },
-    Zoolog {
-        is_serving: bool,
-        is_migrating: bool,
-    },
+    Apache(Service),
+    Zoolog { is_serving: bool, is_migrating: bool },
     Down,
+}
+
+/// What a client port reveals of an Apache server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Service {
+    Serving(ApacheServer),
+    NotServing,
+    /// The port is unknown, unreachable, or requires TLS.
+    Unknown,
 }
 
 /// One member of the ensemble.
@@ -46,96 +45,157 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn is_apache(&self) -> bool {
-        matches!(self.state, State::Apache { .. })
+        matches!(self.state, State::Apache(_))
+    }
+
+    /// Its state, if it is an Apache server that serves an ensemble's clients.
+    pub(super) fn served(&self) -> Option<ApacheServer> {
+        match self.state {
+            State::Apache(Service::Serving(server)) if server.mode != Mode::Standalone => Some(server),
+            _ => None,
+        }
+    }
+}
+
+/// The members of a node's configuration, and their client ports.
+#[derive(Clone)]
+pub(super) struct ClientPorts {
+    pub(super) members: Members,
+    pub(super) node_id: i32,
+    /// This node's plaintext client port.
+    own: Option<u16>,
+}
+
+impl ClientPorts {
+    pub(super) fn of(settings: &Settings) -> ClientPorts {
+        let config = settings.zookeeper.as_ref().filter(|it| it.has_client_port && it.client_port != 0);
+        ClientPorts {
+            members: super::members_of(settings),
+            node_id: settings.ensemble.node_id,
+            own: config.filter(|_| !settings.zookeeper_port_is_default).map(|it| it.client_port),
+        }
+    }
+
+    /// The port in the member's entry, or else this node's. Servers on one host are assumed to number all their ports alike.
+    pub(super) fn address(&self, id: i32) -> Option<Address> {
+        let (member, own) = (self.members.get(id)?, self.members.get(self.node_id));
+        let assumed = || match own.filter(|own| own.address.host == member.address.host) {
+            Some(own) => u16::try_from(
+                i32::from(self.own?) + i32::from(member.address.port) - i32::from(own.address.port),
+            )
+            .ok(),
+            None => self.own,
+        };
+        let host =
+            member.client_host.as_ref().filter(|host| !net::is_unspecified(host) && !net::is_loopback(host));
+        Some(Address {
+            host: host.unwrap_or(&member.address.host).clone(),
+            port: member.client_port.or_else(assumed)?,
+        })
+    }
+
+    /// The state of a server that runs Apache ZooKeeper; `None` if it does not.
+    pub(super) async fn apache(&self, id: i32, guard: &ApacheGuard) -> Option<Service> {
+        match guard.finds_apache(id).await {
+            true => Some(ask(self.address(id)).await),
+            false => None,
+        }
+    }
+}
+
+/// The response of a client port to `srvr`; empty if there is none.
+pub(super) async fn srvr(address: Option<Address>) -> String {
+    let Some(address) = address else { return String::new() };
+    let access = Access { tls: None, login: None, timeout: CLIENT_PORT_TIMEOUT };
+    four_letter_command(&address, &access, "srvr").await.unwrap_or_default()
+}
+
+/// The state of the Apache server on a client port.
+pub(super) async fn ask(address: Option<Address>) -> Service {
+    let response = srvr(address).await;
+    match ApacheServer::parse(&response) {
+        Some(server) => Service::Serving(server),
+        None if response.contains("not currently serving") || response.contains("Mode: read-only") => {
+            Service::NotServing
+        }
+        None => Service::Unknown,
     }
 }
 
-/// All members except this node.
-pub(super) async fn others(members: &Members, node_id: i32, peers: &Peers) -> Vec<Server> {
-    probes(members, node_id, peers).join_all().await
+/// Queries the other members.
+#[derive(Clone)]
+pub(super) struct Surveyor {
+    pub(super) ports: ClientPorts,
+    pub(super) peers: Peers,
+    pub(super) guard: Arc<ApacheGuard>,
 }
 
-/// Whether another server runs Apache ZooKeeper or is migrating. It returns at the first evidence, because clients may be waiting.
-pub(super) async fn finds_migration(members: &Members, node_id: i32, peers: &Peers) -> bool {
-    let mut probes = probes(members, node_id, peers);
-    while let Some(server) = probes.join_next().await {
-        if server.is_ok_and(|it| {
-            matches!(it.state, State::Apache { .. } | State::Zoolog { is_migrating: true, .. })
-        }) {
-            return true;
-        }
+impl Surveyor {
+    /// All members except this node.
+    pub(super) async fn others(&self) -> Vec<Server> {
+        self.probes().join_all().await
     }
-    false
-}
 
-/// Whether another node serves clients during a migration. It connects to no election port.
-pub(super) async fn finds_serving_migration(members: &Members, node_id: i32, peers: &Peers) -> bool {
-    let others = members.iter().filter(|(id, _)| *id != node_id);
-    let mut queries: JoinSet<Reply> = others
-        .map(|(_, member)| node_query::query(peers.clone(), member.address.clone(), Vec::new()))
-        .collect();
-    while let Some(reply) = queries.join_next().await {
-        if matches!(reply, Ok(Reply::Report(report)) if report.is_serving && report.is_migrating) {
-            return true;
-        }
-    }
-    false
-}
-
-fn probes(members: &Members, node_id: i32, peers: &Peers) -> JoinSet<Server> {
-    let others = members.iter().filter(|(id, _)| *id != node_id);
-    others.map(|(id, member)| probe(id, member.clone(), peers.clone())).collect()
-}
-
-async fn probe(id: i32, member: Member, peers: Peers) -> Server {
-    let state = match node_query::query(peers, member.address.clone(), Vec::new()).await {
-        Reply::Report(report) => {
-            State::Zoolog { is_serving: report.is_serving, is_migrating: report.is_migrating }
-        }
-        Reply::Unsupported => State::Zoolog { is_serving: false, is_migrating: false },
-        reply @ (Reply::Refused | Reply::Silent) => {
-            match is_election_port(&member.address.host, member.election_port).await {
-                true => State::Apache { may_lead: matches!(reply, Reply::Silent) },
-                false => State::Down,
+    /// A server that runs Apache ZooKeeper or is migrating. It returns the first one, because clients may be waiting.
+    pub(super) async fn find_migration(&self) -> Option<Server> {
+        let mut probes = self.probes();
+        while let Some(server) = probes.join_next().await {
+            if let Ok(
+                server @ Server { state: State::Apache(_) | State::Zoolog { is_migrating: true, .. }, .. },
+            ) = server
+            {
+                return Some(server);
             }
         }
-    };
-    Server { id, is_voter: member.role == Role::Participant, state }
-}
+        None
+    }
 
-/// Whether the peer waits for a message, and closes the connection after an invalid one. A proxy without a backend closes it at once, or
-/// ignores the message.
-async fn is_election_port(host: &str, port: u16) -> bool {
-    let Ok(Ok(mut stream)) = timeout(CONNECT_TIMEOUT, TcpStream::connect((host, port))).await else {
-        return false;
-    };
-    // With TLS, an alert can precede the end of the stream.
-    let mut byte = [0];
-    timeout(IDLE_TIME, stream.read(&mut byte)).await.is_err()
-        && stream.write_all(&INVALID_MESSAGE).await.is_ok()
-        && timeout(REJECT_TIMEOUT, stream.read(&mut byte)).await.is_ok()
+    /// The replies of the other members' quorum ports.
+    pub(super) async fn replies(&self) -> Vec<Reply> {
+        let queries: JoinSet<Reply> = self.other_members().map(|(_, member)| self.query(member)).collect();
+        queries.join_all().await
+    }
+
+    fn other_members(&self) -> impl Iterator<Item = (i32, &Member)> {
+        self.ports.members.iter().filter(|(id, _)| *id != self.ports.node_id)
+    }
+
+    /// The query names this node, so that the receiver stops taking it for an Apache server.
+    fn query(&self, member: &Member) -> impl Future<Output = Reply> + use<> {
+        node_query::query(self.peers.clone(), member.address.clone(), vec![self.ports.node_id])
+    }
+
+    fn probes(&self) -> JoinSet<Server> {
+        self.other_members().map(|(id, member)| self.clone().probe(id, member.clone())).collect()
+    }
+
+    async fn probe(self, id: i32, member: Member) -> Server {
+        let state = match self.ports.apache(id, &self.guard).await {
+            Some(service) => State::Apache(service),
+            None => match self.query(&member).await {
+                Reply::Report(report) => {
+                    State::Zoolog { is_serving: report.is_serving, is_migrating: report.is_migrating }
+                }
+                Reply::Unsupported => State::Zoolog { is_serving: false, is_migrating: false },
+                Reply::Refused | Reply::Silent => State::Down,
+            },
+        };
+        Server { id, is_voter: member.role == Role::Participant, state }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::net::TcpListener;
 
-    /// Probes a listener that closes the connection after it has read `count` bytes.
-    async fn is_recognized(count: usize) -> bool {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let serve = async {
-            let (mut stream, _) = listener.accept().await.unwrap();
-            let _result = stream.read_exact(&mut vec![0; count]).await;
-        };
-        tokio::join!(is_election_port("127.0.0.1", port), serve).0
-    }
-
-    #[tokio::test]
-    async fn a_proxy_without_a_backend_is_not_an_election_port() {
-        assert!(is_recognized(8).await, "Apache ZooKeeper reads the protocol version");
-        assert!(!is_recognized(0).await, "the backend refuses the proxy's connection");
-        assert!(!is_recognized(1_000).await, "the proxy still waits for its backend");
+    #[test]
+    fn a_client_port_is_that_of_the_entry_or_follows_from_this_node() {
+        let entries = "server.1=a:2888:3888\nserver.2=a:2889:3889\nserver.3=b:2890:3890\nserver.4=c:2888:3888;0.0.0.0:2200\n";
+        let ports = ClientPorts { members: Members::read(entries.as_bytes()).0, node_id: 1, own: Some(2181) };
+        assert_eq!(
+            [2, 3, 4].map(|id| ports.address(id).unwrap().to_string()),
+            ["a:2182", "b:2181", "c:2200"]
+        );
+        assert_eq!(ClientPorts { own: None, ..ports }.address(3), None);
     }
 }

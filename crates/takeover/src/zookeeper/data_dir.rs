@@ -5,6 +5,7 @@
 pub(crate) mod prepared;
 
 use super::digest;
+use super::fence::REPLACED_DIR;
 use super::input::FormatError;
 use super::replay::Replay;
 use super::snappy::SnappyStream;
@@ -46,6 +47,20 @@ const INCOMPLETE: &str = "Check that dataDir and dataLogDir match the Apache ser
                           directories. Otherwise start and stop Apache ZooKeeper to write a new \
                           snapshot of the readable data.";
 
+const NO_LOGS: &str = "Check that dataLogDir matches the Apache server's configuration, and that its volume is \
+                       mounted. If the server has never logged a transaction, connect a client to its \
+                       ensemble once. To restore a snapshot without the later transactions, remove all \
+                       other files from version-2.";
+
+/// The least offset at which the conversion of a server ends that has this zxid. 0 if no server with it can be converted.
+pub fn converted_end(zxid: Zxid) -> i64 {
+    match (zxid.0 >> 32, count_of(zxid)) {
+        (epoch @ 0..=EPOCH_MAX, 0) => (2 * epoch + 1) << 32,
+        (epoch @ 0..=EPOCH_MAX, count) => ((2 * epoch + 2) << 32) | count,
+        _ => 0,
+    }
+}
+
 /// Whether a name is that of a snapshot or a log.
 pub(super) fn is_data(name: &str) -> bool {
     name.starts_with("snapshot.") || name.starts_with("log.")
@@ -68,6 +83,8 @@ pub(crate) struct Directory {
     unknown: Vec<PathBuf>,
     epoch_file: Option<PathBuf>,
     pid_files: Vec<PathBuf>,
+    /// Whether `zoolog revert` has moved logs aside, which shows that these directories include `dataLogDir`.
+    has_replaced_logs: bool,
 }
 
 /// The state of reading a history.
@@ -85,14 +102,17 @@ struct History {
     log_damage: Option<TakeoverError>,
     /// The log and the byte position of the transaction `last`, unless a snapshot ends with it.
     last_entry: Option<(PathBuf, u64)>,
+    /// Whether the history may not be complete, because it has no snapshot and begins after the first epoch.
+    has_uncertain_start: bool,
 }
 
 impl Directory {
     /// Lists the files below `dataDir` and `dataLogDir`; none if there are no snapshots and no logs.
     pub(crate) fn find(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Option<Directory>> {
-        let mut all = Vec::new();
+        let (mut all, mut replaced) = (Vec::new(), Vec::new());
         for dir in dirs {
             all.extend(files::named(disk, &dir.join(DIR))?);
+            replaced.extend(files::named(disk, &dir.join(DIR).join(REPLACED_DIR)).unwrap_or_default());
         }
         all.retain(|(name, _)| name != super::fence::FENCE);
         let Some(path) = all.iter().find(|(name, _)| is_data(name)).and_then(|(_, path)| path.parent())
@@ -106,6 +126,7 @@ impl Directory {
             unknown: Vec::new(),
             epoch_file: None,
             pid_files: dirs.iter().map(|dir| dir.join(PID_FILE)).collect(),
+            has_replaced_logs: replaced.iter().any(|(name, _)| name.starts_with("log.")),
         };
         for (name, path) in all {
             let parts: Vec<&str> = name.split('.').collect();
@@ -143,6 +164,23 @@ impl Directory {
         self.logs.is_empty() && self.epoch_file.is_none()
     }
 
+    /// Whether it has no logs, although its snapshots are those of a server. A restored snapshot is a single one with data.
+    pub(crate) fn has_lost_logs(&self) -> bool {
+        let is_restored =
+            matches!(self.snapshots[..], [(zxid, _)] if zxid.0 > 0) && self.epoch_file.is_none();
+        self.logs.is_empty() && !self.has_replaced_logs && !is_restored
+    }
+
+    /// Rejects the snapshots of an ensemble member without its logs. It would vote although it lacks transactions that it has acknowledged.
+    fn require_logs_of_member(&self) -> Result<()> {
+        match self.has_lost_logs() && self.epoch_file.is_some() {
+            true => {
+                Err(refused(&self.path, "it contains snapshots, but no transaction log was found", NO_LOGS))
+            }
+            false => Ok(()),
+        }
+    }
+
     /// Rejects a directory whose server is running. Apache takes no lock, but its script writes a PID file.
     pub(crate) fn require_stopped(&self, disk: &dyn Disk) -> Result<()> {
         for file in &self.pid_files {
@@ -170,6 +208,7 @@ impl Directory {
             let advice = "Snapshots are snapshot.<zxid>, also with .gz or .snappy, and logs are log.<zxid>. Move other files away.";
             return Err(refused(path, "it is not a recognized Apache ZooKeeper file", advice));
         }
+        self.require_logs_of_member()?;
         let mut damage = None;
         let converted =
             self.newest_snapshot(disk, &mut damage).and_then(|history| self.replay(disk, history));
@@ -191,8 +230,11 @@ impl Directory {
         let last = history.last;
         let proof = history.prove(&self.path)?;
         let mut znodes = history.replay.finish();
-        let left = crate::znodes::settle(&mut znodes)
+        let mut left = crate::znodes::settle(&mut znodes)
             .map_err(|incomplete| refused(&self.path, incomplete, INCOMPLETE))?;
+        left.extend(self.has_lost_logs().then(|| {
+            format!("any transactions after {last}, because no transaction log was found; check dataLogDir")
+        }));
         let ephemerals = znodes.nodes.values().filter(|node| node.session().is_some()).count();
         let what = format!(
             "Apache ZooKeeper's data in {}: {}, {} with {}, up to zxid {last}",
@@ -240,10 +282,10 @@ impl Directory {
                 unproven,
                 log_damage: None,
                 last_entry: None,
+                has_uncertain_start: false,
             });
         }
-        // A standalone 3.4 server writes no initial snapshot. If the log starts with the very first transaction, none is needed.
-        if self.logs.first().is_none_or(|(zxid, _)| zxid.0 != 1) {
+        if !self.begins_with_first_transaction() {
             return Err(match self.snapshots.last() {
                 Some((_, path)) => refused(
                     path,
@@ -267,6 +309,17 @@ impl Directory {
             unproven,
             log_damage: None,
             last_entry: None,
+            has_uncertain_start: self.logs.first().is_some_and(|(zxid, _)| zxid.0 >> 32 > 1),
+        })
+    }
+
+    /// Whether the logs need no snapshot, as those of a 3.4 server, which writes no initial one. An ensemble's first transaction can be in
+    /// any epoch. The epoch file shows that `dataDir` is not missing, and the replay checks that nothing earlier is used.
+    fn begins_with_first_transaction(&self) -> bool {
+        self.logs.first().is_some_and(|(zxid, _)| match zxid.0 >> 32 {
+            0 => zxid.0 == 1,
+            1 => count_of(*zxid) == 1 && self.epoch_file.is_some(),
+            _ => count_of(*zxid) == 1 && self.epoch_file.is_some() && self.snapshots.is_empty(),
         })
     }
 
@@ -329,6 +382,11 @@ impl History {
                 .take_if(|snapshot| txn.zxid == *snapshot || (txn.zxid > *snapshot && txn.digest.is_some()));
             if !txn.follows(self.last) {
                 let what = format!("the transactions between {} and {} are missing", self.last, txn.zxid);
+                return Err(refused(path, what, INCOMPLETE));
+            }
+            if self.has_uncertain_start && self.replay.has_missed_something(&txn) {
+                let what =
+                    format!("transaction {} depends on earlier ones, but there is no snapshot", txn.zxid);
                 return Err(refused(path, what, INCOMPLETE));
             }
             self.digest = match (txn.digest, self.digest.take()) {

@@ -51,7 +51,17 @@ pub fn export_zookeeper(
     let tiered = tiered.filter(|topics| !topics.is_empty()).map(|topics| {
         format!("the records of {} in the bucket, which Apache Kafka cannot read", examples(topics))
     });
-    Ok(Report { taken: vec![what], left: lost_passwords(tree).into_iter().chain(tiered).collect() })
+    let extended = znodes.nodes.values().filter(|node| is_extended(Owner::from_raw(node.owner))).count();
+    let required = (extended > 0).then(|| {
+        format!(
+            "{} that ZooKeeper 3.4 would delete: use 3.5 or later",
+            counted(extended, "container or TTL znode")
+        )
+    });
+    Ok(Report {
+        taken: [what].into_iter().chain(required).collect(),
+        left: lost_passwords(tree).into_iter().chain(lost_types(tree)).chain(tiered).collect(),
+    })
 }
 
 /// A tree without the sessions and znodes that only nodes use.
@@ -98,15 +108,41 @@ pub(super) fn client_entries(tree: &Tree) -> impl Iterator<Item = Entry<'_>> {
         }
         Some((path, node))
     });
+    let has_types = has_extended_types(tree);
     all.filter(|(_, node)| !matches!(node.owner(), Owner::Session(id) if ensemble::is_of_a_node(id))).map(
-        |(path, node)| Entry {
+        move |(path, node)| Entry {
             path: path.into(),
             data: node.data(),
             acl: Some(node.acl()),
-            owner: node.owner().to_raw(),
+            owner: if has_types || !is_extended(node.owner()) { node.owner().to_raw() } else { 0 },
             stat: node.raw_stat(),
         },
     )
+}
+
+fn is_extended(owner: Owner) -> bool {
+    matches!(owner, Owner::Container | Owner::Ttl(_))
+}
+
+/// False if the way back leads to ZooKeeper 3.4. It takes container and TTL znodes for ephemerals without a session, and deletes them.
+fn has_extended_types(tree: &Tree) -> bool {
+    !ensemble::migrated_release(tree).is_some_and(|release| release.starts_with("3.4."))
+}
+
+/// Describes the znodes that are exported as persistent ones, if there are any.
+pub(super) fn lost_types(tree: &Tree) -> Option<String> {
+    if has_extended_types(tree) {
+        return None;
+    }
+    let is_changed = |entry: &Entry<'_>| tree.get(&entry.path).is_some_and(|node| is_extended(node.owner()));
+    let paths: Vec<_> = client_entries(tree).filter(is_changed).map(|entry| entry.path).collect();
+    (!paths.is_empty()).then(|| {
+        let count = counted(paths.len(), "container or TTL znode");
+        format!(
+            "the type of {count}, which become persistent because ZooKeeper 3.4 has no such types: {}",
+            examples(paths)
+        )
+    })
 }
 
 /// Describes the sessions that cannot continue on Apache ZooKeeper, if there are any.

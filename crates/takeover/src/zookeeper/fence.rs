@@ -3,6 +3,7 @@
 //! The fence is a transaction log with the highest possible name and an invalid header. Apache's server reads it while it loads its
 //! database and exits, before it votes or serves. A missing directory would not do: the server would start with an empty tree.
 use super::data_dir::{CURRENT_EPOCH, DIR, is_data, number_in};
+use super::ownership::{copy_ownership, inherit_ownership};
 use crate::error::{Result, failed};
 use crate::files;
 use crate::source::Directories;
@@ -16,7 +17,7 @@ pub(super) const ACCEPTED_EPOCH: &str = "acceptedEpoch";
 /// The `currentEpoch` that `zoolog revert` exported. Apache ZooKeeper ignores this file.
 pub(super) const EXPORTED_EPOCH: &str = "exportedEpoch";
 /// The directory in `version-2` that receives outdated files.
-const REPLACED_DIR: &str = "replaced";
+pub(super) const REPLACED_DIR: &str = "replaced";
 
 const FENCE_TEXT: &str = "Zoolog has replaced this server. This file stops Apache ZooKeeper from starting on outdated data.\n\
                           Do not delete it. To return to Apache ZooKeeper, stop the node and run `zoolog revert`.\n";
@@ -45,13 +46,14 @@ impl<'a> ServerFiles<'a> {
         self.existing().any(|dir| self.disk.exists(&dir.join(FENCE)))
     }
 
-    /// Durably writes the fence. Apache's server also exits if it finds a log among its snapshots.
+    /// Durably writes the fence into both directories, because the server may start with only one of them. Newer releases also exit
+    /// if they find a log among their snapshots.
     pub(super) fn fence(&self) -> Result<()> {
         let disk = self.disk;
-        if !disk.exists(&self.snapshots) {
-            let created =
-                disk.create_dir_all(&self.snapshots).and_then(|()| disk.sync_ancestors(&self.snapshots));
-            created.map_err(failed("creating", &self.snapshots))?;
+        for dir in [&self.snapshots, &self.logs].into_iter().filter(|dir| !disk.exists(dir)) {
+            let created = disk.create_dir_all(dir).and_then(|()| disk.sync_ancestors(dir));
+            created.map_err(failed("creating", dir))?;
+            dir.parent().map_or(Ok(()), |parent| copy_ownership(dir, parent))?;
         }
         for dir in self.existing().filter(|dir| !disk.exists(&dir.join(FENCE))) {
             // Apache's server skips an empty log, and would take a temporary `log.*` for data.
@@ -63,7 +65,9 @@ impl<'a> ServerFiles<'a> {
         Ok(())
     }
 
+    /// Lets Apache's server start, after it has been given access to all files.
     pub(super) fn remove_fence(&self) -> Result<()> {
+        self.existing().try_for_each(|dir| copy_ownership(dir, dir))?;
         for dir in self.existing().filter(|dir| self.disk.exists(&dir.join(FENCE))) {
             let removed = self.disk.remove_file(&dir.join(FENCE)).and_then(|()| self.disk.sync_dir(dir));
             removed.map_err(failed("removing the fence in", dir))?;
@@ -100,6 +104,11 @@ impl<'a> ServerFiles<'a> {
         self.epoch(EXPORTED_EPOCH) >= self.epoch(CURRENT_EPOCH).max(1)
     }
 
+    /// Durably removes the mark of an export whose files were replaced.
+    pub(super) fn forget_export(&self) -> Result<()> {
+        self.retire(&|name| name == EXPORTED_EPOCH)
+    }
+
     /// The content of an epoch file; 0 without one.
     pub(super) fn epoch(&self, name: &str) -> i64 {
         number_in(self.disk, &self.snapshots.join(name)).unwrap_or(0)
@@ -113,12 +122,10 @@ impl<'a> ServerFiles<'a> {
     /// Durably raises an epoch file to at least `epoch`.
     pub(super) fn raise_epoch(&self, name: &str, epoch: i32) -> Result<()> {
         let path = self.snapshots.join(name);
-        match self.epoch(name) < i64::from(epoch) {
-            true => self
-                .disk
-                .write_file_atomic(&path, epoch.to_string().as_bytes())
-                .map_err(failed("writing", &path)),
-            false => Ok(()),
+        if self.epoch(name) >= i64::from(epoch) {
+            return Ok(());
         }
+        self.disk.write_file_atomic(&path, epoch.to_string().as_bytes()).map_err(failed("writing", &path))?;
+        inherit_ownership(&path)
     }
 }

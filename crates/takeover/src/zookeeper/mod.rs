@@ -4,7 +4,8 @@
 //! `data_dir` selects the files and checks that they are complete. `export` writes a directory for ZooKeeper.
 //!
 //! In a rolling migration, `rolling` records the node's stage, `fence` stops Apache's server from starting, and `revert` is the way back.
-//! `patcher` keeps a prepared conversion current. `new_host` and `old_host` are the two sides of a move to new hosts.
+//! `ownership` makes files readable for Apache's server. `patcher` keeps a prepared conversion current.
+//! `new_host` and `old_host` are the two sides of a move to new hosts.
 pub(crate) mod data_dir;
 pub mod digest;
 pub(crate) mod export;
@@ -12,8 +13,10 @@ pub(crate) mod fence;
 mod input;
 mod new_host;
 mod old_host;
+mod ownership;
 mod patcher;
 mod replay;
+mod required_settings;
 mod revert;
 pub(crate) mod rolling;
 mod snappy;
@@ -22,9 +25,11 @@ mod txn;
 mod txn_log;
 
 pub use data_dir::prepared::Prepared;
-pub use data_dir::{CURRENT_EPOCH, DIR};
+pub use data_dir::{CURRENT_EPOCH, DIR, converted_end};
 pub use input::{FormatError, Input, Parsed, damaged};
 pub use old_host::LogEnd;
+pub use ownership::copy_ownership;
 pub use replay::Replay;
+pub use required_settings::RequiredSettings;
 pub use snapshot::read_znodes;
 pub use txn::Txn;

@@ -46,6 +46,23 @@ impl Replay {
         self.znodes
     }
 
+    /// Whether a transaction depends on a znode, or on a change, that this exact state lacks.
+    pub(super) fn has_missed_something(&self, txn: &Txn) -> bool {
+        let stat = |path: &str| self.znodes.nodes.get(path).map(|node| node.stat);
+        // Only the first change of a multi applies to this state.
+        match txn.changes.first() {
+            Some(Change::Create(Create { path, parent_cversion, .. })) => {
+                let parent = parent_of(path).and_then(stat);
+                parent
+                    .is_none_or(|it| parent_cversion.is_some_and(|next| next > it.cversion.saturating_add(1)))
+            }
+            Some(Change::Delete { path } | Change::SetData { path, .. } | Change::SetAcl { path, .. }) => {
+                stat(path).is_none()
+            }
+            Some(Change::OpenSession { .. } | Change::CloseSession { .. }) | None => false,
+        }
+    }
+
     /// Applies the next transaction.
     pub fn apply(&mut self, txn: Txn) {
         let Txn { session, zxid, time_ms, changes, .. } = txn;

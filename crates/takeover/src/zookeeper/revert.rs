@@ -4,11 +4,13 @@
 //! `currentEpoch` and last zxid, so the snapshot's zxid consists of the log's last epoch and the position within that epoch.
 //!
 //! Invariants: Apache ZooKeeper ranks two exports as the quorum ranks their logs, and different logs get different zxids. Its next epoch
-//! exceeds every epoch in which the node voted. The fence is removed only when the files are complete, so every step can be repeated.
+//! exceeds every epoch in which the node voted. The fence is removed only when the files are complete and Apache's user can read
+//! them, so every step can be repeated.
 use super::data_dir::{CURRENT_EPOCH, Directory};
-use super::export::{client_entries, client_sessions, lost_passwords};
+use super::export::{client_entries, client_sessions, lost_passwords, lost_types};
 use super::fence::{ACCEPTED_EPOCH, EXPORTED_EPOCH, ServerFiles};
-use super::rolling::{Enrollment, Stage, move_directory};
+use super::ownership::{copy_ownership, inherit_ownership};
+use super::rolling::{Enrollment, Observed, Stage, move_directory};
 use super::snapshot::write_entries;
 use crate::error::{Result, absolute, failed, refused};
 use crate::files;
@@ -17,6 +19,7 @@ use crate::source::{Directories, ZNODES_DIR};
 use base::{Disk, World};
 use ensemble::{EnsembleConfig, StoppedReplica, WayBack};
 use log::LogDir;
+use std::path::Path;
 use tree::{Tree, Zxid};
 
 const STOP_ALL: &str = "Stop all nodes and use `zoolog export --to-zookeeper` instead.";
@@ -24,11 +27,20 @@ const CATCH_UP: &str = "Start the node, and revert it after it has caught up. If
                         without it, start this server with empty directories instead.";
 
 impl Directories {
-    /// Makes the directories usable for Apache ZooKeeper.
+    /// Makes the directories usable for Apache ZooKeeper. `served` is the lowest zxid of the Apache servers that already serve clients.
     ///
     /// # Errors
     /// The node is running, its log is incomplete, the way back is closed, or the disk fails.
-    pub fn revert(&self, world: &World, config: &EnsembleConfig) -> Result<Report> {
+    pub fn revert(&self, world: &World, config: &EnsembleConfig, served: Option<Zxid>) -> Result<Report> {
+        let reverted = self.revert_files(world, config, served);
+        // Opening the log can create files, and the node may run as another user.
+        for path in [self.znodes.join(ZNODES_DIR), self.saved_log()] {
+            copy_ownership(&path, &path)?;
+        }
+        reverted
+    }
+
+    fn revert_files(&self, world: &World, config: &EnsembleConfig, served: Option<Zxid>) -> Result<Report> {
         let disk = &*world.disk;
         if !disk.exists(&self.znodes) {
             return Err(refused(
@@ -64,6 +76,7 @@ impl Directories {
                         CATCH_UP,
                     ));
                 }
+                require_continued_history(&own, &replica, served)?;
                 if !replica.voters.is_empty() {
                     return self.export_in_place(&server, config.node_id, &replica);
                 }
@@ -94,6 +107,12 @@ impl Directories {
     ) -> Result<Report> {
         let (disk, own) = (server.disk, self.znodes.join(ZNODES_DIR));
         let enrollment = self.reversible_enrollment(disk, node_id, replica)?;
+        if !disk.exists(&server.snapshots) {
+            let advice = "Mount the node's dataDir. If you have deleted version-2, start the node, which creates it again.";
+            return Err(refused(&server.snapshots, "no such directory", advice));
+        }
+        // The operator may have deleted the fence and started Apache's server.
+        self.require_one_history(disk)?;
         let zxid = replica.apache_zxid().ok_or_else(|| {
             let advice =
                 "Start the node and restart the leader, which begins a new epoch. Then repeat this command.";
@@ -124,7 +143,8 @@ impl Directories {
             counted(znodes, "znode"),
             counted(sessions, "session"),
         );
-        Ok(Report { taken: vec![what], left: lost_passwords(&replica.tree).into_iter().collect() })
+        let left = lost_passwords(&replica.tree).into_iter().chain(lost_types(&replica.tree)).collect();
+        Ok(Report { taken: vec![what], left })
     }
 
     /// The enrollment with which the node can continue later. A node that joined with empty directories gets one here.
@@ -135,8 +155,12 @@ impl Directories {
         replica: &StoppedReplica,
     ) -> Result<Enrollment> {
         let own = self.znodes.join(ZNODES_DIR);
-        let recorded =
-            ensemble::migrated_voters(&replica.tree).map(|voters| Enrollment { node_id, voters, epoch: 0 });
+        let recorded = ensemble::migrated_voters(&replica.tree).map(|voters| Enrollment {
+            node_id,
+            voters,
+            epoch: 0,
+            observed: Observed::default(),
+        });
         let enrollment = match (WayBack::of(&replica.tree), self.enrollment(disk)?.or(recorded)) {
             (WayBack::Closed, _) => return Err(refused(&own, "the migration was finalized", STOP_ALL)),
             (_, None) => return Err(refused(&own, "the node is not part of a rolling migration", STOP_ALL)),
@@ -151,6 +175,23 @@ impl Directories {
     }
 }
 
+/// Refuses to add a server to an ensemble that runs on other data, because its leader would overwrite the export.
+fn require_continued_history(own: &Path, replica: &StoppedReplica, served: Option<Zxid>) -> Result<()> {
+    match served
+        .zip(ensemble::minimum_apache_zxid(&replica.tree))
+        .filter(|(served, minimum)| served < minimum)
+    {
+        Some((served, minimum)) => Err(refused(
+            own,
+            format!(
+                "Apache ZooKeeper serves clients at zxid {served}, without this node's writes up to {minimum}"
+            ),
+            "Stop Apache ZooKeeper, and check that it uses the directories that `zoolog revert` wrote.",
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Makes one snapshot the only data of a fenced server. The old logs must go, or a leader would synchronize followers from them.
 /// Returns the numbers of znodes and sessions.
 fn replace_data(server: &ServerFiles<'_>, tree: &Tree, zxid: Zxid) -> Result<(usize, usize)> {
@@ -161,6 +202,7 @@ fn replace_data(server: &ServerFiles<'_>, tree: &Tree, zxid: Zxid) -> Result<(us
         znodes = write_entries(out, &sessions, || client_entries(tree), zxid)?;
         Ok(())
     })?;
+    inherit_ownership(&part)?;
     let renamed = disk.rename(&part, &server.snapshots.join(&name));
     renamed.and_then(|()| disk.sync_dir(&server.snapshots)).map_err(failed("renaming", &part))?;
     server.retire_data(Some(&name)).map(|()| (znodes, sessions.len()))

@@ -6,9 +6,11 @@
 //!
 //! Invariants: an enrolled node starts only behind the fence. A conversion is enrolled only if Apache's files have not changed since. An
 //! export on which Apache ZooKeeper began no epoch is never converted, because it would outrank the nodes that kept running. Nor is a
-//! fenced directory, because the node may have acknowledged later writes.
+//! fenced directory, because the node may have acknowledged later writes. A saved log is resumed only while Apache's files end
+//! with its export.
 use super::data_dir::{CURRENT_EPOCH, Directory, EPOCH_MAX};
 use super::fence::{ACCEPTED_EPOCH, ServerFiles};
+use super::ownership::copy_ownership;
 use crate::error::{Result, failed, refused};
 use crate::files;
 use crate::marker_file::MigrationMarker;
@@ -20,6 +22,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 const DIR: &str = ".zoolog_migration";
+/// Receives a saved log whose export was replaced by other data.
+const SUPERSEDED_DIR: &str = ".zoolog_superseded";
 const STATE_FILE: &str = "state";
 const STATE_BYTES_MAX: u64 = 64 << 10;
 
@@ -32,6 +36,18 @@ pub struct Enrollment {
     pub voters: BTreeSet<i32>,
     /// The highest epoch that a converted log can have, given the epoch that this server had accepted.
     pub epoch: i32,
+    /// What the node has seen of the running ensemble.
+    #[serde(default)]
+    pub observed: Observed,
+}
+
+/// What the servers of a running Apache ZooKeeper ensemble have reported.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Observed {
+    /// The highest zxid that a server has served; 0 if none was seen.
+    pub zxid: i64,
+    /// The oldest release among the servers, such as `3.4.14`.
+    pub release: Option<String>,
 }
 
 /// The content of the state file.
@@ -78,6 +94,7 @@ impl Directories {
             {
                 self.end_migration(disk)
             }
+            Some(Stage::Exported { .. }) if !self.resumes_saved_log(disk)? => self.supersede_saved_log(disk),
             Some(Stage::Exported { mut enrollment, accepted_epoch, .. }) => {
                 if server.epoch(ACCEPTED_EPOCH) > i64::from(accepted_epoch) {
                     enrollment.epoch = highest_converted_epoch(&server)?;
@@ -111,16 +128,106 @@ impl Directories {
         }
     }
 
+    /// Whether the next start undoes a revert, because Apache's files still end with the export.
+    ///
+    /// # Errors
+    /// Apache's server has continued the export without an election, or the disk fails.
+    pub(crate) fn resumes_saved_log(&self, disk: &dyn Disk) -> Result<bool> {
+        let Some(Stage::Exported { current_epoch, .. }) = self.stage(disk)? else { return Ok(false) };
+        let (server, exported) = (ServerFiles::of(disk, self), i64::from(current_epoch));
+        if server.epoch(CURRENT_EPOCH) > exported {
+            return Ok(false);
+        }
+        let is_interrupted = server.is_fenced() || disk.exists(&self.znodes.join(ZNODES_DIR));
+        let Some(source) = Directory::find(disk, &self.all())?.filter(|_| !is_interrupted) else {
+            return Ok(true);
+        };
+        let newest_epoch = |files: &[(tree::Zxid, PathBuf)]| files.last().map(|(zxid, _)| zxid.0 >> 32);
+        let has_export = newest_epoch(&source.snapshots) == Some(exported) && server.is_unused_export();
+        if has_export && newest_epoch(&source.logs) >= Some(exported) {
+            return Err(refused(
+                &source.path,
+                "Apache ZooKeeper has written to the reverted data outside its ensemble",
+                "To use its data, delete the file exportedEpoch. To use this node's own log, move the transaction logs away.",
+            ));
+        }
+        Ok(has_export)
+    }
+
+    /// Sets the saved log aside, so that the files that have replaced its export are converted.
+    fn supersede_saved_log(&self, disk: &dyn Disk) -> Result<()> {
+        let kept = self.znodes.join(SUPERSEDED_DIR);
+        if disk.exists(&self.saved_log()) {
+            if disk.exists(&kept) {
+                disk.remove_dir_all(&kept).map_err(failed("removing", &kept))?;
+            }
+            move_directory(disk, &self.saved_log(), &kept)?;
+        }
+        tracing::warn!(
+            "version-2 no longer contains the data that `zoolog revert` wrote, so its current files are converted. The log of the \
+             earlier migration is in {}; delete it if it is no longer needed",
+            kept.display()
+        );
+        ServerFiles::of(disk, self).forget_export()?;
+        self.end_migration(disk)
+    }
+
+    /// Whether the directories contain a `version-2`, so that Apache ZooKeeper may run on other servers.
+    pub fn has_apache_directory(&self, disk: &dyn Disk) -> bool {
+        ServerFiles::of(disk, self).existing().next().is_some()
+    }
+
+    /// Whether the node's log began as a conversion.
+    pub fn is_converted(&self, disk: &dyn Disk) -> bool {
+        MigrationMarker::read(disk, &self.znodes.join(ZNODES_DIR)).is_some()
+    }
+
+    /// Refuses a configuration in which an enrolled node that has never had a leader could form a quorum beside the old ensemble.
+    ///
+    /// # Errors
+    /// The `listed` voters do not include a majority of the old ones.
+    pub fn require_old_voters(
+        &self,
+        disk: &dyn Disk,
+        enrollment: &Enrollment,
+        listed: &BTreeSet<i32>,
+    ) -> Result<()> {
+        let (own, old) = (self.znodes.join(ZNODES_DIR), &enrollment.voters);
+        match old.intersection(listed).count() <= old.len() / 2
+            && self.is_converted(disk)
+            && has_no_entries(disk, &own)
+        {
+            true => Err(refused(
+                &own,
+                format!(
+                    "it continues an ensemble with the voters {old:?}, but the configuration lists {listed:?}"
+                ),
+                "Restore the server.N entries. To leave the rolling migration, run `zoolog revert`.",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Durably updates what an enrolled node has seen of the old ensemble.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn record_observed(&self, disk: &dyn Disk, observed: &Observed) -> Result<()> {
+        match self.stage(disk)? {
+            Some(Stage::Enrolled(enrollment)) if enrollment.observed != *observed => self
+                .set_stage(disk, &Stage::Enrolled(Enrollment { observed: observed.clone(), ..enrollment })),
+            _ => Ok(()),
+        }
+    }
+
     /// Whether `__znodes-0` is the conversion of an ensemble member's directory, and no node has opened it yet.
     pub fn can_enroll(&self, disk: &dyn Disk) -> bool {
         let (server, own) = (ServerFiles::of(disk, self), self.znodes.join(ZNODES_DIR));
         let is_unopened = || {
-            // The marker, the snapshot, an empty segment, and possibly one with patches.
+            // The marker and the snapshot.
             let files = files::named(disk, &own).unwrap_or_default();
-            let is_empty = |path: &Path| disk.read_file(path, 1).is_ok_and(|content| content.is_empty());
-            let (segments, others): (Vec<_>, Vec<_>) =
-                files.iter().partition(|(name, _)| name.ends_with(".log"));
-            others.len() == 2 && segments.last().is_some_and(|(_, path)| is_empty(path))
+            files.iter().filter(|(name, _)| !name.ends_with(".log")).count() == 2
+                && has_no_entries(disk, &own)
         };
         !self.is_standalone
             && server.is_of_member()
@@ -135,7 +242,12 @@ impl Directories {
     /// The disk fails, or the server's epoch is too high.
     pub fn enroll(&self, disk: &dyn Disk, node_id: i32, voters: BTreeSet<i32>) -> Result<Enrollment> {
         let server = ServerFiles::of(disk, self);
-        let enrollment = Enrollment { node_id, voters, epoch: highest_converted_epoch(&server)? };
+        let enrollment = Enrollment {
+            node_id,
+            voters,
+            epoch: highest_converted_epoch(&server)?,
+            observed: Observed::default(),
+        };
         self.set_stage(disk, &Stage::Enrolled(enrollment.clone()))?;
         server.fence()?;
         Ok(enrollment)
@@ -215,7 +327,12 @@ impl Directories {
             disk.sync_dir(&self.znodes)?;
             disk.write_file_atomic(&dir.join(STATE_FILE), &serde_json::to_vec(stage)?)
         };
-        write().map_err(failed("writing to", &dir))
+        write().map_err(failed("writing to", &dir))?;
+        // A command may run as another user than the node. A node that cannot read the state does not start.
+        if let Err(error) = copy_ownership(&dir, &self.znodes) {
+            tracing::warn!(%error, "the state of the migration keeps the owner that wrote it");
+        }
+        Ok(())
     }
 
     /// Where a reverted node keeps its log.
@@ -243,6 +360,13 @@ impl Directories {
         }
         remove_part()
     }
+}
+
+/// Whether the last segment of a converted log is empty. An earlier one can contain patches.
+fn has_no_entries(disk: &dyn Disk, own: &Path) -> bool {
+    let last =
+        files::named(disk, own).unwrap_or_default().into_iter().rfind(|(name, _)| name.ends_with(".log"));
+    last.is_some_and(|(_, path)| disk.read_file(&path, 1).is_ok_and(|content| content.is_empty()))
 }
 
 /// Durably renames a directory.

@@ -100,9 +100,9 @@ fn an_interrupted_revert_of_an_unused_node_can_be_repeated_or_undone() {
         let server = Server::used();
         let home = member(&server);
         start(&home, &World::system()).unwrap();
-        let is_done = directories(&home).revert(&dying_after(steps), &config(&home)).is_ok();
+        let is_done = directories(&home).revert(&dying_after(steps), &config(&home), None).is_ok();
         if repeats {
-            directories(&home).revert(&World::system(), &config(&home)).unwrap();
+            directories(&home).revert(&World::system(), &config(&home), None).unwrap();
             assert_eq!(apache_state(&home).as_ref(), Some(&server.state), "after {steps} steps");
         }
         start(&home, &World::system()).unwrap();
@@ -118,10 +118,10 @@ async fn an_interrupted_export_can_be_repeated_or_undone_and_is_never_partly_vis
     for (steps, repeats) in (0..).flat_map(|steps| [(steps, true), (steps, false)]) {
         let (home, state) = migrated().await;
         let last_zxid = home.tree().last_zxid();
-        let is_done = directories(&home).revert(&dying_after(steps), &config(&home)).is_ok();
+        let is_done = directories(&home).revert(&dying_after(steps), &config(&home), None).is_ok();
         assert!(apache_state(&home).is_none_or(|apache| apache == state), "after {steps} steps");
         if repeats {
-            directories(&home).revert(&World::system(), &config(&home)).unwrap();
+            directories(&home).revert(&World::system(), &config(&home), None).unwrap();
             assert_eq!(apache_state(&home).as_ref(), Some(&state), "after {steps} steps");
             // The return to the node's own log is interrupted too.
             let _interrupted = start(&home, &dying_after(steps));
@@ -142,13 +142,13 @@ async fn an_interrupted_export_can_be_repeated_or_undone_and_is_never_partly_vis
 async fn an_export_is_converted_again_only_after_apache_has_begun_an_epoch() {
     let (home, _) = migrated().await;
     let (last_zxid, world) = (home.tree().last_zxid(), World::system());
-    directories(&home).revert(&world, &config(&home)).unwrap();
+    directories(&home).revert(&world, &config(&home), None).unwrap();
     let current = fs::read_to_string(home.path("version-2/currentEpoch")).unwrap().parse().unwrap();
     assert!(current << 32 > last_zxid.0);
     home.put(&epochs(current, 100));
     assert_eq!((start(&home, &world).unwrap(), home.tree().last_zxid()), (202, last_zxid));
 
-    directories(&home).revert(&world, &config(&home)).unwrap();
+    directories(&home).revert(&world, &config(&home), None).unwrap();
     home.put(&epochs(101, 101));
     assert_eq!((start(&home, &world).unwrap(), home.tree().last_zxid().0 >> 32), (204, 203));
 }
@@ -159,7 +159,7 @@ fn a_node_that_lost_its_log_neither_enrolls_nor_reverts() {
     let directories = directories(&home);
     start(&home, &world).unwrap();
     fs::remove_dir_all(home.path("__znodes-0")).unwrap();
-    assert!(directories.revert(&world, &config(&home)).is_err());
+    assert!(directories.revert(&world, &config(&home), None).is_err());
     directories.prepare_start(&world).unwrap();
     assert!(!directories.is_takeover_due(&SystemDisk).unwrap());
     let left = directories.dry_run(&SystemDisk, &[]).unwrap().report.left;
@@ -167,7 +167,7 @@ fn a_node_that_lost_its_log_neither_enrolls_nor_reverts() {
     directories.take_over(&world).unwrap();
     assert_eq!(fs::read_dir(home.path("__znodes-0")).unwrap().count(), 0);
     assert!(!directories.can_enroll(&SystemDisk) && directories.enrollment(&SystemDisk).unwrap().is_none());
-    assert!(directories.revert(&world, &config(&home)).is_err() && directories.is_fenced(&SystemDisk));
+    assert!(directories.revert(&world, &config(&home), None).is_err() && directories.is_fenced(&SystemDisk));
 }
 
 fn lose_log_directory(home: &Home) {
@@ -181,7 +181,7 @@ fn lose_log_directory(home: &Home) {
 #[tokio::test]
 async fn the_export_of_a_resumed_node_is_never_converted() {
     let ((home, _), world) = (migrated().await, World::system());
-    directories(&home).revert(&world, &config(&home)).unwrap();
+    directories(&home).revert(&world, &config(&home), None).unwrap();
     start(&home, &world).unwrap();
     lose_log_directory(&home);
     assert!(!directories(&home).is_takeover_due(&SystemDisk).unwrap());
@@ -193,11 +193,126 @@ async fn the_export_of_a_resumed_node_is_never_converted() {
 #[tokio::test]
 async fn an_unused_export_is_refused_without_the_saved_log() {
     let ((home, _), world) = (migrated().await, World::system());
-    directories(&home).revert(&world, &config(&home)).unwrap();
+    directories(&home).revert(&world, &config(&home), None).unwrap();
     lose_log_directory(&home);
     let error = start(&home, &world).unwrap_err().to_string();
     assert!(error.contains("an export that Apache ZooKeeper has not used"), "{error}");
     assert!(!home.path("__znodes-0").exists());
+}
+
+#[tokio::test]
+async fn a_second_attempt_converts_the_restored_files_and_keeps_the_first_log() {
+    let ((home, _), world) = (migrated().await, World::system());
+    directories(&home).revert(&world, &config(&home), None).unwrap();
+    let left = directories(&home).dry_run(&SystemDisk, &[]).unwrap().report.left;
+    assert!(left.iter().any(|line| line.contains("resumes its own log")), "{left:?}");
+    let mut server = Server::used();
+    server.elect();
+    server.serve(&[(3, 0, 1), (3, 1, 1), (3, 5, 2)]);
+    fs::remove_dir_all(home.path("version-2")).unwrap();
+    home.put(&server.files());
+    home.put(&epochs(server.last >> 32, server.last >> 32));
+    start(&home, &world).unwrap();
+    assert_eq!(state_of(&home.tree()), server.state);
+    assert!(home.path(".zoolog_superseded").exists());
+}
+
+#[tokio::test]
+async fn an_export_that_a_standalone_server_has_continued_is_refused() {
+    let ((home, _), world) = (migrated().await, World::system());
+    directories(&home).revert(&world, &config(&home), None).unwrap();
+    let epoch: i64 = fs::read_to_string(home.path("version-2/currentEpoch")).unwrap().parse().unwrap();
+    home.put(&[(format!("log.{:x}", (epoch << 32) + 100), Vec::new())].into());
+    assert!(start(&home, &world).unwrap_err().to_string().contains("outside its ensemble"));
+}
+
+#[tokio::test]
+async fn a_revert_is_refused_without_the_data_directory_or_into_another_history() {
+    let ((home, _), world) = (migrated().await, World::system());
+    let node = RunningEnsemble::start(World::system(), config(&home), None).unwrap();
+    node.ensemble().serving().await.unwrap();
+    assert!(node.ensemble().record_migration(&[1].into()).await);
+    node.stop().await.unwrap();
+    drop(node);
+    let unmounted = Directories { data_dir: Some(home.path("empty")), ..directories(&home) };
+    let error = unmounted.revert(&world, &config(&home), None).unwrap_err().to_string();
+    assert!(error.contains("Mount the node's dataDir"), "{error}");
+    let revert = |zxid| directories(&home).revert(&world, &config(&home), Some(tree::Zxid(zxid)));
+    assert!(revert(0x1_0000_0005).unwrap_err().to_string().contains("without this node's writes"));
+    assert!(directories(&home).is_fenced(&SystemDisk));
+    revert(100 << 32).unwrap();
+}
+
+#[tokio::test]
+async fn the_way_back_to_3_4_has_no_containers() {
+    let ((home, _), world) = (migrated().await, World::system());
+    let node = RunningEnsemble::start(World::system(), config(&home), None).unwrap();
+    let ensemble = node.ensemble();
+    ensemble.serving().await.unwrap();
+    assert!(ensemble.record_migration(&[1].into()).await && ensemble.record_migrated_release("3.4.14").await);
+    let create = Create {
+        path: "/box".into(),
+        data: None,
+        acl: AclList::open(),
+        mode: CreateMode::Container,
+        ttl_ms: None,
+    };
+    ensemble.write(None, &[], Request::Op(Op::Create(create))).await.unwrap();
+    node.stop().await.unwrap();
+    drop(node);
+    let left = directories(&home).revert(&world, &config(&home), None).unwrap().left;
+    assert!(left.iter().any(|line| line.contains("become persistent")), "{left:?}");
+    assert_eq!(apache_state(&home).unwrap().nodes["/box"].owner, 0);
+}
+
+#[test]
+fn a_member_without_its_logs_is_refused_and_the_fence_is_in_both_directories() {
+    let mut server = Server::new(true);
+    server.elect();
+    server.serve(&[(3, 0, 1); 4]);
+    let (home, world) = (member(&server), World::system());
+    fs::remove_file(home.path("version-2").join(server.log_name())).unwrap();
+    let separate = Directories { znodes: home.path("logs"), ..directories(&home) };
+    for (directories, text) in
+        [(&directories(&home), "no transaction log was found"), (&separate, "Mount the dataLogDir")]
+    {
+        for error in
+            [directories.dry_run(&SystemDisk, &[]).unwrap_err(), directories.take_over(&world).unwrap_err()]
+        {
+            assert!(error.to_string().contains(text), "{error}");
+        }
+    }
+    separate.fence(&SystemDisk).unwrap();
+    assert!(home.path("logs/version-2/log.7fffffffffffffff").exists());
+}
+
+#[test]
+fn a_waiting_node_needs_a_majority_of_the_old_voters_in_its_configuration() {
+    let home = member(&Server::used());
+    let directories = directories(&home);
+    directories.take_over(&World::system()).unwrap();
+    let enrollment = directories.enroll(&SystemDisk, 1, [1, 2, 3].into()).unwrap();
+    assert!(directories.require_old_voters(&SystemDisk, &enrollment, &[1, 2].into()).is_ok());
+    assert!(directories.require_old_voters(&SystemDisk, &enrollment, &[1, 4, 5].into()).is_err());
+}
+
+#[test]
+fn an_ensemble_without_a_snapshot_is_converted_from_its_first_transaction() {
+    for elections in [1, 3] {
+        let mut server = Server::new(false);
+        (0..elections).for_each(|_| server.elect());
+        server.serve(&[(3, 0, 1); 4]);
+        let first_log = server.log_name().to_owned();
+        server.elect();
+        server.serve(&[(3, 1, 1); 4]);
+        let mut files = server.files();
+        files.remove("snapshot.0");
+        assert!(Home::with(&files).take_over().unwrap_err().contains("no snapshot"), "dataDir is missing");
+        files.extend(epochs(server.last >> 32, server.last >> 32));
+        assert_eq!(Home::with(&files).take_over(), Ok(server.state.clone()));
+        files.remove(&first_log);
+        assert!(Home::with(&files).take_over().unwrap_err().contains("depends on earlier ones"));
+    }
 }
 
 #[tokio::test]

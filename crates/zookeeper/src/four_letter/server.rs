@@ -19,7 +19,9 @@ pub(super) async fn server(frontend: &Frontend) -> String {
 
 /// The guidance during a migration, for `zoolog status`.
 pub(super) fn migration(frontend: &Frontend) -> String {
-    frontend.ensemble.migration_status().map(|status| status.lines()).unwrap_or_default()
+    let Some(status) = frontend.ensemble.migration_status() else { return String::new() };
+    let minimum = frontend.ensemble.minimum_apache_zxid();
+    status.lines() + &minimum.map(|zxid| format!("Migration minimum zxid: {zxid}\n")).unwrap_or_default()
 }
 
 /// Adds a last line for `zoolog status` if the node has problems. It omits their subjects, because `srvr` needs no authentication.

@@ -87,6 +87,7 @@ impl Prepared {
     pub fn load(world: &World, directories: &Directories) -> Result<Prepared> {
         let (disk, dir) = (&*world.disk, directories.znodes.join(DIR));
         let directory = find(disk, directories)?;
+        directory.require_logs_of_member()?;
         let epoch = directory.stored_epoch(disk);
         let mut history = directory.newest_snapshot(disk, &mut None)?;
         // The server may have begun another log meanwhile.
@@ -142,11 +143,17 @@ impl Prepared {
         self.history.last
     }
 
+    /// The offset at which the converted log ends.
+    pub fn end(&self) -> i64 {
+        self.patches.position.end
+    }
+
     /// Reads the rest from the stopped server's files, and fails unless they continue this copy.
     pub(crate) fn complete(mut self, disk: &dyn Disk, directory: &Directory) -> Result<Prepared> {
         self.read_logs(disk, directory, false)?;
         let is_current = directory.unknown.is_empty()
             && !directory.has_only_snapshots()
+            && !directory.has_lost_logs()
             && self.history.unproven.is_none()
             && self.history.log_damage.is_none()
             && directory.position(disk, self.history.last)? == self.patches.position;
