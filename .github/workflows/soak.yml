@@ -20,6 +20,7 @@ jobs:
           - properties
           - chaos
           - upgrade
+          - slips
           - kubernetes
           - s3
           - flink

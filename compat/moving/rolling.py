@@ -60,6 +60,8 @@ class Ensemble:
         self.places = {number: ZooKeeperPlace(port - 1, number, members, version) for number, port in members.items()}
         self.hosts = ",".join(place.address for place in self.places.values())
         self.java_options: list[str] = []
+        # The user and group ID of the Apache servers, if they are not those of the tests.
+        self.user: int | None = None
         self.overrides: dict[str, object] = {"clientPort": None, "clientPortAddress": None}
         roles = {number: "participant" if number <= count else "observer" for number in ids}
         entries = {f"server.{number}": f"127.0.0.1:{port}:{port + 1}:{roles[number]}" for number, port in members.items()}
@@ -83,7 +85,10 @@ class Ensemble:
         place = self.places[number]
         line = java.command(place.jars, ZOOKEEPER_MAIN, place.file, options=self.java_options)
         with open(place.log, "ab") as log:
-            process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=place.folder)
+            process = subprocess.Popen(
+                line, stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=place.folder, user=self.user, group=self.user,
+                extra_groups=None if self.user is None else [],
+            )
         place.process = process
         return process
 

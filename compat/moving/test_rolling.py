@@ -370,11 +370,14 @@ def test_finalizing_closes_the_way_back(owned, kazoo, monkeypatch):
 
 
 @long
-def test_hierarchical_quorums_wait_for_all_voters(owned):
+def test_hierarchical_quorums_wait_for_all_voters(owned, kazoo):
     ensemble = owned(Ensemble(3, settings={"group.1": "1:2:3"})).start()
+    kazoo(ensemble.places[1].address).create("/written")
     ensemble.stop(1)
     ensemble.launch_zoolog(1)
     wait_until(lambda: "a rolling migration is not possible" in log_of(ensemble, 1), START_SECONDS, "the warning")
     assert not (ensemble.places[1].data / FENCE).exists()
+    advice = ensemble.wait_stage("unenrolled", is_safe=False)["next_step"]
+    assert "zoolog revert" in advice and "group.N" in advice and "zoolog recover" not in log_of(ensemble, 1)
     ensemble.revert(1)
     ensemble.wait_serving(1)

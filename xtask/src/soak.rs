@@ -38,6 +38,8 @@ enum Part {
     Chaos,
     /// Rolling upgrades from each release, under load
     Upgrade,
+    /// Migrations from each ZooKeeper release, with an operator's slip
+    Slips,
     /// The Helm chart on a local Kubernetes cluster
     Kubernetes,
     /// Tiered storage on a real S3 server
@@ -62,7 +64,7 @@ enum Part {
 
 impl Part {
     /// In the order of a round: parts that find the most bugs per minute come first.
-    const ALL: [Part; 15] = [
+    const ALL: [Part; 16] = [
         Part::Builds,
         Part::Guard,
         Part::FaultSimulation,
@@ -70,6 +72,7 @@ impl Part {
         Part::Properties,
         Part::Chaos,
         Part::Upgrade,
+        Part::Slips,
         Part::Kubernetes,
         Part::S3,
         Part::Flink,
@@ -82,7 +85,10 @@ impl Part {
 
     /// Whether the part is randomized, so that another round can find more.
     const fn has_seeds(self) -> bool {
-        matches!(self, Part::FaultSimulation | Part::Nodes | Part::Properties | Part::Chaos | Part::Sql)
+        matches!(
+            self,
+            Part::FaultSimulation | Part::Nodes | Part::Properties | Part::Chaos | Part::Slips | Part::Sql
+        )
     }
 
     /// The command lines of one round.
@@ -101,6 +107,7 @@ impl Part {
             Part::Properties => one(format!("env PROPTEST_RNG_SEED={seed} cargo xtask test --only unit")),
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
             Part::Upgrade => one("cargo xtask upgrade".to_owned()),
+            Part::Slips => one(format!("env SLIP_SEED={seed} cargo xtask compat moving -k test_slips")),
             Part::Kubernetes => one("cargo xtask kubernetes".to_owned()),
             Part::S3 => one("env ZOOLOG_BUCKET=s3 cargo xtask compat tiered".to_owned()),
             Part::Flink => one("cargo xtask compat examples -k flink".to_owned()),
