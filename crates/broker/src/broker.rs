@@ -20,7 +20,9 @@ use base::{Mutex, World};
 use controller::Lease;
 use controller::config::TopicConfig;
 use controller::view::{BrokerView, ClusterView};
-use controller::view::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, is_coordinator_topic};
+use controller::view::{
+    LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, is_coordinator_topic,
+};
 use log::{LogDir, LogError, TailBudget, TopicPartition};
 use net::{Address, Peers};
 use std::collections::{BTreeMap, HashSet};
@@ -302,7 +304,7 @@ impl Broker {
         let _following = self.following.lock().await;
         let listener = self.listener.get_or_init(|| listener);
         let view = self.partitions.view();
-        for name in [OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC] {
+        for name in [OFFSETS_TOPIC, LOCAL_GROUPS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC] {
             let count = view.topic(name).map_or(0, |topic| topic.partitions.len());
             let hosted = (0..).take(count).filter_map(|index| self.partitions.get(name, index));
             for partition in hosted.filter(|it| it.is_leader() && it.link_mode().is_writable()) {

@@ -169,6 +169,9 @@ struct Source {
     /// Polls group offsets instead of copying the state of groups and transactions
     #[arg(long)]
     poll_offsets: bool,
+    /// Lets the groups whose whole ID matches consume in this cluster, independently of the source's groups
+    #[arg(long, value_name = "REGEX")]
+    local_groups: Option<String>,
     /// Copies no znodes from a Zoolog source
     #[arg(long)]
     no_tree: bool,
@@ -205,6 +208,7 @@ impl Source {
             "throttle_bytes_per_second": throttle,
             "delete_delay_ms": self.delete_delay,
             "poll_offsets": self.poll_offsets,
+            "local_groups": self.local_groups,
             "no_tree": self.no_tree,
             "failback": self.failback,
         }))

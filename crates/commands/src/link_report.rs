@@ -34,7 +34,9 @@ pub(crate) fn print_status(out: &mut Output, status: &Value, lists_partitions: b
         "problems": problems(status),
         "direct_clients": items(status, "direct_clients").iter().map(client_row).collect::<Value>(),
     });
-    for field in ["topic_filter", "throttle_bytes_per_second"].into_iter().filter(|it| !status[it].is_null())
+    for field in ["topic_filter", "local_groups", "throttle_bytes_per_second"]
+        .into_iter()
+        .filter(|it| !status[it].is_null())
     {
         shown[field] = status[field].clone();
     }
@@ -65,6 +67,11 @@ pub(crate) fn print_failover(out: &mut Output, report: &Value, is_dry_run: bool)
         ("The copy ends at these offsets, and new records get the next ones:", &end_rows(report)),
         ("Open transactions and their outcomes:", &report["transactions"]),
         ("Group offsets that are lowered to the end of the copy:", &report["lowered_offsets"]),
+        ("Group offsets that are changed so that no record or output is lost:", &group_offsets(report, true)),
+        (
+            "Groups whose output may be missing. Check it, and if so reset each offset to the value in TO:",
+            &group_offsets(report, false),
+        ),
     ] {
         if rows.get(0).is_some() {
             out.line(&[heading.as_bytes()])?;
@@ -86,6 +93,14 @@ pub(crate) fn print_failover(out: &mut Output, report: &Value, is_dry_run: bool)
         false => "This cluster accepts writes. Keep all clients away from the source.",
     };
     out.line(&[outcome.as_bytes()])
+}
+
+fn group_offsets(report: &Value, is_applied: bool) -> Value {
+    let row = |it: &Value| {
+        let fields = ["group", "topic", "partition", "from", "to", "reason", "missing_output"];
+        Value::Object(fields.into_iter().map(|field| (field.to_owned(), it[field].clone())).collect())
+    };
+    items(report, "group_offsets").iter().filter(|it| it["is_applied"] == is_applied).map(row).collect()
 }
 
 fn seconds(ms: Option<i64>) -> Value {

@@ -97,7 +97,8 @@ pub(crate) fn actions(view: &ClusterView, leaving: &BTreeSet<i32>, scope: &Scope
     let electorate = ElectionContext { view, leaving };
     let mut actions = Vec::new();
     for topic in &view.deleting {
-        let may_go = &**topic != ensemble::ZNODES_TOPIC && view.broker_config.topics.delete_enable;
+        let may_go = &**topic == crate::view::LOCAL_GROUPS_TOPIC
+            || (&**topic != ensemble::ZNODES_TOPIC && view.broker_config.topics.delete_enable);
         let topic = topic.clone();
         actions.push(if may_go { Action::Delete { topic } } else { Action::RefuseDeletion { topic } });
     }

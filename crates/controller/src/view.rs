@@ -277,11 +277,13 @@ pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
 pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 /// The topic of the share coordinator.
 pub const SHARE_STATE_TOPIC: &str = "__share_group_state";
+/// The topic of a cluster link's local groups, while `__consumer_offsets` is a copy of the source's.
+pub const LOCAL_GROUPS_TOPIC: &str = "__local_group_state";
 
 /// Whether a coordinator owns the topic's records, so that clients may not produce to it.
 #[inline]
 pub fn is_coordinator_topic(name: &str) -> bool {
-    matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC | SHARE_STATE_TOPIC)
+    matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC | SHARE_STATE_TOPIC | LOCAL_GROUPS_TOPIC)
 }
 
 /// Whether a topic holds the server's own state.

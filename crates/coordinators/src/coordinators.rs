@@ -8,7 +8,7 @@ use crate::share::Persister;
 use crate::transactions::Transactions;
 use crate::transactions::api::Producer;
 use broker::{Broker, Partition, PartitionListener};
-use controller::view::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
+use controller::view::{LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use kafka_wire::ErrorCode;
 use net::Peers;
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use std::sync::Arc;
 /// The coordinators of this node. They stop when the broker shuts down.
 pub struct Coordinators {
     groups: Arc<Groups>,
+    local_groups: Arc<Groups>,
     transactions: Arc<Transactions>,
     shares: Arc<Shares>,
     producer_ids: Arc<ProducerIds>,
@@ -44,10 +45,13 @@ impl Coordinators {
             producer_ids.clone(),
         );
         let shares = Shares::new(store.clone());
-        let coordinators = Arc::new(Coordinators { groups, transactions, shares, producer_ids });
+        let local_groups = groups.beside(LOCAL_GROUPS_TOPIC);
+        let coordinators =
+            Arc::new(Coordinators { groups, local_groups, transactions, shares, producer_ids });
         broker.attach(coordinators.clone()).await;
         broker.spawn(store.run_pruning());
         broker.spawn(coordinators.groups.clone().expire_offsets());
+        broker.spawn(coordinators.local_groups.clone().expire_offsets());
         broker.spawn(coordinators.groups.clone().check_consistency());
         broker.spawn(coordinators.transactions.clone().keep_order());
         coordinators
@@ -61,6 +65,11 @@ impl Coordinators {
     /// The group coordinator.
     pub fn groups(&self) -> &Arc<Groups> {
         &self.groups
+    }
+
+    /// The coordinator of a cluster link's local groups, while `__consumer_offsets` is a copy.
+    pub fn local_groups(&self) -> &Arc<Groups> {
+        &self.local_groups
     }
 
     /// The transaction coordinator.
@@ -91,6 +100,7 @@ impl PartitionListener for Coordinators {
     fn lead(&self, partition: Arc<Partition>) {
         match &**partition.topic() {
             OFFSETS_TOPIC => self.groups.lead(partition),
+            LOCAL_GROUPS_TOPIC => self.local_groups.lead(partition),
             TRANSACTIONS_TOPIC => self.transactions.lead(partition),
             SHARE_STATE_TOPIC => self.shares.store.lead(partition),
             _ => {}
@@ -100,6 +110,7 @@ impl PartitionListener for Coordinators {
     fn resign(&self, topic: &str, index: i32) {
         match topic {
             OFFSETS_TOPIC => self.groups.resign(index),
+            LOCAL_GROUPS_TOPIC => self.local_groups.resign(index),
             TRANSACTIONS_TOPIC => self.transactions.resign(index),
             SHARE_STATE_TOPIC => self.shares.store.resign(index),
             _ => {}
@@ -108,11 +119,13 @@ impl PartitionListener for Coordinators {
 
     fn topics_deleted(&self, topics: &[Arc<str>]) {
         self.groups.topics_gone(topics);
+        self.local_groups.topics_gone(topics);
     }
 
     fn close(&self) {
         self.transactions.close();
         self.groups.close();
+        self.local_groups.close();
         self.shares.close();
     }
 }

@@ -5,9 +5,10 @@
 //! same producer is open. Invariant: every step can be repeated on any leader, and succeeds only when its records are committed.
 use crate::Coordinators;
 use crate::machine::Record;
+use crate::transactions::outputs::Outputs;
 use broker::{Broker, LinkMode, Partition};
-use controller::link::FailoverReport;
-use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use controller::link::{CopyEvidence, FailoverReport};
+use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
 use kafka_wire::ErrorCode;
 use log::BatchBuilder;
 use std::sync::Arc;
@@ -25,9 +26,36 @@ pub struct FailoverOptions {
     pub complete_until_ms: i64,
 }
 
+/// What is known about the copies on all nodes.
+#[derive(Default)]
+pub(crate) struct Copies {
+    /// `None` while some nodes are too old to provide it.
+    pub(crate) evidence: Option<CopyEvidence>,
+    /// `None` without that evidence, or if offsets are polled.
+    pub(crate) outputs: Option<Outputs>,
+}
+
 impl Coordinators {
-    /// Ends open transactions, fences transactional producers and lowers group offsets. The report can list a producer
-    /// more than once.
+    /// The start offsets and the markers since `since_ms` of the linked partitions that this node leads.
+    ///
+    /// # Errors
+    /// A partition is not ready.
+    pub async fn copy_evidence(&self, broker: &Broker, since_ms: i64) -> Result<CopyEvidence, String> {
+        let link = broker.partitions().view().link.clone().ok_or("there is no cluster link")?;
+        let mut evidence = CopyEvidence::default();
+        for (partition, _) in led_partitions(broker, true)?.iter().filter(|(it, _)| link.links(it.topic())) {
+            let starts = evidence.start_offsets.entry(partition.topic().to_string()).or_default();
+            starts.insert(partition.index(), partition.log_start_offset());
+            if !is_internal_topic(partition.topic()) {
+                let markers = self.transactions().last_markers(partition, &link, since_ms).await;
+                evidence.markers.extend(markers.map_err(|error| format!("{partition}: {error}"))?);
+            }
+        }
+        Ok(evidence)
+    }
+
+    /// Ends open transactions, fences transactional producers and corrects group offsets. `evidence` covers all linked
+    /// partitions. The report can list a producer more than once.
     ///
     /// # Errors
     /// A partition is not ready. `report` then has what was done so far, and the call can be repeated.
@@ -35,16 +63,28 @@ impl Coordinators {
         &self,
         broker: &Broker,
         options: FailoverOptions,
+        evidence: Option<CopyEvidence>,
         report: &mut FailoverReport,
     ) -> Result<(), String> {
-        let (view, led) = (broker.partitions().view(), led_partitions(broker, options)?);
+        let (view, led) = (broker.partitions().view(), led_partitions(broker, options.is_dry_run)?);
+        let mut copies = Copies { evidence, outputs: None };
+        if let (Some(evidence), Some(link)) =
+            (&copies.evidence, view.link.as_ref().filter(|it| it.copies_coordinators))
+            && let Some((offsets, _)) = led.iter().find(|(it, _)| &**it.topic() == OFFSETS_TOPIC)
+        {
+            let expiration_ms = offsets.log().config().producer_id_expiration_ms;
+            let expired_until_ms = broker.world().clock.wall_ms().saturating_sub(expiration_ms);
+            let outputs = Outputs::new(&evidence.markers, options.complete_until_ms, expired_until_ms);
+            copies.outputs = Some(self.transactions().read_outputs(link, outputs).await?);
+        }
+        let copies = Arc::new(copies);
         let is_linked = |it: &&Arc<Partition>| view.link.as_ref().is_some_and(|link| link.links(it.topic()));
         let linked: Vec<_> = led.iter().map(|(partition, _)| partition).filter(is_linked).cloned().collect();
         self.transactions().end_copied(&linked, options, report).await?;
         for (partition, _) in &led {
             let outcome = match &**partition.topic() {
                 TRANSACTIONS_TOPIC => self.transactions().fence_copied(partition, options, report).await,
-                OFFSETS_TOPIC => self.groups().lower_copied(partition, options, report).await,
+                OFFSETS_TOPIC => self.groups().correct_copied(partition, options, &copies, report).await,
                 _ => Ok(()),
             };
             outcome.map_err(|error| format!("{partition}: {error}"))?;
@@ -61,7 +101,7 @@ impl Coordinators {
 }
 
 /// The partitions that this node has to fail over, with their leader epochs.
-fn led_partitions(broker: &Broker, options: FailoverOptions) -> Result<Vec<(Arc<Partition>, i32)>, String> {
+fn led_partitions(broker: &Broker, is_dry_run: bool) -> Result<Vec<(Arc<Partition>, i32)>, String> {
     let partitions = broker.partitions();
     let (view, node_id) = (partitions.view(), partitions.peer_brokers().node_id());
     let link = view.link.as_ref().ok_or("there is no cluster link")?;
@@ -72,7 +112,7 @@ fn led_partitions(broker: &Broker, options: FailoverOptions) -> Result<Vec<(Arc<
         {
             let partition = partitions.get(&topic.name, index).filter(|it| {
                 it.check_leader(state.leader_epoch).is_ok()
-                    && (options.is_dry_run || it.link_mode() == LinkMode::FailingOver)
+                    && (is_dry_run || it.link_mode() == LinkMode::FailingOver)
             });
             let partition =
                 partition.ok_or_else(|| format!("{}-{index} has no leader that is ready", topic.name))?;

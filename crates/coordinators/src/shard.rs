@@ -205,6 +205,13 @@ impl<M: Machine> Shard<M> {
         Ok(())
     }
 
+    /// Serves requests from these entities, instead of [`Shard::run`].
+    pub(super) fn open(&self, entities: Entities<M>) {
+        let mut state = self.state.lock();
+        state.entities = entities;
+        self.phase.send_replace(Phase::Active);
+    }
+
     /// Waits until the shard is loaded, or closed.
     pub(super) async fn loaded(&self) {
         self.reached(|phase| phase != Phase::Loading).await;

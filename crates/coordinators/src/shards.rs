@@ -2,9 +2,10 @@
 //!
 //! Invariant: a key maps to the same partition as in Kafka, so data directories are interchangeable.
 use super::effects::Effects;
+use super::entities::Entities;
 use super::machine::{Context, Machine};
 use super::shard::{PendingResponse, Shard, Sweep, TaskRunner};
-use crate::internal_topics::InternalTopics;
+use crate::internal_topics::{InternalTopics, NewTopic};
 use base::{RwLock, World};
 use broker::Partition;
 use broker::Partitions;
@@ -21,6 +22,7 @@ const LOAD_WAIT: Duration = Duration::from_secs(1);
 
 /// The shards of one coordinator on this node.
 pub(crate) struct Shards<M: Machine> {
+    topic: &'static str,
     world: World,
     partitions: Arc<Partitions>,
     topics: Arc<dyn InternalTopics>,
@@ -38,7 +40,30 @@ impl<M: Machine> Shards<M> {
         task_runner: TaskRunner<M>,
     ) -> Shards<M> {
         let (led, creating) = (RwLock::new(BTreeMap::new()), tokio::sync::Mutex::new(()));
-        Shards { world, partitions, topics, task_runner, led, creating }
+        Shards { topic: M::TOPIC, world, partitions, topics, task_runner, led, creating }
+    }
+
+    /// An independent set of shards of the same kind, without any partition yet.
+    pub(crate) fn beside(&self, topic: &'static str) -> Shards<M> {
+        let Shards { world, partitions, topics, task_runner, .. } = self;
+        Shards {
+            topic,
+            ..Shards::new(world.clone(), partitions.clone(), topics.clone(), task_runner.clone())
+        }
+    }
+
+    /// The topic that stores the records.
+    pub(crate) fn topic(&self) -> &'static str {
+        self.topic
+    }
+
+    /// Like [`Shards::install`], for a partition that rejects writes. The shard is ready at once and runs no timers.
+    pub(crate) fn install_read_only(&self, partition: Arc<Partition>, entities: Entities<M>) {
+        let index = partition.index();
+        let shard = Shard::new(partition, self.world.clone(), self.task_runner.clone());
+        shard.open(entities);
+        // Requests may still be reading the previous shard, for which nothing waits.
+        self.led.write().insert(index, shard);
     }
 
     /// Installs a new shard for a partition that this node leads, replacing any previous one. [`Shard::run`] loads it.
@@ -69,7 +94,7 @@ impl<M: Machine> Shards<M> {
     /// The partition of the topic that a key belongs to.
     pub(crate) fn partition_of(&self, key: &str) -> i32 {
         let view = self.partitions.view();
-        let count = match view.topic(M::TOPIC) {
+        let count = match view.topic(self.topic) {
             Some(topic) => topic.partitions.len() as i32,
             None => M::topic(&view.broker_config).new.partitions,
         };
@@ -153,13 +178,13 @@ impl<M: Machine> Shards<M> {
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE` while there is none.
     pub(crate) async fn find(&self, key: &str) -> Result<i32, ErrorCode> {
-        if self.partitions.view().topic(M::TOPIC).is_none() {
+        if self.partitions.view().topic(self.topic).is_none() {
             self.check_lease()?;
             self.create_topic().await?;
         }
         let index = self.partition_of(key);
         let leader = self.leader_of(index)?;
-        if !self.partitions.may_name_leader(M::TOPIC, index, leader) {
+        if !self.partitions.may_name_leader(self.topic, index, leader) {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
         if let Ok(shard) = self.shard(index) {
@@ -175,7 +200,7 @@ impl<M: Machine> Shards<M> {
     /// `COORDINATOR_NOT_AVAILABLE` while there is none.
     pub(crate) fn leader_of(&self, index: i32) -> Result<i32, ErrorCode> {
         let view = self.partitions.view();
-        let leader = view.partition(M::TOPIC, index).map(|partition| partition.leader);
+        let leader = view.partition(self.topic, index).map(|partition| partition.leader);
         leader.filter(|leader| *leader >= 0).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)
     }
 
@@ -183,16 +208,18 @@ impl<M: Machine> Shards<M> {
     async fn create_topic(&self) -> Result<(), ErrorCode> {
         let _one_at_a_time = self.creating.lock().await;
         let view = self.partitions.view();
-        if view.topic(M::TOPIC).is_some() {
+        if view.topic(self.topic).is_some() {
             return Ok(());
         }
-        if let Err(error) = self.topics.create(M::topic(&view.broker_config).new).await {
-            tracing::warn!(topic = M::TOPIC, error, "a coordinator's topic cannot be created");
+        if let Err(error) =
+            self.topics.create(NewTopic { name: self.topic, ..M::topic(&view.broker_config).new }).await
+        {
+            tracing::warn!(topic = self.topic, error, "a coordinator's topic cannot be created");
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
         let mut applied = self.partitions.applied();
         let led = applied.wait_for(|view| {
-            let topic = view.topic(M::TOPIC);
+            let topic = view.topic(self.topic);
             topic.is_some_and(|topic| topic.partitions.iter().all(|partition| partition.leader >= 0))
         });
         match tokio::time::timeout(TOPIC_CREATION_TIMEOUT, led).await {

@@ -4,6 +4,7 @@
 //! - `transition` decides each change of state, and `driver` performs its actions. That uses `check` before a start and `direct`
 //!   before a promotion. `advice` names the commands that lead out of each state.
 //! - `data` copies records, `sync` copies metadata, and `tree` copies znodes.
+//! - `groups` collects the evidence about offsets for a failover, and `local_groups` moves this cluster's own groups.
 //! - `schemas` forwards changes of the schema registry, and `compaction` limits the followers' compaction during a write-back.
 mod advice;
 pub mod check;
@@ -13,6 +14,8 @@ pub mod data;
 pub mod direct;
 mod driver;
 pub mod error_code;
+mod groups;
+mod local_groups;
 mod problems;
 pub mod schemas;
 mod service;

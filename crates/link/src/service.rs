@@ -183,10 +183,11 @@ impl LinkRuntime {
                 self.context.source(&record).kafka().cluster_with(&[]).await?;
                 encode(&())
             }
+            NodeRequest::Groups(request) => super::groups::serve(&self.context, &link, request).await?,
             NodeRequest::PrepareDemotion => encode(&self.data()?.prepare_demotion().await?),
             NodeRequest::FailOver { is_dry_run, lag_ms } => {
                 let epochs = leader_epoch_sum(&views.borrow());
-                encode(&(epochs, self.data()?.fail_over(is_dry_run, lag_ms).await?))
+                encode(&(epochs, self.data()?.fail_over(&self.context, is_dry_run, lag_ms).await?))
             }
             NodeRequest::Confirm => {
                 self.front_end.confirm(&link).await;

@@ -10,7 +10,7 @@ use base::reserve::Priority;
 use controller::link::LinkState;
 use controller::view::{ClusterView, OFFSETS_TOPIC, is_coordinator_topic};
 use log::{Batch, LogError};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 /// How a cluster link affects a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,6 +56,15 @@ pub struct MirrorPosition {
     pub leader_epoch: i32,
     /// The log end offset.
     pub end_offset: i64,
+}
+
+/// The fetches of consumers beyond the end of a mirror. 0 stands for none.
+#[derive(Default)]
+pub(super) struct BeyondEnd {
+    /// The highest offset that has yet to be compared with the source's end offset.
+    awaited: AtomicI64,
+    /// An offset that the source lacks too.
+    absent: AtomicI64,
 }
 
 /// Why a mirror was not changed.
@@ -133,6 +142,29 @@ impl Partition {
             None if request.fetch_offset == end => (request.last_fetched_epoch, end),
             None => (-1, -1),
         }
+    }
+
+    /// Notes that a consumer waits for an offset beyond the end of a mirror, unless the source is known to lack it too.
+    #[cold]
+    pub(super) fn await_copy(&self, offset: i64) -> Result<(), ErrorCode> {
+        let absent = &self.beyond_end.absent;
+        if absent.compare_exchange(offset, 0, Ordering::AcqRel, Ordering::Acquire).is_ok() {
+            base::mark!("broker.fetch_beyond_source_end");
+            return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
+        }
+        self.beyond_end.awaited.fetch_max(offset, Ordering::AcqRel);
+        Ok(())
+    }
+
+    /// The highest offset beyond the end of a mirror that a consumer has requested since the last call, or 0.
+    pub fn take_awaited_offset(&self) -> i64 {
+        self.beyond_end.awaited.swap(0, Ordering::AcqRel)
+    }
+
+    /// Lets the next fetch at `awaited` fail if the source lacks that offset. The source's end offset must have been requested
+    /// after [`Partition::take_awaited_offset`] returned it.
+    pub fn check_awaited_offset(&self, awaited: i64, source_end: i64) {
+        self.beyond_end.absent.store(if awaited > source_end { awaited } else { 0 }, Ordering::Release);
     }
 
     /// OffsetForLeaderEpoch in a mirror. A consumer that comes from the source can be ahead of the copy and must not conclude
@@ -261,8 +293,16 @@ impl Partition {
     pub(crate) fn compaction_limit(&self) -> i64 {
         match self.link_mode() {
             LinkMode::FailingOver => 0,
+            LinkMode::Mirror if self.keeps_earlier_commits() => 0,
             LinkMode::WriteBack => self.retention_limit(),
             _ => i64::MAX,
         }
+    }
+
+    /// Whether this is a copy of `__consumer_offsets` from which a failover would have to restore the offsets of a held topic.
+    fn keeps_earlier_commits(&self) -> bool {
+        &*self.topic == OFFSETS_TOPIC
+            && !self.log.is_disk_full()
+            && self.view().link.as_ref().is_some_and(|link| link.holds_any())
     }
 }

@@ -75,6 +75,7 @@ pub struct Partition {
     subscriptions: confirmation::Subscriptions,
     /// Until when it counts as full because a write found no space.
     out_of_space_until_ms: AtomicU64,
+    beyond_end: linked::BeyondEnd,
     /// The offset below which a cluster link has written the records back to its source.
     written_back: AtomicI64,
     tier: OnceLock<Arc<Tier>>,
@@ -127,6 +128,7 @@ impl Partition {
             integrity: Integrity::default(),
             subscriptions: Default::default(),
             out_of_space_until_ms: AtomicU64::new(0),
+            beyond_end: linked::BeyondEnd::default(),
             written_back: AtomicI64::new(0),
             tier: OnceLock::new(),
             traffic: Traffic::default(),

@@ -267,7 +267,7 @@ impl Partition {
         if request.fetch_offset > log_end {
             if !leadership.terms.link.is_writable() && matches!(reader, Reader::Consumer { .. }) {
                 // The consumer may have read these records at the source, so it waits for the copy.
-                return Ok((read, log_end));
+                return self.await_copy(request.fetch_offset).map(|()| (read, log_end));
             }
             if !leads {
                 // The leader may have this offset, so a follower cannot declare it out of range.

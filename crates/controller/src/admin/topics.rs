@@ -148,7 +148,7 @@ impl Controller {
             || id.map_or_else(|| AdminError::UnknownTopic(name.to_owned()), AdminError::UnknownTopicId);
         let topic = view.topic(name).filter(|topic| id.is_none_or(|id| id == topic.id));
         let topic = topic.ok_or_else(unknown)?;
-        if !view.broker_config.topics.delete_enable {
+        if !view.broker_config.topics.delete_enable && name != crate::view::LOCAL_GROUPS_TOPIC {
             return Err(AdminError::TopicDeletionDisabled);
         }
         if name == ensemble::ZNODES_TOPIC {

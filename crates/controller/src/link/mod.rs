@@ -1,17 +1,19 @@
 //! The metadata of a cluster link, through which this cluster copies another one, its source.
 //!
 //! - `record` has the states and the payloads of the znodes, `view` reads them and `writes` changes them.
-//! - `request` and `status` have the JSON messages between the CLI, the link's driver and the nodes.
+//! - `request`, `status` and `groups` have the JSON messages between the CLI, the link's driver and the nodes.
 //!
 //! The crate `link` runs the link. Invariant: in every state at most one of the two clusters orders the writes that this
 //! cluster acknowledges.
 mod copied;
+mod groups;
 mod record;
 mod request;
 mod status;
 mod view;
 mod writes;
 
+pub use groups::*;
 pub use record::*;
 pub use request::*;
 pub use status::*;

@@ -121,6 +121,9 @@ pub struct LinkRecord {
     pub throttle_bytes_per_second: Option<u64>,
     /// Whether `__consumer_offsets` and `__transaction_state` are copied. Otherwise group offsets are polled.
     pub copies_coordinators: bool,
+    /// A regular expression that matches the whole ID of each group that belongs to this cluster and not to the source.
+    #[serde(default)]
+    pub local_groups: Option<String>,
     /// Whether the source's znodes are copied.
     pub follows_tree: bool,
     /// Whether an operator has allowed local data that diverges from the source to be set aside.
@@ -180,6 +183,11 @@ pub enum SourceFence {
     MessageSize,
 }
 
+/// The stored reason for a hold after which the source's topic of that name has other records.
+pub const HOLD_RECREATED: &str = "the source has recreated the topic";
+/// The stored reason for the hold of a topic that was never a copy.
+pub const HOLD_CONFLICT: &str = "this cluster has a different topic with the same name";
+
 /// `/cluster/link/topics/T`: a topic that is copied from the source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -190,6 +198,8 @@ pub struct LinkedTopic {
     pub local_id: Option<String>,
     /// Why the topic is kept unchanged until an operator releases it.
     pub hold: Option<String>,
+    /// When the hold began, in milliseconds since the Unix epoch, if that is known.
+    pub held_ms: Option<i64>,
     /// Whether diverging records may be set aside. It is set by a release, a fail-back or a demotion, and cleared when all
     /// partitions follow the source again.
     pub is_released: bool,

@@ -83,6 +83,8 @@ pub struct StartOptions {
     pub delete_delay_ms: Option<u64>,
     /// Polls group offsets even if the coordinators' topics are readable.
     pub poll_offsets: bool,
+    /// A regular expression for the groups that belong to this cluster.
+    pub local_groups: Option<String>,
     /// Copies no znodes from a Zoolog source.
     pub no_tree: bool,
     /// Allows local data that diverges from the source to be set aside.
@@ -164,6 +166,8 @@ pub enum NodeRequest {
     PrepareDemotion,
     /// The response has the topic ID, the index and the written-back offset of each compacted partition that the node leads.
     WrittenBack,
+    /// A request about group offsets.
+    Groups(super::GroupsRequest),
 }
 
 /// The host and port under which the link's client of its own cluster reaches a node.

@@ -140,6 +140,8 @@ pub struct FailoverReport {
     pub transactions: Vec<ResolvedTransaction>,
     /// The group offsets that exceeded the copy.
     pub lowered_offsets: Vec<LoweredOffset>,
+    /// The other group offsets with which a group would skip records or lose output.
+    pub group_offsets: Vec<super::GroupOffset>,
     /// The number of transactional IDs whose producers are fenced.
     pub fenced_producers: u64,
     /// The copy of the znodes.

@@ -25,6 +25,8 @@ pub struct LinkView {
     pub topics: SharedMap<Arc<str>, Arc<LinkedTopic>>,
     /// The compiled topic filter.
     pub pattern: Option<JavaPattern>,
+    /// The compiled expression for local groups.
+    pub local_group_pattern: Option<JavaPattern>,
 }
 
 impl std::ops::Deref for LinkView {
@@ -41,12 +43,33 @@ impl LinkRecord {
         let compiled = self.topic_filter.as_deref().map(JavaPattern::new).transpose();
         compiled.map_err(|reason| format!("--topics is not a valid regular expression: {reason}"))
     }
+
+    /// Compiles the expression for local groups, if there is one.
+    pub fn group_pattern(&self) -> Result<Option<JavaPattern>, String> {
+        let compiled = self.local_groups.as_deref().map(JavaPattern::new).transpose();
+        compiled.map_err(|reason| format!("--local-groups is not a valid regular expression: {reason}"))
+    }
 }
 
 impl LinkView {
     /// Whether the topic filter selects a name. An invalid filter selects none.
     pub fn matches(&self, topic: &str) -> bool {
         self.pattern.as_ref().map_or(self.topic_filter.is_none(), |pattern| pattern.matches(topic))
+    }
+
+    /// Whether a group belongs to this cluster, and is independent of the source's group with the same ID.
+    pub fn is_local_group(&self, group_id: &str) -> bool {
+        self.local_group_pattern.as_ref().is_some_and(|pattern| pattern.matches(group_id))
+    }
+
+    /// Whether the topic waits for an operator, because the source's topic of this name is missing or is another one.
+    pub fn holds(&self, topic: &str) -> bool {
+        self.topics.get(topic).is_some_and(|it| it.hold.is_some())
+    }
+
+    /// Whether any topic is held. The cost is linear in the number of topics.
+    pub fn holds_any(&self) -> bool {
+        self.topics.values().any(|it| it.hold.is_some())
     }
 
     /// Whether the topic is linked.
@@ -123,6 +146,7 @@ async fn read_link(
         Err(error) => tracing::warn!(%error, "ignoring the data of the cluster link until it is corrected"),
     }
     link.pattern = link.topic_pattern().unwrap_or_default();
+    link.local_group_pattern = link.group_pattern().unwrap_or_default();
     Ok(Some(LinkView { id: stat.czxid.0, generation: stat.mzxid.0, znode_version: stat.version, ..link }))
 }
 

@@ -51,6 +51,17 @@ impl Groups {
         Arc::new(Groups { world, partitions, shards, share_store, beyond_log_end: Counter::default() })
     }
 
+    /// A coordinator of other groups, whose records are in `topic`.
+    pub(crate) fn beside(&self, topic: &'static str) -> Arc<Groups> {
+        Arc::new(Groups {
+            world: self.world.clone(),
+            partitions: self.partitions.clone(),
+            shards: self.shards.beside(topic),
+            share_store: self.share_store.clone(),
+            beyond_log_end: Counter::default(),
+        })
+    }
+
     /// This node leads a partition of `__consumer_offsets`: its groups are loaded in the background.
     pub(crate) fn lead(&self, partition: Arc<Partition>) {
         base::spawn(self.install(partition).run());
@@ -69,7 +80,8 @@ impl Groups {
             );
         });
         shard.sweep(&forget);
-        if shard.partition().view().link.as_ref().is_some_and(|link| link.demotions > 0) {
+        let was_demoted = shard.partition().view().link.as_ref().is_some_and(|link| link.demotions > 0);
+        if was_demoted && self.shards.topic() == OFFSETS_TOPIC {
             shard.sweep(&(Arc::new(Entry::forget_source_epochs) as Sweep<Entry>));
         }
         shard
@@ -250,7 +262,8 @@ impl Groups {
         group_ids.iter().map(|id| self.describe_one(id)).collect()
     }
 
-    fn describe_one(&self, group_id: &Arc<str>) -> DescribedGroup {
+    /// One group of DescribeGroups.
+    pub fn describe_one(&self, group_id: &Arc<str>) -> DescribedGroup {
         let described = self.shards.step(group_id, |entry, _, _| {
             entry.check_exists(ErrorCode::GROUP_ID_NOT_FOUND)?;
             entry.kind.describe()

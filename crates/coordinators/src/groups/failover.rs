@@ -1,69 +1,215 @@
 //! Adapts the group offsets that a cluster link has copied to the logs of this cluster.
 use super::coordinator::Groups;
 use super::entry::Entry;
+use super::history::{Conclusion, History, Pipelines, SafeOffset};
+use super::kind::Kind;
 use super::records::{GroupRecord, OffsetValue};
 use crate::effects::Effects;
 use crate::epoch_ends::epoch_ends;
-use crate::failover::{FailoverOptions, append_record};
-use crate::machine::Context;
+use crate::failover::{Copies, FailoverOptions, append_record, check_failing_over};
+use crate::machine::{Context, Machine as _, Record as _};
+use crate::scan::scan_from;
 use crate::shard::read_entities;
+use crate::share::PartitionId;
+use crate::transactions::outputs::Sequence;
 use broker::{EpochEndRequest, Partition};
-use controller::link::{FailoverReport, LoweredOffset};
+use controller::link::{FailoverReport, GroupOffset, LoweredOffset, OffsetReason};
 use controller::view::ClusterView;
+use kafka_wire::ErrorCode;
+use log::LogEntry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 type PartitionName = (Arc<str>, i32);
 
+/// Reads a partition of `__consumer_offsets`. Also returns whether it has records of share groups. Blocks on the disk.
+pub(super) fn read_history(
+    partition: &Partition,
+    pipelines: Pipelines<'_>,
+) -> Result<(Vec<Conclusion>, bool), String> {
+    let (view, log) = (partition.view(), partition.log());
+    let link = view.link.as_ref().ok_or("there is no cluster link")?;
+    let (mut history, mut next) = (History::new(link, pipelines), 0);
+    scan_from(log, log.log_start_offset(), Entry::topic(&view.broker_config).load_bytes, |header, entry| {
+        let (LogEntry::Marker { offset, .. }
+        | LogEntry::Record { record: log::RecordView { offset, .. }, .. }) = entry;
+        history.is_compacted |= offset != std::mem::replace(&mut next, offset + 1);
+        match entry {
+            LogEntry::Marker { producer_id, commits, .. } => {
+                let is_copied = header.partition_leader_epoch < link.leader_epoch_floor;
+                let sequence = Sequence { epoch: header.producer_epoch, time_ms: header.max_timestamp };
+                history.marker(producer_id, commits, is_copied.then_some(sequence));
+            }
+            // The coordinator skips unreadable records too, and logs them.
+            LogEntry::Record { record, producer_id } => {
+                if let Some(Ok(Some(decoded))) = record.key.map(|key| GroupRecord::decode(key, record.value))
+                {
+                    history.record(decoded, offset, header.max_timestamp, producer_id);
+                }
+            }
+        }
+    })?;
+    let has_share_groups = history.has_share_groups;
+    Ok((history.finish(), has_share_groups))
+}
+
+/// A commit with another offset. The leader epoch of that offset is unknown.
+pub(super) fn moved(current: Option<OffsetValue>, offset: i64, now_ms: i64) -> OffsetValue {
+    let metadata = current.as_ref().map(|it| it.metadata.clone()).unwrap_or_default();
+    let (committed_at, expires_at) = current.map_or((now_ms, None), |it| (it.committed_at, it.expires_at));
+    OffsetValue { offset, leader_epoch: -1, metadata, committed_at, expires_at }
+}
+
+impl Copies {
+    fn pipelines(&self, is_polled: bool, options: FailoverOptions) -> Pipelines<'_> {
+        let has_transactions = self.evidence.as_ref().is_some_and(|it| !it.markers.is_empty());
+        match &self.outputs {
+            Some(outputs) => Pipelines::Copied(outputs),
+            None if is_polled && has_transactions => Pipelines::PolledSince(options.complete_until_ms),
+            None => Pipelines::Ignored,
+        }
+    }
+
+    fn start_offset(&self, topic: &str, partition: i32) -> i64 {
+        self.evidence
+            .as_ref()
+            .and_then(|it| it.start_offsets.get(topic)?.get(&partition).copied())
+            .unwrap_or(0)
+    }
+}
+
 impl Groups {
-    /// Lowers the offsets in a partition of `__consumer_offsets` that exceed the copy, because their groups would skip the
-    /// next records. A partition that was never copied counts as empty.
-    pub(crate) async fn lower_copied(
+    /// Corrects the offsets in a partition of `__consumer_offsets` with which groups would skip records or lose output. A
+    /// partition that was never copied counts as empty.
+    pub(crate) async fn correct_copied(
         &self,
         partition: &Arc<Partition>,
         options: FailoverOptions,
+        copies: &Arc<Copies>,
         report: &mut FailoverReport,
     ) -> Result<(), String> {
-        let (view, groups) = (self.partitions.view(), read_entities::<Entry>(&self.world, partition).await?);
-        let is_linked = |topic: &str| view.link.as_ref().is_some_and(|link| link.links(topic));
-        let mut commits = BTreeMap::new();
-        for group in groups.iter() {
-            for (topic, index, value) in group.offsets.iter().filter(|(topic, ..)| is_linked(topic)) {
-                commits.insert((group.id.clone(), (topic.clone(), index)), value.clone());
-            }
-        }
-        drop(groups);
-        let names = commits.keys().map(|(_, name)| name.clone()).collect();
+        let view = self.partitions.view();
+        let is_polled = view.link.as_ref().is_some_and(|link| !link.copies_coordinators);
+        let (read, evidence) = (partition.clone(), copies.clone());
+        let history =
+            self.world.workers.blocking(move || read_history(&read, evidence.pipelines(is_polled, options)));
+        let (conclusions, has_share_groups) = history.await.map_err(|error| error.to_string())??;
+        let names = conclusions.iter().map(|Conclusion { key, .. }| (key.1.clone(), key.2)).collect();
         let ends = self.copied_ends(&view, names, options).await?;
-        for ((group_id, name), value) in commits {
-            let (from, to) = (value.offset, ends.get(&name).copied().unwrap_or(0));
-            if from <= to {
-                continue;
-            }
-            let (topic, index) = name;
-            let lowered = LoweredOffset {
+        for Conclusion { key: (group_id, topic, index), current, applied, doubted } in conclusions {
+            let (end, from) = (
+                ends.get(&(topic.clone(), index)).copied().unwrap_or(0),
+                current.as_ref().map(|it| it.offset),
+            );
+            // Below the log start offset, a consumer would reset its position, by default to the end.
+            let start = copies.start_offset(&topic, index);
+            let target = |safe: &SafeOffset| safe.offset.unwrap_or(start).max(start).min(end);
+            let Some(to) = applied.as_ref().map(target).or(from.map(|from| from.min(end))) else { continue };
+            let named = |safe: SafeOffset, is_applied| GroupOffset {
                 group: group_id.to_string(),
                 topic: topic.to_string(),
                 partition: index,
-                from,
-                to,
+                from: if is_applied { from } else { Some(to) },
+                to: target(&safe),
+                reason: safe.reason,
+                is_applied,
+                missing_output: safe.missing_output,
             };
+            report.group_offsets.extend(doubted.filter(|it| target(it) < to).map(|it| named(it, false)));
+            if from == Some(to) {
+                continue;
+            }
+            report.group_offsets.extend(applied.map(|it| named(it, true)));
+            if let Some(from) = from.filter(|from| *from > end && to == end) {
+                let (group, topic) = (group_id.to_string(), topic.to_string());
+                report.lowered_offsets.push(LoweredOffset { group, topic, partition: index, from, to });
+            }
             if !options.is_dry_run {
-                let value = Some(OffsetValue { offset: to, leader_epoch: -1, ..value });
-                let record = GroupRecord::Offset { group_id, topic, partition: index, value };
-                append_record(partition, &record, self.world.clock.wall_ms())?;
+                base::mark!("coordinators.failover_changed_offset");
+                let now_ms = self.world.clock.wall_ms();
                 tracing::warn!(
-                    group = lowered.group,
-                    topic = lowered.topic,
+                    group = &*group_id,
+                    topic = &*topic,
                     partition = index,
                     from,
                     to,
-                    "the failover lowered a committed offset"
+                    "the failover changes a committed offset"
                 );
+                let value = Some(moved(current, to, now_ms));
+                append_record(
+                    partition,
+                    &GroupRecord::Offset { group_id, topic, partition: index, value },
+                    now_ms,
+                )?;
             }
-            report.lowered_offsets.push(lowered);
+        }
+        match has_share_groups {
+            true => self.start_share_groups(partition, options, copies, report).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Lets share groups read from the beginning those partitions for which no start offset was polled. They would otherwise
+    /// begin at the end.
+    async fn start_share_groups(
+        &self,
+        partition: &Arc<Partition>,
+        options: FailoverOptions,
+        copies: &Copies,
+        report: &mut FailoverReport,
+    ) -> Result<(), String> {
+        let (view, entities) =
+            (self.partitions.view(), read_entities::<Entry>(&self.world, partition).await?);
+        let mut groups = BTreeMap::new();
+        for entry in entities.iter() {
+            if let Kind::Share(group) = &entry.kind {
+                groups.insert(entry.id.clone(), group.partitions());
+            }
+        }
+        drop(entities);
+        let linked = |(id, index): &PartitionId| {
+            let topic = view.topic_by_id(*id).filter(|it| it.partition(*index).is_some())?;
+            view.link.as_ref()?.links(&topic.name).then(|| topic.name.to_string())
+        };
+        for (group, mut partitions) in groups {
+            let failed =
+                |error: ErrorCode| format!("the state of the share group {group} is unavailable: {error}");
+            partitions.retain(|id| linked(id).is_some());
+            let mut starts = BTreeMap::new();
+            for (id, offset) in self.share_store.offsets(&group, partitions).await {
+                if let (..0, Some(topic)) = (offset.map_err(failed)?.start, linked(&id)) {
+                    let to = copies.start_offset(&topic, id.1);
+                    starts.insert(id, to);
+                    report.group_offsets.push(GroupOffset {
+                        group: group.to_string(),
+                        topic,
+                        partition: id.1,
+                        from: None,
+                        to,
+                        reason: OffsetReason::ShareGroup,
+                        is_applied: true,
+                        missing_output: Vec::new(),
+                    });
+                }
+            }
+            if !options.is_dry_run && !starts.is_empty() {
+                check_failing_over(partition)?;
+                self.copy_share_offsets(&group, starts).await.map_err(failed)?;
+            }
         }
         Ok(())
+    }
+
+    /// Sets the start offsets of a share group of a cluster link's source, but not beyond the end of the copy.
+    ///
+    /// # Errors
+    /// A partition or its share coordinator is unavailable.
+    pub async fn copy_share_offsets(
+        &self,
+        group: &Arc<str>,
+        starts: BTreeMap<PartitionId, i64>,
+    ) -> Result<(), ErrorCode> {
+        self.share_store.set_starts(group, starts).await
     }
 
     /// The end offsets of those of the partitions that exist.

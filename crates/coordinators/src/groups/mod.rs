@@ -3,16 +3,19 @@
 //! `coordinator` receives the requests. `entry` is the state machine of one group ID, with its `offsets` and
 //! its members; each `kind` of group has a directory. `members` dispatches the classic protocol, and
 //! `heartbeats` the consumer and streams protocols, which share `modern`. `consistency` checks offsets and
-//! share state against other logs.
+//! share state against other logs. `copied`, `local`, `failover` and `history` serve cluster links.
 pub mod api;
 mod classic;
 mod consistency;
 mod consumer;
 mod coordinator;
+mod copied;
 mod entry;
 mod failover;
 mod heartbeats;
+mod history;
 mod kind;
+mod local;
 mod members;
 mod modern;
 mod offsets;
@@ -26,5 +29,6 @@ mod transactional_offsets;
 pub use classic::Protocol;
 pub use consumer::matching_topics;
 pub use coordinator::{Groups, OFFSETS_TOPIC};
+pub use copied::CopiedGroups;
 pub use modern::{Client, Refusal};
 pub use streams::{StreamsReply, topics as topology_topics};

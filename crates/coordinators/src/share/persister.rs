@@ -7,7 +7,7 @@ use super::PartitionId;
 use super::calls::{self, Outcome};
 use super::progress::NO_START;
 use super::records::ShareKey;
-use super::state::{STATE_TOPIC, ShareState, StateOperation, StateResult};
+use super::state::{ANY_EPOCH, STATE_TOPIC, ShareState, StateOperation, StateResult};
 use crate::Brokers;
 use crate::internal_topics::InternalTopics;
 use crate::shard::{Sweep, TaskRunner};
@@ -260,6 +260,30 @@ impl Persister {
             (partition, offset)
         });
         offsets.collect_btree()
+    }
+
+    /// Resets the states whose start offsets differ from these, which are lowered to the high watermarks first.
+    pub(crate) async fn set_starts(
+        self: &Arc<Self>,
+        group: &Arc<str>,
+        starts: BTreeMap<PartitionId, i64>,
+    ) -> Result<(), ErrorCode> {
+        let ends = self.log_ends(starts.keys().copied().collect()).await;
+        let mut outcome =
+            if ends.len() < starts.len() { Err(ErrorCode::LEADER_NOT_AVAILABLE) } else { Ok(()) };
+        let known = self.carry(group, ends.keys().map(|id| (*id, StateOperation::Summarize)).collect()).await;
+        let mut orders = Vec::new();
+        for (id, start) in starts.into_iter().filter_map(|(id, start)| Some((id, start.min(*ends.get(&id)?))))
+        {
+            // After a fail-back, the records that this cluster had marked as done may have been replaced.
+            if !matches!(known.get(&id), Some(Ok(it)) if it.progress.start == start && it.done_count <= 0) {
+                orders.push((id, StateOperation::Initialize { state_epoch: ANY_EPOCH, start }));
+            }
+        }
+        for written in self.carry(group, orders).await.into_values() {
+            outcome = outcome.and(written.map(drop));
+        }
+        outcome
     }
 
     /// The high watermarks of the partitions whose leaders respond.

@@ -2,12 +2,14 @@
 //!
 //! `coordinator` receives the requests, and `transaction` is the state machine of one transactional ID.
 //! `markers` sends a decision to the partitions. `admission` verifies a transaction's first batch in a
-//! partition. `hanging` ends transactions on which a partition and the coordinator disagree.
+//! partition. `hanging` ends transactions on which a partition and the coordinator disagree. `outputs` finds those
+//! that a cluster link has copied only in part.
 mod admission;
 pub mod api;
 mod coordinator;
 mod hanging;
 mod markers;
+pub(crate) mod outputs;
 mod record;
 #[cfg(test)]
 mod tests;

@@ -16,11 +16,12 @@ mod write_back;
 
 pub(super) use replica::CONFIRMED_MS;
 
+use crate::LinkContext;
 use base::{Counter, Mutex};
 use broker::{Broker, Throttle};
 use client::kafka::SourceCluster;
 use controller::ClusterView;
-use controller::link::{FailoverReport, LinkView, NodeStatus, ResolvedTransaction};
+use controller::link::{FailoverReport, GroupOffset, LinkView, NodeStatus, ResolvedTransaction};
 use coordinators::{Coordinators, FailoverOptions};
 use replica::Replicas;
 use std::collections::BTreeMap;
@@ -96,17 +97,31 @@ impl DataLink {
     ///
     /// # Errors
     /// A partition is not ready. The call can be repeated.
-    pub async fn fail_over(&self, is_dry_run: bool, lag_ms: i64) -> Result<FailoverReport, String> {
+    pub async fn fail_over(
+        &self,
+        context: &LinkContext,
+        is_dry_run: bool,
+        lag_ms: i64,
+    ) -> Result<FailoverReport, String> {
         let measured_ms = match self.link() {
             Some(link) if !is_dry_run => link.state_since_ms,
             _ => self.broker.world().clock.wall_ms(),
         };
         let complete_until_ms = measured_ms.saturating_sub(lag_ms).saturating_sub(TORN_MARGIN_MS);
+        let link = self.link().ok_or("there is no cluster link")?;
+        // A marker can be older than its decision by the difference between the clocks of two brokers.
+        let evidence =
+            crate::groups::evidence(context, &link, complete_until_ms.saturating_sub(TORN_MARGIN_MS)).await?;
         let (mut done, mut predicted) = (self.failover.lock().await, FailoverReport::default());
         let report = if is_dry_run { &mut predicted } else { &mut *done };
         report.fenced_producers = 0;
+        if evidence.is_none() {
+            report.warnings.push(
+                "below cluster level 5, offsets are not compared with the output of transactions".to_owned(),
+            );
+        }
         let options = FailoverOptions { is_dry_run, complete_until_ms };
-        let outcome = self.coordinators.fail_over(&self.broker, options, report).await;
+        let outcome = self.coordinators.fail_over(&self.broker, options, evidence, report).await;
         merge_reports(report, FailoverReport::default());
         outcome?;
         if !is_dry_run {
@@ -147,6 +162,12 @@ pub fn merge_reports(report: &mut FailoverReport, other: FailoverReport) {
         .lowered_offsets
         .sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));
     report.lowered_offsets.dedup();
+    report.group_offsets.extend(other.group_offsets);
+    report.group_offsets.sort_by_cached_key(GroupOffset::key);
+    report.group_offsets.dedup_by_key(|it| it.key());
+    report.warnings.extend(other.warnings);
+    report.warnings.sort();
+    report.warnings.dedup();
     let mut by_producer: BTreeMap<i64, ResolvedTransaction> = BTreeMap::new();
     for next in report.transactions.drain(..).chain(other.transactions) {
         let merged = by_producer.entry(next.producer_id).or_insert_with(|| next.clone());

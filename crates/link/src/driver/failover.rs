@@ -208,6 +208,7 @@ fn merged(mut report: FailoverReport, later: FailoverReport) -> FailoverReport {
     add_new(&mut report.lowered_offsets, later.lowered_offsets, |it| {
         (it.group.clone(), it.topic.clone(), it.partition)
     });
+    add_new(&mut report.group_offsets, later.group_offsets, |it| it.key());
     add_new(&mut report.warnings, later.warnings, String::clone);
     report.fenced_producers = report.fenced_producers.max(later.fenced_producers);
     report
@@ -228,6 +229,7 @@ fn shortened(mut report: FailoverReport) -> FailoverReport {
         report.incomplete_partitions.truncate(report.incomplete_partitions.len() / 2);
         report.transactions.truncate(report.transactions.len() / 2);
         report.lowered_offsets.truncate(report.lowered_offsets.len() / 2);
+        report.group_offsets.truncate(report.group_offsets.len() / 2);
         report.warnings = vec!["this report is shortened; see the controller's log".to_owned()];
         report.tree = None;
     }

@@ -19,7 +19,7 @@ async fn for_each<T, F: Future<Output = Result<(), Error>>>(
     stream::iter(items).map(work).buffer_unordered(CONCURRENCY).try_collect().await
 }
 
-/// A local group's offsets in linked topics.
+/// A group's offsets in linked topics, unless the group stays in this cluster.
 async fn linked_offsets(
     local: &Kafka,
     link: &LinkView,
@@ -29,7 +29,7 @@ async fn linked_offsets(
         .committed(group)
         .await
         .or_else(|it| if it.is_missing() { Ok(BTreeMap::new()) } else { Err(it) })?;
-    offsets.retain(|(topic, _), _| link.links(topic));
+    offsets.retain(|(topic, _), _| link.links(topic) && !link.is_local_group(group));
     Ok(offsets)
 }
 

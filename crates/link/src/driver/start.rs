@@ -39,10 +39,12 @@ impl LinkRuntime {
             delete_delay_ms: options.delete_delay_ms.unwrap_or(DELETE_DELAY_DEFAULT_MS),
             command_config: options.command_config.clone(),
             topic_filter: options.topic_filter.clone(),
+            local_groups: options.local_groups.clone(),
             throttle_bytes_per_second: options.throttle_bytes_per_second,
             is_failback: options.failback,
             ..LinkRecord::default()
         };
+        crate::local_groups::check(&self.context, &record)?;
         let pool = self.context.source(&record);
         let source = pool.kafka().with_timeout(SOURCE_TIMEOUT);
         let cluster =
@@ -260,6 +262,7 @@ fn is_repetition(link: &LinkRecord, options: &StartOptions) -> bool {
         && link.source == options.source
         && link.command_config == options.command_config
         && link.topic_filter == options.topic_filter
+        && link.local_groups == options.local_groups
         && link.throttle_bytes_per_second == options.throttle_bytes_per_second
         && options.delete_delay_ms.is_none_or(|delay| delay == link.delete_delay_ms)
         && link.is_failback == options.failback

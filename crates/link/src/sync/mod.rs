@@ -99,9 +99,7 @@ impl MetadataSync {
         let round = Round { link: &link, ..round };
         let outcome = self.configs.copy(&round, &mut report).await;
         report.add("topic configuration", outcome);
-        if !link.copies_coordinators {
-            round.copy_offsets(&metadata, &mut report).await;
-        }
+        round.copy_offsets(&metadata, &mut report).await;
         // A link starts although single resources fail. Its next round reports them.
         if !report.errors.is_empty() && link.state != LinkState::Starting {
             return Err(examples(report.errors));

@@ -1,50 +1,155 @@
-//! Polls the source's committed offsets and commits them to this cluster's coordinators, if the coordinators' topics are not copied.
+//! Polls the start offsets of the source's share groups, and its committed offsets if the coordinators' topics are not copied.
 //!
-//! Record offsets are equal on both sides, so nothing is translated. An offset can exceed the end of the copy; a failover lowers it.
-//! Each round costs one request to the source per broker and one per group.
+//! Record offsets are equal on both sides, so nothing is translated. A committed offset can exceed the end of the copy; a failover
+//! lowers it. Each round costs one request to the source per broker and one per polled group.
+//!
+//! Invariant: an offset is stored only if the source had the same topic before and after it was read.
 use super::{Report, Result, Round, SyncError, broker_address, concurrently};
 use client::Error;
-use client::kafka::BrokerClient;
+use client::kafka::{BrokerClient, Committed};
 use kafka_wire::ErrorCode;
-use kafka_wire::messages::MetadataResponse;
+use kafka_wire::messages::metadata::MetadataRequestTopic;
+use kafka_wire::messages::{
+    DescribeShareGroupOffsetsRequest, ListGroupsRequest, MetadataRequest, MetadataResponse,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+const SHARE: &str = "share";
+
+type Offsets<T> = BTreeMap<(String, i32), T>;
+
+/// The offsets that were read from the source, by group.
+#[derive(Default)]
+struct Polled {
+    committed: Vec<(String, Offsets<Committed>)>,
+    shared: Vec<(String, Offsets<i64>)>,
+}
 
 impl Round<'_> {
     pub(super) async fn copy_offsets(&self, metadata: &MetadataResponse, report: &mut Report) {
+        let mut polled = Polled::default();
         for broker in &metadata.brokers {
-            let coordinator = self.source.at(broker_address(broker));
-            let mut groups = Vec::new();
-            let listed = coordinator.groups(broker.node_id).await;
-            report.add("group offsets", listed.map(|listed| groups = listed).map_err(Into::into));
-            for group in groups.extract_if(.., |group| group.kind == "share") {
-                report.warn("share groups are not copied", group.name);
+            let address = broker_address(broker);
+            if !self.link.copies_coordinators {
+                self.poll_committed(&self.source.at(address.clone()), broker.node_id, &mut polled, report)
+                    .await;
             }
-            let copies: Vec<_> =
-                groups.iter().map(|group| self.copy_group(&coordinator, &group.name)).collect();
-            for outcome in concurrently(copies).await {
-                report.add("group offsets", outcome);
+            // Outdated start offsets only cause repeated deliveries, so they must not block a promotion.
+            if let Err(error) = self.poll_shared(&address, &mut polled, report).await {
+                report.warn("cannot copy the start offsets of share groups", error);
+            }
+        }
+        let committed = polled.committed.iter().flat_map(|(_, offsets)| offsets.keys());
+        let shared = polled.shared.iter().flat_map(|(_, offsets)| offsets.keys());
+        let names = committed.chain(shared).map(|(topic, _)| topic.clone()).collect();
+        let same = match self.unchanged_topics(names).await {
+            Ok(same) => same,
+            Err(error) => return report.add("group offsets", Err(error)),
+        };
+        let commits: Vec<_> =
+            polled.committed.into_iter().map(|(group, offsets)| self.commit(group, offsets, &same)).collect();
+        for outcome in concurrently(commits).await {
+            report.add("group offsets", outcome);
+        }
+        let view = self.context.controller.view();
+        for (group, offsets) in polled.shared {
+            let by_id = offsets.into_iter().filter_map(|((topic, index), start)| {
+                let topic =
+                    view.topic(&topic).filter(|it| same.contains(&topic) && it.partition(index).is_some())?;
+                Some(((topic.id, index), start))
+            });
+            let (id, starts) = (group.as_str().into(), by_id.collect());
+            if let Err(error) = self.context.coordinators.groups().copy_share_offsets(&id, starts).await {
+                report.warn("cannot copy the start offsets of share groups", format!("{group}: {error}"));
             }
         }
     }
 
-    async fn copy_group(&self, coordinator: &BrokerClient<'_>, group: &str) -> Result<()> {
-        let (local, view) = (&self.context.local, self.context.controller.view());
-        let mut offsets = coordinator.committed(group).await.or_else(empty_if_missing)?;
-        // The source's offsets in a held topic refer to other records.
-        offsets.retain(|(topic, index), _| {
-            self.link.topics.get(topic.as_str()).is_some_and(|it| it.hold.is_none())
-                && view.partition(topic, *index).is_some()
+    async fn poll_committed(
+        &self,
+        coordinator: &BrokerClient<'_>,
+        node: i32,
+        polled: &mut Polled,
+        report: &mut Report,
+    ) {
+        let mut groups = match coordinator.groups(node).await {
+            Ok(groups) => groups,
+            Err(error) => return report.add("group offsets", Err(error.into())),
+        };
+        groups.retain(|group| group.kind != SHARE && !self.link.is_local_group(&group.name));
+        let reads: Vec<_> = groups.iter().map(|group| coordinator.committed(&group.name)).collect();
+        for (group, offsets) in groups.iter().zip(concurrently(reads).await) {
+            let offsets = offsets.or_else(empty_if_missing).map_err(Into::into);
+            report.add(
+                "group offsets",
+                offsets.map(|offsets| polled.committed.push((group.name.clone(), offsets))),
+            );
+        }
+    }
+
+    async fn poll_shared(
+        &self,
+        broker: &net::Address,
+        polled: &mut Polled,
+        report: &mut Report,
+    ) -> Result<()> {
+        if !self.source.offers::<DescribeShareGroupOffsetsRequest>(broker).await? {
+            return Ok(());
+        }
+        let request = ListGroupsRequest { types_filter: vec![SHARE.into()], ..Default::default() };
+        let listed = self.source.call(broker, &request).await?;
+        client::kafka::check(listed.error_code, None, broker)?;
+        for group in listed.groups.into_iter().map(|group| group.group_id.to_string()) {
+            match self.source.share_offsets(&group).await.or_else(empty_if_missing) {
+                Ok(offsets) => {
+                    let starts =
+                        offsets.into_iter().filter_map(|(partition, it)| Some((partition, it.start?)));
+                    polled.shared.push((group, starts.collect()));
+                }
+                Err(error) => report.warn("cannot copy the start offsets of share groups", error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Those of the topics that are linked, are not held, and still have the same ID at the source.
+    async fn unchanged_topics(&self, mut names: BTreeSet<String>) -> Result<BTreeSet<String>> {
+        names.retain(|name| self.link.links(name) && !self.link.holds(name));
+        if names.is_empty() {
+            return Ok(names);
+        }
+        let topic = |name: &String| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+        let topics = Some(names.iter().map(topic).collect());
+        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+        let same = self.source.call_any(&request).await?.topics.into_iter().filter_map(|topic| {
+            let name = topic.name?.to_string();
+            let expected =
+                self.link.topics.get(name.as_str())?.source_id.as_deref().and_then(log::id::parse_id);
+            let is_same = !topic.partitions.is_empty() && expected.is_none_or(|id| id == topic.topic_id);
+            (is_same && names.contains(&name)).then_some(name)
         });
+        Ok(same.collect())
+    }
+
+    async fn commit(
+        &self,
+        group: String,
+        mut offsets: Offsets<Committed>,
+        topics: &BTreeSet<String>,
+    ) -> Result<()> {
+        let (local, view) = (&self.context.local, self.context.controller.view());
+        offsets.retain(|(topic, index), _| topics.contains(topic) && view.partition(topic, *index).is_some());
         if !offsets.is_empty() {
-            let present = local.committed(group).await.or_else(empty_if_missing)?;
+            let present = local.committed(&group).await.or_else(empty_if_missing)?;
             offsets.retain(|partition, offset| present.get(partition) != Some(offset));
         }
         if offsets.is_empty() {
             return Ok(());
         }
-        local.commit(group, &offsets).await.map_err(|error| match error {
-            Error::Kafka { code: ErrorCode::UNKNOWN_MEMBER_ID, .. } => {
-                SyncError::Refused(format!("group {group} also has members in this cluster; stop them"))
-            }
+        local.commit(&group, &offsets).await.map_err(|error| match error {
+            Error::Kafka { code: ErrorCode::UNKNOWN_MEMBER_ID, .. } => SyncError::Refused(format!(
+                "group {group} also has members in this cluster; stop them, or name it in `zoolog link update --local-groups`"
+            )),
             error => SyncError::Refused(error.to_string()),
         })
     }

@@ -8,7 +8,7 @@ use crate::error_code::check;
 use client::kafka::{Isolation, OffsetSpec};
 use controller::admin::NewTopic;
 use controller::config::ConfigMap;
-use controller::link::LinkedTopic;
+use controller::link::{HOLD_CONFLICT as CONFLICT, HOLD_RECREATED as RECREATED, LinkedTopic};
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicView, is_internal_topic};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
@@ -24,8 +24,6 @@ const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
 const LINKED_PARTITIONS_MAX: usize = 100_000;
 
 const DELETED: &str = "the source has deleted the topic, or hides it from the link's principal";
-const RECREATED: &str = "the source has recreated the topic";
-const CONFLICT: &str = "this cluster has a different topic with the same name";
 const DESELECTED: &str = "--topics no longer selects the topic";
 
 /// Whether a linked topic is outside the link's filter, which `zoolog link update` has changed.
@@ -75,6 +73,11 @@ impl Round<'_> {
                 entries.push((name.into(), Some(entry)));
             } else {
                 new.push((name, topic));
+            }
+        }
+        for (name, entry) in &mut entries {
+            if let Some(entry) = entry.as_mut().filter(|it| it.hold.is_some() != self.link.holds(name)) {
+                entry.held_ms = entry.hold.is_some().then(|| self.context.world.clock.wall_ms());
             }
         }
         entries.retain(|(name, entry)| self.link.topics.get(name).map(|it| &**it) != entry.as_ref());

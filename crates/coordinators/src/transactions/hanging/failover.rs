@@ -1,23 +1,95 @@
 //! Ends the transactions that are open in the copies of a cluster link, and fences their producers.
 //!
 //! Invariant: a transaction is committed only if the copy of `__transaction_state` has the decision to commit it.
-use super::Suspect;
-use super::evidence::{Evidence, OpenTransaction};
+use super::evidence::{Evidence, OpenTransaction, UNKNOWN_MARKER_MS};
+use super::{READ_BYTES, Suspect};
 use crate::failover::{FailoverOptions, append_record, check_failing_over};
+use crate::scan::scan_from;
 use crate::shard::read_entities;
 use crate::transactions::api::{Producer, Status, Topics, TransactionState};
 use crate::transactions::coordinator::Transactions;
+use crate::transactions::outputs::Outputs;
 use crate::transactions::record::TransactionRecord;
 use crate::transactions::transaction::Transaction;
 use broker::{Marker, Partition};
-use controller::link::{FailoverReport, ResolvedTransaction};
-use std::collections::BTreeMap;
+use controller::link::{FailoverReport, LastMarker, LinkView, ResolvedTransaction};
+use controller::view::is_internal_topic;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// No producer gets this epoch. The next one gets a new producer ID, for which no partition can know a higher epoch.
 const FENCED_EPOCH: i16 = i16::MAX;
 
 impl Transactions {
+    /// The last copied marker of each producer that has one since `since_ms`, or an open transaction. The markers of an earlier
+    /// attempt of the failover do not change the result.
+    pub(crate) async fn last_markers(
+        &self,
+        partition: &Arc<Partition>,
+        link: &LinkView,
+        since_ms: i64,
+    ) -> Result<Vec<LastMarker>, String> {
+        let log = partition.log().clone();
+        let producers = log.producers();
+        let own_epoch = log.leader_epochs().into_iter().find(|it| it.epoch >= link.leader_epoch_floor);
+        let copy_end =
+            own_epoch.map_or(log.log_end_offset(), |it| it.start_offset.max(log.log_start_offset()));
+        let mut ended = BTreeSet::new();
+        if copy_end < log.log_end_offset() {
+            let read = move || {
+                let mut ended = BTreeSet::new();
+                scan_from(&log, copy_end, READ_BYTES, |header, _| _ = ended.insert(header.producer_id))
+                    .map(|()| ended)
+            };
+            ended = self.world.workers.blocking(read).await.map_err(|error| error.to_string())??;
+        }
+        let mut markers = Vec::new();
+        for (producer_id, entry) in producers {
+            // A marker of the failover has the next epoch.
+            let was_open = entry.transaction_first_offset.is_none() && ended.contains(&producer_id);
+            let epoch = entry.epoch.saturating_sub(was_open.into());
+            let time_ms = match entry.transaction_first_offset.or(was_open.then_some(copy_end)) {
+                None if entry.coordinator_epoch < 0 || entry.last_timestamp < since_ms => continue,
+                None => Some(entry.last_timestamp),
+                Some(first_offset) => {
+                    let open = OpenTransaction {
+                        partition: (partition.topic().clone(), partition.index()),
+                        producer: Producer { id: producer_id, epoch },
+                        first_offset,
+                        last_timestamp: entry.last_timestamp,
+                    };
+                    let found =
+                        self.previous_marker_ms(&Suspect { partition: partition.clone(), open, entry }).await;
+                    found.map_err(|error| error.to_string())?.filter(|ms| *ms != UNKNOWN_MARKER_MS)
+                }
+            };
+            let (topic, partition) = (partition.topic().to_string(), partition.index());
+            markers.push(LastMarker { producer_id, topic, partition, epoch, time_ms });
+        }
+        Ok(markers)
+    }
+
+    /// Compares every recent transaction in the copy of `__transaction_state` with the markers of its partitions.
+    pub(crate) async fn read_outputs(
+        &self,
+        link: &LinkView,
+        mut outputs: Outputs,
+    ) -> Result<Outputs, String> {
+        let view = self.partitions.view();
+        // The source may have created a topic that this cluster has not seen.
+        let is_copied = |topic: &str| {
+            !is_internal_topic(topic)
+                && (link.links(topic) || (link.matches(topic) && view.topic(topic).is_none()))
+        };
+        let read = self.read_records(None, |record, _| {
+            if let Some(status) = &record.status {
+                outputs.note(status, is_copied);
+            }
+        });
+        read.await.map_err(|error| format!("cannot read __transaction_state: {error}"))?;
+        Ok(outputs)
+    }
+
     /// Writes a marker for each open transaction in the partitions. It also reports the producers whose last marker is so
     /// recent that another partition may lack the whole transaction.
     pub(crate) async fn end_copied(

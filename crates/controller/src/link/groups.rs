@@ -1,0 +1,116 @@
+//! The messages about the groups of a cluster link: what a failover does to their offsets, and what the nodes exchange for that.
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The offset from which a group loses nothing after a failover.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupOffset {
+    /// The group.
+    pub group: String,
+    /// The topic that it reads.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The offset in the copy of the source's state, if it has one.
+    pub from: Option<i64>,
+    /// The offset from which nothing is lost.
+    pub to: i64,
+    /// Why the two differ.
+    pub reason: OffsetReason,
+    /// Whether the failover sets the offset. Otherwise the copy does not show whether that is needed, and the operator decides.
+    pub is_applied: bool,
+    /// The partitions that lack the first incomplete transaction, as `TOPIC-NUMBER`.
+    pub missing_output: Vec<String>,
+}
+
+impl GroupOffset {
+    /// A report has one entry per key.
+    pub fn key(&self) -> (String, String, i32, bool) {
+        (self.group.clone(), self.topic.clone(), self.partition, self.is_applied)
+    }
+}
+
+/// The reason for a [`GroupOffset`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum OffsetReason {
+    /// The source has removed the offset together with its topic, or its offset belongs to another topic of the same name.
+    HeldTopic,
+    /// The offset was committed in or after a transaction whose records were not all copied.
+    MissingOutput,
+    /// The copy does not show which partitions belong to the transaction that committed the offset.
+    UnknownOutput,
+    /// The start offset of a share group was never copied.
+    ShareGroup,
+}
+
+/// A request between nodes. It needs cluster level 5.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GroupsRequest {
+    /// The response is the [`CopyEvidence`] of the partitions that the node leads.
+    Evidence {
+        /// Older markers are omitted.
+        since_ms: i64,
+    },
+    /// The response is an [`ExportedGroups`] with the local groups in the partitions that the node leads.
+    Export {
+        /// Whether they move into the topic of the local groups, and not out of it.
+        to_local: bool,
+    },
+    /// Replaces the offsets of those groups that the node coordinates. The response has their names.
+    Import {
+        /// As in the export.
+        to_local: bool,
+        /// The offsets of each group.
+        groups: BTreeMap<String, Vec<MovedOffset>>,
+    },
+}
+
+/// What the copies of the source's partitions contain.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyEvidence {
+    /// The log start offset of each partition, by topic.
+    pub start_offsets: BTreeMap<String, BTreeMap<i32, i64>>,
+    /// One entry per transactional producer and partition.
+    pub markers: Vec<LastMarker>,
+}
+
+/// How far a partition has the transactions of a producer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastMarker {
+    /// The producer ID.
+    pub producer_id: i64,
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The producer epoch of the last copied batch.
+    pub epoch: i16,
+    /// The timestamp of the last copied marker; `None` if there is none.
+    pub time_ms: Option<i64>,
+}
+
+/// The offsets of local groups.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExportedGroups {
+    /// The partitions that were read.
+    pub partitions: Vec<i32>,
+    /// The offsets of each group.
+    pub groups: BTreeMap<String, Vec<MovedOffset>>,
+}
+
+/// A committed offset of a local group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MovedOffset {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The offset.
+    pub offset: i64,
+    /// Its leader epoch, or -1.
+    pub leader_epoch: i32,
+    /// The client's metadata.
+    pub metadata: String,
+}

@@ -1,0 +1,313 @@
+//! Derives from the commits in a copy of `__consumer_offsets` the offsets from which groups lose nothing. No I/O.
+//!
+//! The current offset is not enough: it can belong to a later topic of the same name, or to a transaction whose output was not
+//! copied. Invariant: once the results are appended to the log, the same evidence yields no further change.
+use super::records::{GroupRecord, OffsetValue};
+use crate::transactions::outputs::{Outputs, Sequence, Verdict};
+use controller::link::{HOLD_CONFLICT, HOLD_RECREATED, LinkView, LinkedTopic, OffsetReason};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// How far the source's timestamp of a topic's deletion may be from the time at which this cluster noticed it.
+const HOLD_MARGIN_MS: i64 = 300_000;
+
+/// A group, a topic and a partition.
+pub(super) type Key = (Arc<str>, Arc<str>, i32);
+
+/// The evidence about the output of transactions.
+#[derive(Clone, Copy)]
+pub(super) enum Pipelines<'a> {
+    /// Their commits are not examined.
+    Ignored,
+    Copied(&'a Outputs),
+    /// Polled commits do not show their transactions. Those from this time on may be ahead of their output.
+    PolledSince(i64),
+}
+
+/// An offset from which a group loses nothing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct SafeOffset {
+    /// `None` stands for the log start offset.
+    pub(super) offset: Option<i64>,
+    pub(super) reason: OffsetReason,
+    pub(super) missing_output: Vec<String>,
+}
+
+/// The commits of one key.
+#[derive(Default)]
+pub(super) struct Commits {
+    /// What a coordinator would load, and the offset of its record.
+    current: Option<(OffsetValue, i64)>,
+    /// When the first commit after the last tombstone was made.
+    since_ms: i64,
+    /// The lowest offsets that a tombstone has removed: at about the time at which the topic was held, and earlier.
+    deleted_with_topic: Option<i64>,
+    deleted_earlier: Option<i64>,
+    /// The offset before the first commit that has to be undone, and before the first one that may have to.
+    rewound: Option<SafeOffset>,
+    doubted: Option<SafeOffset>,
+}
+
+/// The commits of linked topics in one partition of `__consumer_offsets`.
+pub(super) struct History<'a> {
+    link: &'a LinkView,
+    pipelines: Pipelines<'a>,
+    keys: BTreeMap<Key, Commits>,
+    /// The commits of open transactions with the offsets of their records, by producer ID.
+    staged: BTreeMap<i64, BTreeMap<Key, (OffsetValue, i64)>>,
+    /// Whether compaction has removed records, so that a key's first commit in the log may have had predecessors.
+    pub(super) is_compacted: bool,
+    pub(super) has_share_groups: bool,
+}
+
+impl<'a> History<'a> {
+    pub(super) fn new(link: &'a LinkView, pipelines: Pipelines<'a>) -> History<'a> {
+        let (keys, staged) = Default::default();
+        History { link, pipelines, keys, staged, is_compacted: false, has_share_groups: false }
+    }
+
+    /// Applies the record at `position`, which was written at `time_ms`.
+    pub(super) fn record(&mut self, record: GroupRecord, position: i64, time_ms: i64, producer: Option<i64>) {
+        self.has_share_groups |= matches!(record, GroupRecord::Share(..));
+        let GroupRecord::Offset { group_id, topic, partition, value } = record else { return };
+        let Some(linked) = self.link.topics.get(&topic) else { return };
+        let key = (group_id, topic, partition);
+        match (value, producer) {
+            (Some(value), Some(id)) => _ = self.staged.entry(id).or_default().insert(key, (value, position)),
+            (Some(value), None) => {
+                let is_doubted = matches!(self.pipelines, Pipelines::PolledSince(since) if time_ms >= since)
+                    && !self.link.is_local_group(&key.0);
+                self.commit(
+                    key,
+                    value,
+                    position,
+                    if is_doubted { Verdict::Unknown } else { Verdict::Complete },
+                );
+            }
+            (None, _) => {
+                self.staged.values_mut().for_each(|staged| _ = staged.remove(&key));
+                // Polling stops at a hold, so only this cluster's clients remove polled offsets.
+                match self
+                    .keys
+                    .get_mut(&key)
+                    .filter(|_| linked.hold.is_some() && self.link.copies_coordinators)
+                {
+                    Some(commits) => commits.delete(linked.held_ms, time_ms),
+                    None => _ = self.keys.remove(&key),
+                }
+            }
+        }
+    }
+
+    /// Applies a marker. `sequence` is `None` if the failover wrote it.
+    pub(super) fn marker(&mut self, producer_id: i64, commits: bool, sequence: Option<Sequence>) {
+        let staged = self.staged.remove(&producer_id).filter(|_| commits).unwrap_or_default();
+        let verdict = match self.pipelines {
+            Pipelines::Copied(outputs) => outputs.verdict(producer_id, sequence),
+            Pipelines::Ignored | Pipelines::PolledSince(_) => Verdict::Complete,
+        };
+        for (key, (value, position)) in staged {
+            self.commit(key, value, position, verdict);
+        }
+    }
+
+    fn commit(&mut self, key: Key, value: OffsetValue, position: i64, verdict: Verdict<'_>) {
+        let commits = self.keys.entry(key).or_default();
+        let offset = commits.current.as_ref().map(|(value, _)| value.offset);
+        let before =
+            |reason, missing: &[String]| SafeOffset { offset, reason, missing_output: missing.to_vec() };
+        let is_certain = offset.is_some() || !self.is_compacted;
+        let slot = if is_certain && verdict != Verdict::Unknown {
+            &mut commits.rewound
+        } else {
+            &mut commits.doubted
+        };
+        // Later commits of a held topic refer to its successor.
+        if slot.is_none() && commits.deleted_with_topic.is_none() {
+            *slot = match verdict {
+                Verdict::Complete => None,
+                Verdict::Missing(missing) => Some(before(OffsetReason::MissingOutput, missing)),
+                Verdict::Uncopied | Verdict::Unknown => Some(before(OffsetReason::UnknownOutput, &[])),
+            };
+        }
+        if commits.current.is_none() {
+            commits.since_ms = value.committed_at;
+        }
+        if commits.current.as_ref().is_none_or(|(_, known)| *known < position) {
+            commits.current = Some((value, position));
+        }
+    }
+
+    /// The conclusions, once every record has been applied.
+    pub(super) fn finish(self) -> Vec<Conclusion> {
+        let link = self.link;
+        let conclude = |(key, commits): (Key, Commits)| {
+            let held = link.topics.get(&key.1).filter(|it| it.hold.is_some() && link.copies_coordinators);
+            let restored = held.and_then(|topic| commits.restored(topic));
+            let current = commits.current.map(|(value, _)| value);
+            let kept = restored.as_ref().map_or(current.as_ref().map(|it| it.offset), |it| it.offset);
+            let applied = commits.rewound.filter(|it| it.offset < kept).or(restored);
+            let kept = applied.as_ref().map_or(kept, |it| it.offset);
+            Conclusion { key, current, applied, doubted: commits.doubted.filter(|it| it.offset < kept) }
+        };
+        self.keys.into_iter().map(conclude).collect()
+    }
+}
+
+/// What a failover has to do about one key.
+#[derive(Debug)]
+pub(super) struct Conclusion {
+    pub(super) key: Key,
+    /// What a coordinator would load.
+    pub(super) current: Option<OffsetValue>,
+    /// The offset that replaces it.
+    pub(super) applied: Option<SafeOffset>,
+    /// A lower offset, about which only the operator can decide.
+    pub(super) doubted: Option<SafeOffset>,
+}
+
+impl Commits {
+    /// Applies a tombstone in a held topic.
+    fn delete(&mut self, held_ms: Option<i64>, time_ms: i64) {
+        let Some((value, _)) = self.current.take() else { return };
+        let lowest = match held_ms {
+            Some(held_ms) if self.since_ms > held_ms.saturating_add(HOLD_MARGIN_MS) => return,
+            Some(held_ms) if time_ms >= held_ms.saturating_sub(HOLD_MARGIN_MS) => {
+                &mut self.deleted_with_topic
+            }
+            _ => &mut self.deleted_earlier,
+        };
+        *lowest = Some(lowest.map_or(value.offset, |it| it.min(value.offset)));
+    }
+
+    /// The offset in a held topic, unless it is the current one. Where several may be the right one, it is the lowest.
+    fn restored(&self, topic: &LinkedTopic) -> Option<SafeOffset> {
+        let (hold, current) = (topic.hold.as_deref(), self.current.as_ref().map(|(value, _)| value.offset));
+        let offset = match (self.deleted_with_topic, self.deleted_earlier, current) {
+            (None, None, None) => return None,
+            _ if hold == Some(HOLD_CONFLICT) => current.and(None),
+            (Some(offset), ..) => Some(offset),
+            (None, Some(offset), _) => Some(offset.min(current.unwrap_or(offset))),
+            (None, None, Some(_)) if hold == Some(HOLD_RECREATED) => None,
+            (None, None, Some(_)) => return None,
+        };
+        (offset != current).then(|| SafeOffset {
+            offset,
+            reason: OffsetReason::HeldTopic,
+            missing_output: Vec::new(),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::transactions::outputs::tests::{marker, outputs};
+
+    const HELD_MS: i64 = 1_000_000;
+    const DELETED: &str = "deleted";
+
+    fn link(hold: Option<&str>, held_ms: Option<i64>) -> LinkView {
+        let mut link = LinkView::default();
+        link.record.copies_coordinators = true;
+        let topic = LinkedTopic { hold: hold.map(Into::into), held_ms, ..LinkedTopic::default() };
+        link.topics.insert("in".into(), Arc::new(topic));
+        link
+    }
+
+    fn record(offset: Option<i64>, committed_at: i64) -> GroupRecord {
+        let value = |offset| OffsetValue {
+            offset,
+            leader_epoch: 0,
+            metadata: "".into(),
+            committed_at,
+            expires_at: None,
+        };
+        GroupRecord::Offset {
+            group_id: "g".into(),
+            topic: "in".into(),
+            partition: 0,
+            value: offset.map(value),
+        }
+    }
+
+    /// The offsets that are applied and doubted. -1 stands for the log start offset.
+    fn outcome(history: History<'_>) -> [Option<i64>; 2] {
+        let Some(it) = history.finish().pop() else { return [None, None] };
+        [it.applied, it.doubted].map(|it| it.map(|it| it.offset.unwrap_or(-1)))
+    }
+
+    #[test]
+    fn a_held_topic_keeps_the_offsets_that_it_had() {
+        let (early, then, late) = (0, HELD_MS - 1_000, 2 * HELD_MS);
+        let recreated = Some(HOLD_RECREATED);
+        for (hold, records, expected) in [
+            (None, &[(Some(10), early), (None, then)][..], None),
+            (Some(DELETED), &[(Some(10), early), (None, then)], Some(10)),
+            (Some(DELETED), &[(Some(10), early)], None),
+            (recreated, &[(Some(10), early), (None, then), (Some(60), then)], Some(10)),
+            (recreated, &[(Some(10), early), (None, then), (Some(5), then)], Some(10)),
+            (recreated, &[(Some(3), early), (None, early), (Some(10), early), (None, then)], Some(10)),
+            // The first tombstone is not the topic's, and the second one was not copied.
+            (recreated, &[(Some(90), early), (None, early), (Some(10), early)], None),
+            (recreated, &[(Some(60), then)], Some(-1)),
+            (recreated, &[(Some(60), late), (None, late)], None),
+            (Some(HOLD_CONFLICT), &[(Some(10), early), (None, then), (Some(60), then)], Some(-1)),
+            // The failover is repeated.
+            (Some(DELETED), &[(Some(10), early), (None, then), (Some(10), late)], None),
+        ] {
+            let link = link(hold, hold.map(|_| HELD_MS));
+            let mut history = History::new(&link, Pipelines::Ignored);
+            for (position, (offset, time_ms)) in (0..).zip(records) {
+                history.record(record(*offset, *time_ms), position, *time_ms, None);
+            }
+            assert_eq!(outcome(history), [expected, None], "{hold:?} {records:?}");
+        }
+    }
+
+    #[test]
+    fn a_hold_of_unknown_age_gets_the_lowest_candidate() {
+        let link = link(Some(HOLD_RECREATED), None);
+        let mut history = History::new(&link, Pipelines::Ignored);
+        for (position, offset) in (0..).zip([Some(10), None, Some(60)]) {
+            history.record(record(offset, 0), position, 0, None);
+        }
+        assert_eq!(outcome(history), [Some(10), None]);
+    }
+
+    #[test]
+    fn a_pipeline_returns_to_its_last_complete_transaction() {
+        let link = link(None, None);
+        for (decided, copied, is_compacted, expected) in [
+            (1..=4, Some(4), false, [None, None]),
+            (1..=4, Some(2), false, [Some(20), None]),
+            (1..=3, Some(4), false, [Some(30), None]),
+            (1..=4, None, false, [Some(-1), None]),
+            // The offset before the first transaction is lost, and the second one is incomplete too.
+            (1..=4, None, true, [Some(10), Some(-1)]),
+            (3..=4, Some(4), true, [None, Some(-1)]),
+        ] {
+            let outputs = outputs(false, decided.clone(), copied, (0, 0));
+            let mut history = History::new(&link, Pipelines::Copied(&outputs));
+            history.is_compacted = is_compacted;
+            for number in 1..=4 {
+                history.record(record(Some(10 * i64::from(number)), 0), number.into(), 0, Some(7));
+                history.marker(7, true, Some(marker(number, false)));
+            }
+            history.record(record(Some(1), 0), 5, 0, Some(7));
+            history.marker(7, false, Some(marker(5, false)));
+            assert_eq!(outcome(history), expected, "{decided:?} {copied:?}");
+        }
+    }
+
+    #[test]
+    fn recent_polled_offsets_are_only_reported() {
+        let mut link = link(None, None);
+        link.record.copies_coordinators = false;
+        let mut history = History::new(&link, Pipelines::PolledSince(150));
+        for number in 1..=3 {
+            history.record(record(Some(10 * number), 100 * number), number, 100 * number, None);
+        }
+        assert_eq!(outcome(history), [None, Some(10)]);
+    }
+}

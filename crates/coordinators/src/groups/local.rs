@@ -1,0 +1,82 @@
+//! Moves the offsets of a cluster link's local groups between `__consumer_offsets` and their own topic.
+//!
+//! Invariant: clients cannot reach these groups during a move, so it can be repeated.
+use super::coordinator::Groups;
+use super::entry::Entry;
+use super::offsets::tombstone;
+use super::records::{GroupRecord, OffsetValue};
+use crate::shard::read_entities;
+use controller::link::{ExportedGroups, LinkView, MovedOffset};
+use kafka_wire::ErrorCode;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+impl Groups {
+    /// The offsets of the local groups in the partitions that this node leads, whether or not they are loaded.
+    ///
+    /// # Errors
+    /// A log cannot be read.
+    pub async fn export_local(&self, link: &LinkView) -> Result<ExportedGroups, String> {
+        let (topic, mut exported) = (self.shards.topic(), ExportedGroups::default());
+        let count = self.partitions.view().topic(topic).map_or(0, |topic| topic.partitions.len());
+        for index in (0..).take(count) {
+            let led = self.partitions.get(topic, index).filter(|it| it.check_leader(-1).is_ok());
+            let Some(partition) = led else { continue };
+            let entities = read_entities::<Entry>(&self.world, &partition).await?;
+            for entry in entities.iter().filter(|entry| link.is_local_group(&entry.id)) {
+                for (topic, partition, value) in entry.offsets.iter() {
+                    exported.groups.entry(entry.id.to_string()).or_default().push(MovedOffset {
+                        topic: topic.to_string(),
+                        partition,
+                        offset: value.offset,
+                        leader_epoch: value.leader_epoch,
+                        metadata: value.metadata.to_string(),
+                    });
+                }
+            }
+            exported.partitions.push(index);
+        }
+        Ok(exported)
+    }
+
+    /// Replaces all offsets of those groups that this node coordinates, and returns their IDs once that is committed.
+    ///
+    /// # Errors
+    /// Those of the coordinator.
+    pub async fn import_local(
+        &self,
+        groups: BTreeMap<String, Vec<MovedOffset>>,
+    ) -> Result<Vec<String>, ErrorCode> {
+        let mut started = Vec::new();
+        for (id, offsets) in groups {
+            let Ok(shard) = self.shards.shard(self.partition_of(&id)) else { continue };
+            let step = shard.step(&Arc::from(id.as_str()), |entry, context, effects| {
+                let kept: BTreeSet<_> = offsets.iter().map(|it| (it.topic.as_str(), it.partition)).collect();
+                for (topic, partition) in entry.offsets.partitions(|_| true) {
+                    if !kept.contains(&(&**topic, partition)) {
+                        effects.records.push(tombstone(&entry.id, topic, partition));
+                    }
+                }
+                effects.records.extend(offsets.iter().map(|it| GroupRecord::Offset {
+                    group_id: entry.id.clone(),
+                    topic: it.topic.as_str().into(),
+                    partition: it.partition,
+                    value: Some(OffsetValue {
+                        offset: it.offset,
+                        leader_epoch: it.leader_epoch,
+                        metadata: it.metadata.as_str().into(),
+                        committed_at: context.now.wall,
+                        expires_at: None,
+                    }),
+                }));
+            });
+            started.push((id, step?));
+        }
+        let mut imported = Vec::with_capacity(started.len());
+        for (id, step) in started {
+            step.committed().await?;
+            imported.push(id);
+        }
+        Ok(imported)
+    }
+}

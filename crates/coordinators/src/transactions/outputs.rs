@@ -1,0 +1,199 @@
+//! Determines from the copy of `__transaction_state` which transactions have all their records in the copies of a cluster link.
+//! No I/O.
+//!
+//! A copy is a prefix of the source's partition, so a marker proves that it has all earlier transactions of that producer.
+//! Invariant: a recent transaction counts as complete only if each of its linked partitions has such a marker.
+use super::api::{Status, TransactionState};
+use controller::link::LastMarker;
+use std::collections::BTreeMap;
+
+/// The place of a marker or decision among those of its producer. In transaction version 2 each has its own epoch. In version 1
+/// a marker is never older than its decision, and is older than the next one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Sequence {
+    pub(crate) epoch: i16,
+    pub(crate) time_ms: i64,
+}
+
+/// What is known about the output of a transaction and of its producer's earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict<'a> {
+    Complete,
+    /// These partitions lack a committed transaction.
+    Missing(&'a [String]),
+    /// It is newer than the copy of `__transaction_state`.
+    Uncopied,
+    /// The evidence was compacted or has expired.
+    Unknown,
+}
+
+/// The transactions of all producers.
+#[derive(Default)]
+pub(crate) struct Outputs {
+    /// Every copy has the transactions that were decided before this time.
+    complete_until_ms: i64,
+    /// A partition forgets a producer whose last marker is older than this time.
+    expired_until_ms: i64,
+    /// By producer ID, topic and partition.
+    markers: BTreeMap<i64, BTreeMap<String, BTreeMap<i32, Sequence>>>,
+    producers: BTreeMap<i64, Decisions>,
+}
+
+/// What the records of one producer ID show.
+struct Decisions {
+    /// The partitions of transactions that ended before this time are not in the log.
+    known_from_ms: i64,
+    /// No later marker belongs to a recorded decision.
+    last: Option<Sequence>,
+    /// The first committed transaction that some partitions lack.
+    incomplete: Option<(Sequence, Vec<String>)>,
+    /// The first one for which a partition may have forgotten the marker.
+    unverified: Option<Sequence>,
+}
+
+impl Outputs {
+    pub(crate) fn new(markers: &[LastMarker], complete_until_ms: i64, expired_until_ms: i64) -> Outputs {
+        let mut outputs = Outputs { complete_until_ms, expired_until_ms, ..Outputs::default() };
+        for it in markers {
+            let topic = outputs.markers.entry(it.producer_id).or_default().entry(it.topic.clone());
+            let sequence = Sequence { epoch: it.epoch, time_ms: it.time_ms.unwrap_or(i64::MIN) };
+            topic.or_default().insert(it.partition, sequence);
+        }
+        outputs
+    }
+
+    /// Applies the next record of a transactional ID. `is_copied` selects the topics whose records should be in this cluster.
+    pub(crate) fn note(&mut self, status: &Status, is_copied: impl Fn(&str) -> bool) {
+        use TransactionState::*;
+        let decisions = self.producers.entry(status.producer.id).or_insert_with(|| Decisions {
+            known_from_ms: match status.state {
+                Ongoing | PrepareCommit | PrepareAbort => status.started_at,
+                CompleteCommit => status.updated_at.saturating_add(1),
+                _ => status.updated_at,
+            },
+            last: None,
+            incomplete: None,
+            unverified: None,
+        });
+        let sequence = |in_version_2| Sequence {
+            epoch: status.producer.epoch,
+            time_ms: if status.is_v2 { in_version_2 } else { status.updated_at },
+        };
+        if matches!(status.state, PrepareCommit | PrepareAbort | CompleteCommit | CompleteAbort) {
+            decisions.last = decisions.last.max(Some(sequence(i64::MAX)));
+        }
+        let is_recent = status.updated_at >= self.complete_until_ms;
+        if status.state != PrepareCommit || !is_recent || decisions.incomplete.is_some() {
+            return;
+        }
+        let (decided, mut missing) = (sequence(i64::MIN), Vec::new());
+        for (topic, partitions) in status.topics.iter().filter(|(topic, _)| is_copied(topic)) {
+            let markers = self.markers.get(&status.producer.id).and_then(|it| it.get(&**topic));
+            for index in partitions {
+                match markers.and_then(|it| it.get(index)) {
+                    Some(marker) if *marker >= decided => {}
+                    None if status.updated_at < self.expired_until_ms => {
+                        decisions.unverified.get_or_insert(decided);
+                    }
+                    _ => missing.push(format!("{topic}-{index}")),
+                }
+            }
+        }
+        if !missing.is_empty() {
+            decisions.incomplete = Some((decided, missing));
+        }
+    }
+
+    /// Judges the transaction with this commit marker in `__consumer_offsets`. `None` stands for a marker that the failover
+    /// wrote, because the decision was copied.
+    pub(crate) fn verdict(&self, producer_id: i64, marker: Option<Sequence>) -> Verdict<'_> {
+        let decisions = self.producers.get(&producer_id);
+        if let Some((first, missing)) = decisions.and_then(|it| it.incomplete.as_ref())
+            && marker.is_none_or(|marker| marker >= *first)
+        {
+            return Verdict::Missing(missing);
+        }
+        let Some(marker) = marker.filter(|it| it.time_ms >= self.complete_until_ms) else {
+            return Verdict::Complete;
+        };
+        match decisions {
+            None => Verdict::Unknown,
+            Some(it) if marker.time_ms < it.known_from_ms => Verdict::Unknown,
+            Some(it) if Some(marker) > it.last => Verdict::Uncopied,
+            Some(it) if it.unverified.is_some_and(|first| marker >= first) => Verdict::Unknown,
+            Some(_) => Verdict::Complete,
+        }
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::transactions::api::Producer;
+    use TransactionState::*;
+
+    /// Transaction `number` of producer 7 is decided at `100 * number`.
+    pub(crate) fn marker(number: i16, is_v2: bool) -> Sequence {
+        Sequence { epoch: if is_v2 { number } else { 0 }, time_ms: 100 * i64::from(number) }
+    }
+
+    fn records(number: i16, is_v2: bool) -> [Status; 3] {
+        let Sequence { epoch, time_ms } = marker(number, is_v2);
+        [(Ongoing, -50), (PrepareCommit, 0), (CompleteCommit, 10)].map(|(state, after_ms)| Status {
+            producer: Producer { id: 7, epoch: epoch - i16::from(is_v2 && state == Ongoing) },
+            previous_id: None,
+            next_id: None,
+            timeout_ms: 5_000,
+            state,
+            topics: ["out", "unlinked"].map(|it| (it.into(), [0].into())).into(),
+            started_at: time_ms - 50,
+            updated_at: time_ms + after_ms,
+            is_v2,
+        })
+    }
+
+    /// The state has the transactions `decided`, and `out-0` has those up to `copied`.
+    pub(crate) fn outputs(
+        is_v2: bool,
+        decided: std::ops::RangeInclusive<i16>,
+        copied: Option<i16>,
+        (complete_until_ms, expired_until_ms): (i64, i64),
+    ) -> Outputs {
+        let last = copied.map(|it| marker(it, is_v2)).map(|it| LastMarker {
+            producer_id: 7,
+            topic: "out".to_owned(),
+            partition: 0,
+            epoch: it.epoch,
+            time_ms: Some(it.time_ms),
+        });
+        let mut outputs = Outputs::new(last.as_slice(), complete_until_ms, expired_until_ms);
+        for status in decided.flat_map(|number| records(number, is_v2)) {
+            outputs.note(&status, |topic| topic == "out");
+        }
+        outputs
+    }
+
+    #[test]
+    fn a_transaction_is_complete_only_if_its_partitions_are_known_and_have_its_marker() {
+        let out = ["out-0".to_owned()];
+        let (complete, missing) = (Verdict::Complete, Verdict::Missing(&out));
+        let (uncopied, unknown) = (Verdict::Uncopied, Verdict::Unknown);
+        for is_v2 in [false, true] {
+            for (decided, copied, times, expected) in [
+                (1..=3, Some(3), (0, 0), [complete, complete, complete]),
+                (1..=3, Some(1), (0, 0), [complete, missing, missing]),
+                (1..=3, None, (0, 0), [missing, missing, missing]),
+                (1..=3, None, (250, 0), [complete, complete, missing]),
+                (1..=3, None, (0, 150), [unknown, missing, missing]),
+                (1..=2, Some(3), (0, 0), [complete, complete, uncopied]),
+                (2..=3, Some(3), (0, 0), [unknown, complete, complete]),
+            ] {
+                let outputs = outputs(is_v2, decided.clone(), copied, times);
+                let found = [1, 2, 3].map(|number| outputs.verdict(7, Some(marker(number, is_v2))));
+                assert_eq!(found, expected, "{is_v2} {decided:?} {copied:?} {times:?}");
+                assert_eq!(outputs.verdict(7, None) == missing, expected[2] == missing);
+                assert_eq!(outputs.verdict(8, Some(marker(3, is_v2))), unknown);
+            }
+        }
+    }
+}

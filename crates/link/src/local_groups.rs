@@ -1,0 +1,114 @@
+//! The groups that belong to this cluster although it follows a source.
+//!
+//! While `__consumer_offsets` is a copy, they have a topic of their own. Their offsets move into it before the copy begins, and
+//! back when this cluster accepts writes. Invariant: the front end refuses their requests until a move is complete, so any
+//! driver can repeat it.
+use crate::LinkContext;
+use controller::ClusterLevel;
+use controller::link::{
+    ExportedGroups, GroupsRequest, LinkRecord, LinkState, LinkView, MovedOffset, NodeRequest,
+};
+use controller::view::{LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC};
+use coordinators::groups::Groups;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a move is retried while coordinators load or change.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Checks the expression for local groups in a new or changed record.
+pub(crate) fn check(context: &LinkContext, record: &LinkRecord) -> Result<(), String> {
+    match record.group_pattern()? {
+        Some(_) => context.controller.view().level.require(ClusterLevel::VERIFIED_LINKS, "Local groups"),
+        None => Ok(()),
+    }
+}
+
+/// Moves the offsets of the local groups to the topic that the next states use. All nodes must have confirmed the current one.
+pub(crate) async fn settle(context: &LinkContext, link: &LinkView) -> Result<(), String> {
+    let to_local = matches!(link.state, LinkState::Starting | LinkState::Demoting);
+    let is_needed = match to_local {
+        true => link.copies_coordinators && link.local_groups.is_some(),
+        false => link.state.accepts_writes(),
+    };
+    let view = context.controller.view();
+    let from = view.topic(if to_local { OFFSETS_TOPIC } else { LOCAL_GROUPS_TOPIC });
+    let Some(from) = from.filter(|_| is_needed) else { return Ok(()) };
+    let deadline = Instant::now() + MOVE_TIMEOUT;
+    while let Err(error) = move_offsets(context, link, to_local, from.partitions.len()).await {
+        if Instant::now() >= deadline {
+            return Err(format!("cannot move the offsets of the local groups: {error}"));
+        }
+        tokio::time::sleep(RETRY_BACKOFF).await;
+    }
+    if !to_local {
+        base::mark!("link.local_groups_moved_back");
+        let deleted = context
+            .controller
+            .delete_topic(LOCAL_GROUPS_TOPIC, Some(from.id), MOVE_TIMEOUT.as_millis() as u64)
+            .await;
+        deleted.map_err(|error| format!("cannot delete {LOCAL_GROUPS_TOPIC}: {error}"))?;
+    }
+    Ok(())
+}
+
+async fn move_offsets(
+    context: &LinkContext,
+    link: &LinkView,
+    to_local: bool,
+    partitions: usize,
+) -> Result<(), String> {
+    let request = NodeRequest::Groups(GroupsRequest::Export { to_local });
+    let (mut read, mut groups) = (BTreeSet::new(), BTreeMap::new());
+    for exported in context.call_nodes::<ExportedGroups>(link, request).await?.into_values() {
+        if !exported.partitions.into_iter().all(|index| read.insert(index)) {
+            return Err("a partition is changing its leader".to_owned());
+        }
+        groups.extend(exported.groups);
+    }
+    if read.len() < partitions {
+        return Err("a partition with their offsets has no leader".to_owned());
+    }
+    let Some(first) = groups.keys().next() else { return Ok(()) };
+    // This creates the topic.
+    coordinator(context, to_local).find(first).await.map_err(|error| error.to_string())?;
+    let mut waiting: BTreeSet<String> = groups.keys().cloned().collect();
+    let request = NodeRequest::Groups(GroupsRequest::Import { to_local, groups });
+    for imported in context.call_nodes::<Vec<String>>(link, request).await?.values().flatten() {
+        waiting.remove(imported);
+    }
+    waiting.first().map_or(Ok(()), |group| Err(format!("the group {group} has no coordinator")))
+}
+
+/// This node's part of an export.
+pub(crate) async fn export(
+    context: &LinkContext,
+    link: &LinkView,
+    to_local: bool,
+) -> Result<ExportedGroups, String> {
+    coordinator(context, !to_local).export_local(link).await
+}
+
+/// This node's part of an import. A delayed request must not replace what clients have committed since the move.
+pub(crate) async fn import(
+    context: &LinkContext,
+    to_local: bool,
+    groups: BTreeMap<String, Vec<MovedOffset>>,
+) -> Result<Vec<String>, String> {
+    let view = context.broker.partitions().view();
+    let is_moving = view.link.as_ref().is_some_and(|link| match to_local {
+        true => matches!(link.state, LinkState::Starting | LinkState::Demoting),
+        false => link.state.accepts_writes() && view.topic(LOCAL_GROUPS_TOPIC).is_some(),
+    });
+    if !is_moving {
+        return Err("the local groups are not being moved".to_owned());
+    }
+    coordinator(context, to_local).import_local(groups).await.map_err(|error| error.to_string())
+}
+
+fn coordinator(context: &LinkContext, is_local: bool) -> &Arc<Groups> {
+    if is_local { context.coordinators.local_groups() } else { context.coordinators.groups() }
+}
