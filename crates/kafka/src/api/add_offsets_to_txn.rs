@@ -9,23 +9,33 @@ use security::authorizer::AclOperation;
 use std::sync::Arc;
 
 pub(super) async fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
-    let error_code = for_version(add(call, &request).await, call.api, call.version);
-    AddOffsetsToTxnResponse { error_code, ..Default::default() }
+    let added = async {
+        authorize(call, &request)?;
+        let local = async {
+            Ok(AddOffsetsToTxnResponse { error_code: add(call, &request).await, ..Default::default() })
+        };
+        call.destination().call_transaction(&request.transactional_id, &request, local).await
+    };
+    let error_code = added.await.map_or_else(|error| error, |response| response.error_code);
+    AddOffsetsToTxnResponse {
+        error_code: for_version(error_code, call.api, call.version),
+        ..Default::default()
+    }
+}
+
+fn authorize(call: &Call<'_>, request: &AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
+    let permissions = call.permissions();
+    if !permissions.on_transactional_id(AclOperation::Write, &request.transactional_id) {
+        return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+    }
+    if !permissions.on_group(AclOperation::Read, &request.group_id) {
+        return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    }
+    Ok(())
 }
 
 async fn add(call: &Call<'_>, request: &AddOffsetsToTxnRequest) -> ErrorCode {
-    let (permissions, coordinators) = (call.permissions(), &call.frontend.node.coordinators);
-    if !permissions.on_transactional_id(AclOperation::Write, &request.transactional_id) {
-        return ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
-    }
-    if !permissions.on_group(AclOperation::Read, &request.group_id) {
-        return ErrorCode::GROUP_AUTHORIZATION_FAILED;
-    }
-    if let Some(relay) = call.relay {
-        let response =
-            relay.call_transaction(request.transactional_id.clone(), call.version, request.clone()).await;
-        return response.map_or_else(|failure| failure.code, |response| response.error_code);
-    }
+    let coordinators = &call.frontend.node.coordinators;
     // Clients look up the group coordinator only afterwards, so the topic may not exist yet.
     if call.view().topic(OFFSETS_TOPIC).is_none()
         && let Err(error) = coordinators.groups().find(&request.group_id).await

@@ -64,13 +64,11 @@ async fn announce(call: &Call<'_>, request: &AddPartitionsToTxnRequest) -> Vec<E
     if validated.contains(&ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
         return validated;
     }
-    if let Some(relay) = call.relay {
-        return relay.add_partitions(call.version, request, &names).await;
-    }
     let id = Arc::from(&*request.v3_and_below_transactional_id);
     let producer =
         Producer { id: request.v3_and_below_producer_id, epoch: request.v3_and_below_producer_epoch };
-    call.frontend.node.coordinators.transactions().join(&id, producer, &names, Joining::Announce).await
+    let local = call.frontend.node.coordinators.transactions().join(&id, producer, &names, Joining::Announce);
+    call.destination().add_partitions(request, &names, local).await
 }
 
 fn names(topics: &[AddPartitionsToTxnTopic]) -> Vec<PartitionName> {

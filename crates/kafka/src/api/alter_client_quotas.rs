@@ -15,12 +15,12 @@ use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
 
 pub(super) async fn handle(call: &Call<'_>, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
-    if let Some(relay) = call.relay {
-        return relay
-            .administer(request.clone())
-            .await
-            .unwrap_or_else(|failure| refused(call, request, failure));
-    }
+    let altered =
+        call.destination().administer(&request, |_| true, |_| alter_all(call, request.clone())).await;
+    altered.unwrap_or_else(|failure| refused(call, request, failure))
+}
+
+async fn alter_all(call: &Call<'_>, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let mut times: HashMap<QuotaEntity, usize> = HashMap::new();
     for entity in request.entries.iter().filter_map(|entry| entity(&entry.entity).ok()) {
         *times.entry(entity).or_default() += 1;

@@ -40,16 +40,12 @@ async fn replace(call: &Call<'_>, wanted: &AlterConfigsResource, validate_only: 
     let pairs: Vec<(&str, Option<&str>)> =
         wanted.configs.iter().map(|config| (&*config.name, config.value.as_deref())).collect();
     let changes = ConfigChanges::Replacement(&pairs);
-    if let Some(relay) = call.relay
-        && relay.configures(&resource)
-    {
-        let request = AlterConfigsRequest { resources: vec![wanted.clone()], validate_only };
-        let topic = (kind == config_resources::TOPIC).then_some(&**name);
-        return relay
-            .change(topic, request, |mut it| it.responses.pop().map(|it| (it.error_code, it.error_message)))
-            .await;
-    }
-    apply(call, &resource, changes, validate_only).await
+    let request = AlterConfigsRequest { resources: vec![wanted.clone()], validate_only };
+    let result =
+        |mut it: AlterConfigsResponse| it.responses.pop().map(|it| (it.error_code, it.error_message));
+    call.destination()
+        .alter_config(&resource, request, result, apply(call, &resource, changes, validate_only))
+        .await
 }
 
 /// Validates and stores a change. When it returns, new connections to this broker use the new TLS and SASL settings.

@@ -24,7 +24,7 @@ pub(super) async fn handle(
 
 async fn beat(
     call: &Call<'_>,
-    mut request: ConsumerGroupHeartbeatRequest,
+    request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse, Failure> {
     // The view comes first, so that the permissions are at least as recent.
     let view = call.view();
@@ -46,33 +46,6 @@ async fn beat(
     let client = Client { id: call.client_id(), host: &call.peer.host };
     let permissions = permissions.without_denial_log();
     let may_describe = |name: &str| permissions.on_topic(AclOperation::Describe, name);
-    let (subscriptions, has_patterns) = (
-        &call.frontend.node.forwarder.subscriptions,
-        call.version >= PATTERNS_SINCE && permissions.are_limited(),
-    );
-    if let Some(relay) = call.relay {
-        let update = match has_patterns {
-            true => Some(subscriptions.resolve(&mut request, &view, may_describe).await),
-            false => None,
-        };
-        let mut response = relay.consumer_heartbeat(call.version, request).await?;
-        if let Some(update) = update.filter(|_| !response.error_code.is_error()) {
-            subscriptions.update(update);
-        }
-        // The source may have matched a topic before this cluster knew of it.
-        if let Some(assignment) = &mut response.assignment {
-            let view = call.view();
-            assignment
-                .topic_partitions
-                .retain(|it| view.topic_by_id(it.topic_id).is_none_or(|topic| may_describe(&topic.name)));
-        }
-        return Ok(response);
-    }
-    let update = has_patterns.then(|| subscriptions.restore(&mut request)).flatten();
-    let response =
-        call.frontend.node.coordinators.groups().consumer_heartbeat(request, client, may_describe).await?;
-    if let Some(update) = update {
-        subscriptions.update(update);
-    }
-    Ok(response)
+    let has_patterns = call.version >= PATTERNS_SINCE && permissions.are_limited();
+    call.destination().consumer_heartbeat(request, client, (&view, has_patterns), may_describe).await
 }

@@ -13,14 +13,13 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateAclsRequest) -> Creat
     if !call.permissions().are_limited() {
         return refused(call, request, Failure::from(NO_AUTHORIZER));
     }
-    if let Some(relay) = call.relay {
-        match relay.administer(request.clone()).await {
-            // Without an authorizer at the source, the ACLs are this cluster's own.
-            Ok(response) if response.results.iter().all(|it| it.error_code == NO_AUTHORIZER) => {}
-            Ok(response) => return response,
-            Err(failure) => return refused(call, request, failure),
-        }
-    }
+    // Without an authorizer at the source, the ACLs are this cluster's own.
+    let is_final = |it: &CreateAclsResponse| it.results.iter().any(|it| it.error_code != NO_AUTHORIZER);
+    let created = call.destination().administer(&request, is_final, |_| create(call, &request)).await;
+    created.unwrap_or_else(|failure| refused(call, request, failure))
+}
+
+async fn create(call: &Call<'_>, request: &CreateAclsRequest) -> CreateAclsResponse {
     let wanted: Vec<_> =
         request.creations.iter().map(|it| binding(it).and_then(|it| check_level(call, it))).collect();
     let good = wanted.iter().flatten().cloned().collect();

@@ -67,14 +67,15 @@ async fn grow(
         controller.create_partitions(name, count, assignments.as_deref(), true, timeout_ms).await?;
         mutations.take(count.saturating_sub(present))?;
     }
-    if let Some(relay) = call.relay.filter(|relay| relay.handles(name)) {
-        return relay.create_partitions(name, count, validate_only).await;
-    }
-    controller.create_partitions(name, count, assignments.as_deref(), validate_only, timeout_ms).await?;
-    if !validate_only {
-        let shows =
-            |view: &Arc<ClusterView>| view.partition(name, count - 1).is_some_and(|last| last.leader >= 0);
-        call.frontend.wait_for_view(Duration::from_millis(timeout_ms), shows).await;
-    }
-    Ok(())
+    let local = async {
+        controller.create_partitions(name, count, assignments.as_deref(), validate_only, timeout_ms).await?;
+        if !validate_only {
+            let shows = |view: &Arc<ClusterView>| {
+                view.partition(name, count - 1).is_some_and(|last| last.leader >= 0)
+            };
+            call.frontend.wait_for_view(Duration::from_millis(timeout_ms), shows).await;
+        }
+        Ok(())
+    };
+    call.destination().create_partitions(name, count, validate_only, local).await
 }

@@ -113,10 +113,18 @@ async fn create(
     timeout_ms: u64,
 ) -> Result<CreatedTopic, Failure> {
     let topic = admitted?;
-    if let Some(relay) = call.relay.filter(|relay| relay.creates(&topic.name)) {
-        return Box::pin(relay.create_topic(&topic, validate_only)).await;
-    }
-    let created = call.frontend.node.controller.create_topic(&topic, validate_only, timeout_ms).await?;
+    call.destination()
+        .create_topic(&topic, validate_only, create_here(call, &topic, validate_only, timeout_ms))
+        .await
+}
+
+async fn create_here(
+    call: &Call<'_>,
+    topic: &NewTopic,
+    validate_only: bool,
+    timeout_ms: u64,
+) -> Result<CreatedTopic, Failure> {
+    let created = call.frontend.node.controller.create_topic(topic, validate_only, timeout_ms).await?;
     if !validate_only {
         let shows = |view: &std::sync::Arc<controller::ClusterView>| {
             view.topic(&created.name).is_some_and(|topic| {

@@ -13,14 +13,22 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteAclsRequest) -> Delet
     if !call.permissions().are_limited() {
         return refused(call, request, Failure::from(NO_AUTHORIZER));
     }
-    let Some(relay) = call.relay else { return delete(call, &request).await };
-    let at_source = match relay.administer(request.clone()).await {
-        Ok(response) => response.filter_results,
-        Err(failure) => return refused(call, request, failure),
-    };
     // A revocation takes effect at once, and includes the ACLs that only this cluster has.
-    let mut response = delete(call, &request).await;
-    for (local, source) in response.filter_results.iter_mut().zip(at_source) {
+    let deleted =
+        call.destination().administer(&request, |_| false, |it| delete_too(call, &request, it)).await;
+    deleted.unwrap_or_else(|failure| refused(call, request, failure))
+}
+
+/// Deletes the ACLs here, and combines the response with that of a cluster link's source.
+async fn delete_too(
+    call: &Call<'_>,
+    request: &DeleteAclsRequest,
+    at_source: Option<DeleteAclsResponse>,
+) -> DeleteAclsResponse {
+    let mut response = delete(call, request).await;
+    for (local, source) in
+        response.filter_results.iter_mut().zip(at_source.unwrap_or_default().filter_results)
+    {
         let has_more = !local.error_code.is_error() && source.matching_acls.len() > local.matching_acls.len();
         if has_more || !matches!(source.error_code, ErrorCode::NONE | NO_AUTHORIZER) {
             *local = source;

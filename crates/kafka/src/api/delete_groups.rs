@@ -4,17 +4,12 @@ use kafka_wire::messages::delete_groups::DeletableGroupResult;
 use kafka_wire::messages::{DeleteGroupsRequest, DeleteGroupsResponse};
 use kafka_wire::{ErrorCode, Str};
 use security::authorizer::AclOperation;
-use std::sync::Arc;
 
 pub(super) async fn handle(call: &Call<'_>, mut request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let refused = call.permissions().take_refused(&mut request.groups_names, |permissions, id| {
         permissions.on_group(AclOperation::Delete, id)
     });
-    let ids: Vec<Arc<str>> = request.groups_names.iter().map(|id| Arc::from(&**id)).collect();
-    let errors = match call.relay {
-        Some(relay) => relay.delete_groups(&request.groups_names).await,
-        None => call.frontend.node.coordinators.groups().delete(&ids).await,
-    };
+    let errors = call.destination().delete_groups(&request.groups_names).await;
     let refused = refused.into_iter().map(|id| (id, ErrorCode::GROUP_AUTHORIZATION_FAILED));
     let result = |(group_id, error_code): (Str, _)| DeletableGroupResult { group_id, error_code };
     DeleteGroupsResponse {

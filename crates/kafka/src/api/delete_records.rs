@@ -32,11 +32,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DeleteRecordsRequest) -
         })
     });
     let wanted = wanted.collect();
-    let deleted = match call.relay {
-        Some(relay) => relay.delete_records(wanted, request.timeout_ms).await,
-        None => call.frontend.node.broker.delete_records(wanted, request.timeout_ms).await,
-    };
-    let mut deleted = deleted.into_iter();
+    let mut deleted = call.destination().delete_records(wanted, request.timeout_ms).await.into_iter();
     let topics = request.topics.into_iter().map(|topic| {
         let of_topic = topic.partitions.iter().zip(&mut deleted);
         DeleteRecordsTopicResult {

@@ -113,13 +113,11 @@ async fn delete(
     timeout_ms: u64,
 ) -> Result<(), Failure> {
     let (name, id) = admitted?;
-    let name = name.as_str();
+    call.destination().delete_topic(&name, delete_here(call, &name, id, timeout_ms)).await
+}
+
+async fn delete_here(call: &Call<'_>, name: &str, id: Option<Uuid>, timeout_ms: u64) -> Result<(), Failure> {
     let to_delete = id.or_else(|| call.view().topic(name).map(|topic| topic.id));
-    if let Some(relay) = call.relay.filter(|relay| relay.handles(name))
-        && call.view().broker_config.topics.delete_enable
-    {
-        Box::pin(relay.delete_topic(name)).await?;
-    }
     match call.frontend.node.controller.delete_topic(name, id, timeout_ms).await {
         Ok(()) => {
             let gone =

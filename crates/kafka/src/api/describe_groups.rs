@@ -1,5 +1,6 @@
 //! DescribeGroups: groups with their members.
 use super::{Call, keep_first, operations};
+use coordinators::groups::Groups;
 use coordinators::groups::api::{DescribedGroup as Group, DescribedMember as Member};
 use kafka_wire::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
 use kafka_wire::messages::{DescribeGroupsRequest, DescribeGroupsResponse};
@@ -31,22 +32,19 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DescribeGroupsRequest) 
 }
 
 async fn describe(call: &Call<'_>, ids: Vec<Str>) -> Vec<DescribedGroup> {
-    let Some(relay) = call.relay else {
-        let ids: Vec<Arc<str>> = ids.iter().map(|id| Arc::from(&**id)).collect();
-        let groups = call.frontend.node.coordinators.groups().describe(&ids);
-        return groups.into_iter().map(|group| to_wire(call.version, group)).collect();
-    };
-    let mut groups = Vec::with_capacity(ids.len());
+    let mut described = Vec::with_capacity(ids.len());
     for group_id in ids {
         let request = DescribeGroupsRequest { groups: vec![group_id.clone()], ..Default::default() };
-        match relay.call_group(group_id.clone(), call.version, request).await {
-            Ok(mut response) => groups.extend(response.groups.pop()),
-            Err(failure) => {
-                groups.push(DescribedGroup { error_code: failure.code, group_id, ..Default::default() })
-            }
-        }
+        let local = |groups: &Groups| Ok(to_wire(call.version, groups.describe_one(&Arc::from(&*group_id))));
+        let group =
+            call.destination().describe_group(&group_id, request, |mut it| it.groups.pop(), local).await;
+        described.push(group.unwrap_or_else(|it| DescribedGroup {
+            error_code: it.code,
+            group_id,
+            ..Default::default()
+        }));
     }
-    groups
+    described
 }
 
 fn to_wire(version: i16, group: Group) -> DescribedGroup {

@@ -41,7 +41,7 @@ pub(super) async fn handle(
 /// All topics of a group that the client may describe.
 async fn describe_all(call: &Call<'_>, id: &str) -> Result<Vec<Topic>, Failure> {
     let group = share::group(call, AclOperation::Describe, id)?;
-    let offsets = call.frontend.node.coordinators.groups().share_offsets(&group, None).await;
+    let offsets = call.destination().share_groups(id).await?.share_offsets(&group, None).await;
     let offsets = offsets.map_err(|error| share::failure(error, id))?;
     let (view, permissions) = (call.view(), call.permissions().without_denial_log());
     let partitions = offsets.into_iter().map(|((topic, index), offset)| (topic, to_wire(index, offset)));
@@ -73,10 +73,9 @@ async fn describe_some(
         wanted.iter().flat_map(|topic| topic.partitions.iter().filter_map(|index| known(topic, *index)));
     let partitions: std::collections::BTreeSet<PartitionId> = partitions.collect_btree();
     let offsets = call
-        .frontend
-        .node
-        .coordinators
-        .groups()
+        .destination()
+        .share_groups(id)
+        .await?
         .share_offsets(&group, Some(partitions.into_iter().collect()))
         .await?;
     let shown = wanted.iter().map(|topic| {

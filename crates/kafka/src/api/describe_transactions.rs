@@ -26,22 +26,25 @@ async fn describe(call: &Call<'_>, id: &str) -> Result<TransactionState, ErrorCo
     if !permissions.on_transactional_id(AclOperation::Describe, id) {
         return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
-    if let Some(relay) = call.relay {
-        let request = DescribeTransactionsRequest { transactional_ids: vec![id.into()] };
-        let mut response =
-            relay.call_transaction(id.into(), call.version, request).await.map_err(|it| it.code)?;
-        let mut state = response.transaction_states.pop().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
-        state
-            .topics
-            .retain(|it| permissions.without_denial_log().on_topic(AclOperation::Describe, &it.topic));
-        return Ok(state);
-    }
+    let id = Str::from(id);
+    let request = DescribeTransactionsRequest { transactional_ids: vec![id.clone()] };
+    let local = async {
+        Ok(DescribeTransactionsResponse {
+            transaction_states: vec![state(call, &id).await?],
+            ..Default::default()
+        })
+    };
+    let mut response = call.destination().call_transaction(&id, &request, local).await?;
+    let mut state = response.transaction_states.pop().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+    state.topics.retain(|it| permissions.without_denial_log().on_topic(AclOperation::Describe, &it.topic));
+    Ok(state)
+}
+
+async fn state(call: &Call<'_>, id: &str) -> Result<TransactionState, ErrorCode> {
     let status = call.frontend.node.coordinators.transactions().describe(&Arc::from(id)).await?;
-    let shown = status
+    let topics = status
         .topics
         .into_iter()
-        .filter(|(topic, _)| permissions.without_denial_log().on_topic(AclOperation::Describe, topic));
-    let topics = shown
         .map(|(topic, all)| TopicData { topic: Str::from(&*topic), partitions: all.into_iter().collect() });
     Ok(TransactionState {
         transaction_state: Str::from_static(status.state.name()),

@@ -16,24 +16,17 @@ pub(super) async fn handle(call: &Call<'_>, request: EndTxnRequest) -> EndTxnRes
         is_v2: call.version >= TRANSACTIONS_V2_SINCE,
     };
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
+    let local = async {
+        let next =
+            call.frontend.node.coordinators.transactions().end(&within, producer, request.committed).await?;
+        Ok(EndTxnResponse { producer_id: next.id, producer_epoch: next.epoch, ..Default::default() })
+    };
     let ended = match call.permissions().on_transactional_id(AclOperation::Write, &within.id) {
-        true => match call.relay {
-            Some(relay) => {
-                match relay.call_transaction(request.transactional_id.clone(), call.version, request).await {
-                    Ok(response) => return response,
-                    Err(failure) => Err(failure.code),
-                }
-            }
-            None => {
-                call.frontend.node.coordinators.transactions().end(&within, producer, request.committed).await
-            }
-        },
+        true => call.destination().call_transaction(&request.transactional_id, &request, local).await,
         false => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
     };
-    match ended {
-        Ok(next) => EndTxnResponse { producer_id: next.id, producer_epoch: next.epoch, ..Default::default() },
-        Err(error) => {
-            EndTxnResponse { error_code: for_version(error, call.api, call.version), ..Default::default() }
-        }
-    }
+    ended.unwrap_or_else(|error| EndTxnResponse {
+        error_code: for_version(error, call.api, call.version),
+        ..Default::default()
+    })
 }

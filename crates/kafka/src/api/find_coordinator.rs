@@ -2,7 +2,6 @@
 use super::nodes::{self, NodeAddress};
 use super::{Call, keep_first};
 use crate::errors::Failure;
-use crate::link::CoordinatorKind;
 use controller::ClusterLevel;
 use kafka_wire::messages::find_coordinator::Coordinator;
 use kafka_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -49,14 +48,12 @@ async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, F
     };
     let id = match key_type {
         GROUP if permissions.on_group(AclOperation::Describe, key) => {
-            prepare_link(call, CoordinatorKind::Group, key).await?;
-            coordinators.groups().find(key).await?
+            call.destination().find_group(key).await?
         }
         GROUP => return Err(Failure::from(ErrorCode::GROUP_AUTHORIZATION_FAILED)),
         TRANSACTION if permissions.on_transactional_id(AclOperation::Describe, key) => {
             require_level("Transactions")?;
-            prepare_link(call, CoordinatorKind::Transaction, key).await?;
-            coordinators.transactions().find(key).await?
+            call.destination().find_transaction(key).await.map_err(|failure| for_client(call, failure))?
         }
         TRANSACTION => return Err(Failure::from(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)),
         SHARE if permissions.on_cluster(AclOperation::ClusterAction) => {
@@ -75,15 +72,14 @@ async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, F
     found.ok_or_else(|| Failure::from(ErrorCode::COORDINATOR_NOT_AVAILABLE))
 }
 
-async fn prepare_link(call: &Call<'_>, kind: CoordinatorKind, key: &str) -> Result<(), Failure> {
-    let Some(relay) = call.relay else { return Ok(()) };
-    Box::pin(relay.prepare_coordinator(kind, key)).await.map_err(|failure| match failure.code {
+fn for_client(call: &Call<'_>, failure: Failure) -> Failure {
+    match failure.code {
         // librdkafka retries every other code until its timeout, and never shows the message.
         ErrorCode::POLICY_VIOLATION if call.version <= LIBRDKAFKA_VERSION => {
             Failure { code: ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, ..failure }
         }
         _ => failure,
-    })
+    }
 }
 
 fn to_wire(key: Str, found: Result<NodeAddress, Failure>) -> Coordinator {

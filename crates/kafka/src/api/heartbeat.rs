@@ -10,17 +10,14 @@ pub(super) async fn handle(call: &Call<'_>, request: HeartbeatRequest) -> Heartb
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return HeartbeatResponse { error_code, ..Default::default() };
     }
-    if let Some(relay) = call.relay {
-        let response = relay.call_group(request.group_id.clone(), call.version, request).await;
-        return response
-            .unwrap_or_else(|failure| HeartbeatResponse { error_code: failure.code, ..Default::default() });
-    }
-    let error_code =
-        call.frontend.node.coordinators.groups().heartbeat(&coordinators::groups::api::HeartbeatRequest {
+    let response = call.destination().call_group(request.group_id.clone(), request, |groups, request| {
+        let error_code = groups.heartbeat(&coordinators::groups::api::HeartbeatRequest {
             group_id: Arc::from(&*request.group_id),
             generation: request.generation_id,
             member_id: Arc::from(&*request.member_id),
             instance_id: request.group_instance_id.as_deref().map(Arc::from),
         });
-    HeartbeatResponse { error_code, ..Default::default() }
+        std::future::ready(HeartbeatResponse { error_code, ..Default::default() })
+    });
+    response.await.unwrap_or_else(|error_code| HeartbeatResponse { error_code, ..Default::default() })
 }

@@ -57,15 +57,13 @@ async fn alter(call: &Call<'_>, wanted: &AlterConfigsResource, validate_only: bo
     }
     let resource = config_resources::from_wire(kind, name)?;
     let changes = ConfigChanges::Incremental(&changes);
-    if let Some(relay) = call.relay
-        && relay.configures(&resource)
-        && !wanted.configs.iter().all(|it| is_per_cluster(&it.name))
-    {
-        let request = IncrementalAlterConfigsRequest { resources: vec![wanted.clone()], validate_only };
-        let topic = (kind == config_resources::TOPIC).then_some(&**name);
-        return relay
-            .change(topic, request, |mut it| it.responses.pop().map(|it| (it.error_code, it.error_message)))
-            .await;
+    let local = apply(call, &resource, changes, validate_only);
+    if wanted.configs.iter().all(|it| is_per_cluster(&it.name)) {
+        return local.await;
     }
-    apply(call, &resource, changes, validate_only).await
+    let request = IncrementalAlterConfigsRequest { resources: vec![wanted.clone()], validate_only };
+    let result = |mut it: IncrementalAlterConfigsResponse| {
+        it.responses.pop().map(|it| (it.error_code, it.error_message))
+    };
+    call.destination().alter_config(&resource, request, result, local).await
 }

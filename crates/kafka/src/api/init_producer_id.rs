@@ -11,21 +11,7 @@ use std::sync::Arc;
 pub(super) async fn handle(call: &Call<'_>, request: InitProducerIdRequest) -> InitProducerIdResponse {
     let given = async {
         check(&call.permissions(), request.transactional_id.as_deref())?;
-        if let Some(relay) = call.relay {
-            return relay.init_producer_id(call.version, request).await.map_err(|failure| failure.code);
-        }
-        let request = InitProducerId {
-            transactional_id: request.transactional_id.as_deref().map(Arc::from),
-            transaction_timeout_ms: request.transaction_timeout_ms,
-            producer_id: request.producer_id,
-            producer_epoch: request.producer_epoch,
-        };
-        let given = call.frontend.node.coordinators.init_producer_id(&request).await?;
-        Ok(InitProducerIdResponse {
-            producer_id: given.id,
-            producer_epoch: given.epoch,
-            ..Default::default()
-        })
+        call.destination().init_producer_id(&request, init(call, &request)).await
     };
     match given.await {
         Ok(response) => response,
@@ -34,6 +20,17 @@ pub(super) async fn handle(call: &Call<'_>, request: InitProducerIdRequest) -> I
             InitProducerIdResponse { error_code, producer_epoch: -1, ..Default::default() }
         }
     }
+}
+
+async fn init(call: &Call<'_>, request: &InitProducerIdRequest) -> Result<InitProducerIdResponse, ErrorCode> {
+    let request = InitProducerId {
+        transactional_id: request.transactional_id.as_deref().map(Arc::from),
+        transaction_timeout_ms: request.transaction_timeout_ms,
+        producer_id: request.producer_id,
+        producer_epoch: request.producer_epoch,
+    };
+    let given = call.frontend.node.coordinators.init_producer_id(&request).await?;
+    Ok(InitProducerIdResponse { producer_id: given.id, producer_epoch: given.epoch, ..Default::default() })
 }
 
 /// Authorizes the request. Write access to any topic is sufficient for an idempotent producer (KIP-679).

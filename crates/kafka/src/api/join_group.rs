@@ -18,23 +18,19 @@ const NULL_PROTOCOL_SINCE: i16 = 7;
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
 pub(super) async fn handle(call: &Call<'_>, request: JoinGroupRequest) -> JoinGroupResponse {
+    let refused = |error_code| JoinGroupResponse {
+        error_code,
+        protocol_name: no_protocol(call.version),
+        ..Default::default()
+    };
     if !call.permissions().on_group(AclOperation::Read, &request.group_id) {
-        return JoinGroupResponse {
-            error_code: ErrorCode::GROUP_AUTHORIZATION_FAILED,
-            protocol_name: no_protocol(call.version),
-            ..Default::default()
-        };
+        return refused(ErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
-    if let Some(relay) = call.relay {
-        let response = relay.call_group(request.group_id.clone(), call.version, request).await;
-        return response.unwrap_or_else(|failure| JoinGroupResponse {
-            error_code: failure.code,
-            protocol_name: no_protocol(call.version),
-            ..Default::default()
+    let joined =
+        call.destination().call_group(request.group_id.clone(), request, |groups, request| async move {
+            to_wire(call.version, groups.join(to_domain(call, &request)).await)
         });
-    }
-    let reply = call.frontend.node.coordinators.groups().join(to_domain(call, &request)).await;
-    to_wire(call.version, reply)
+    joined.await.unwrap_or_else(refused)
 }
 
 fn to_domain(call: &Call<'_>, request: &JoinGroupRequest) -> JoinRequest {

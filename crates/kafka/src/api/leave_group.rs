@@ -1,5 +1,6 @@
 //! LeaveGroup: one member leaves, or from version 3 on any number of them.
 use super::Call;
+use coordinators::groups::Groups;
 use coordinators::groups::api::{LeaveReply, LeavingMember};
 use kafka_wire::messages::leave_group::MemberResponse;
 use kafka_wire::messages::{LeaveGroupRequest, LeaveGroupResponse};
@@ -15,12 +16,13 @@ pub(super) async fn handle(call: &Call<'_>, request: LeaveGroupRequest) -> Leave
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return LeaveGroupResponse { error_code, ..Default::default() };
     }
-    if let Some(relay) = call.relay {
-        let response = relay.call_group(request.group_id.clone(), call.version, request).await;
-        return response
-            .unwrap_or_else(|failure| LeaveGroupResponse { error_code: failure.code, ..Default::default() });
-    }
-    let leaving_members = match call.version < BATCHED_SINCE {
+    let leave = |groups, request| leave(groups, call.version, request);
+    let left = call.destination().call_group(request.group_id.clone(), request, leave);
+    left.await.unwrap_or_else(|error_code| LeaveGroupResponse { error_code, ..Default::default() })
+}
+
+async fn leave(groups: &Groups, version: i16, request: LeaveGroupRequest) -> LeaveGroupResponse {
+    let leaving_members = match version < BATCHED_SINCE {
         true => vec![LeavingMember { member_id: Arc::from(&*request.member_id), instance_id: None }],
         false => request
             .members
@@ -31,9 +33,7 @@ pub(super) async fn handle(call: &Call<'_>, request: LeaveGroupRequest) -> Leave
             })
             .collect(),
     };
-    let reply =
-        call.frontend.node.coordinators.groups().leave(Arc::from(&*request.group_id), leaving_members).await;
-    to_wire(call.version, reply)
+    to_wire(version, groups.leave(Arc::from(&*request.group_id), leaving_members).await)
 }
 
 fn to_wire(version: i16, reply: LeaveReply) -> LeaveGroupResponse {

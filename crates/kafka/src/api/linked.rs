@@ -1,7 +1,7 @@
 //! Dispatches requests while the cluster has a link; see [`crate::link`].
 use super::{Call, HandlerResult};
 use crate::exchange::HandlerFuture;
-use crate::link::{Admission, RequestKind};
+use crate::link::{Admission, Handling, Route};
 use kafka_wire::{ApiKey, ErrorCode, Request, Response};
 
 /// Why a connection is closed so that its client sends ApiVersions again.
@@ -9,9 +9,14 @@ pub(super) const VERSION_MISMATCH: &str = "the source of the cluster link lacks 
 
 /// Decides how requests of one API and one client are handled.
 pub(crate) async fn admit<'a>(call: &Call<'a>, requests: &[&Request]) -> Admission<'a> {
-    let kind = requests.iter().find_map(|request| RequestKind::of(request, &call.view()));
-    let Some(kind) = kind.filter(|_| !is_from_node(call)) else { return Admission::default() };
-    let mut admission = call.frontend.node.forwarder.admit(kind).await;
+    if is_from_node(call) {
+        return Admission::default();
+    }
+    let view = call.view();
+    let handling =
+        requests.iter().map(|request| Handling::of(request, &view)).find(|it| *it != Handling::Local);
+    drop(view);
+    let mut admission = call.frontend.node.forwarder.admit(handling.unwrap_or(Handling::Local)).await;
     if let Some(relay) = &mut admission.relay {
         relay.client_id = call.client_id.clone().unwrap_or_default();
     }
@@ -26,7 +31,7 @@ fn is_from_node(call: &Call<'_>) -> bool {
     call.peer.is_link || (is_between_brokers && call.permissions().is_broker(call.client_id()))
 }
 
-/// Like [`super::serve`], with the relay that the link's state requires.
+/// Like [`super::serve`], with the route that the link's state requires.
 pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> HandlerFuture<'a> {
     Box::pin(async move {
         let forwarder = &call.frontend.node.forwarder;
@@ -44,7 +49,18 @@ pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> HandlerFuture<'a> {
             Request::StreamsGroupHeartbeat(it) => it.member_epoch > 0,
             _ => false,
         };
-        let mut result = super::serve(Call { relay: admission.relay.as_ref(), ..call }, request).await;
+        let call = Call { route: Route::new(&admission), ..call };
+        let mut result = match (&admission.relay, request) {
+            (Some(relay), Request::Produce(request)) => {
+                Box::pin(super::produce::handle_relayed(&call, relay, request)).await
+            }
+            (_, request) => super::serve(call, request).await,
+        };
+        if let (Some(relay), HandlerResult::Response(Response::Fetch(response))) =
+            (&admission.relay, &mut result)
+        {
+            relay.withhold_held_topics(response).await;
+        }
         if admission.relay.as_ref().is_some_and(|relay| relay.has_version_mismatch()) {
             return HandlerResult::Close(VERSION_MISMATCH);
         }
@@ -66,7 +82,7 @@ pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> HandlerFuture<'a> {
     })
 }
 
-/// After a demotion, or a promotion with polled offsets, the coordinator may have only the offsets of a member's group. Clients
+/// After a demotion, a move of local groups or a promotion with polled offsets, the coordinator may have only the offsets of a member's group. Clients
 /// treat GROUP_ID_NOT_FOUND as fatal, but join again after UNKNOWN_MEMBER_ID.
 fn ask_to_rejoin(result: &mut HandlerResult) {
     let code = match result {

@@ -59,10 +59,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: ListOffsetsRequest) -> 
             })
         })
         .collect();
-    let mut listed = call.frontend.node.broker.search_offsets(isolation, &wanted, request.timeout_ms).await;
-    if let Some(relay) = call.relay {
-        Box::pin(relay.correct_end_offsets(request.isolation_level, &wanted, &mut listed)).await;
-    }
+    let listed = call.destination().search_offsets(isolation, &wanted, request.timeout_ms).await;
     let mut results = wanted.iter().zip(listed);
     let topics = request.topics.into_iter().map(|topic| {
         let of_topic = topic.partitions.iter().zip(&mut results);

@@ -1,6 +1,5 @@
 //! ListTransactions: the transactional IDs that this node coordinates, that match the filters, and that the client may describe.
 use super::Call;
-use crate::link::{CoordinatorKind, Relay};
 use coordinators::transactions::api::{Status, TransactionState as State};
 use kafka_wire::messages::list_transactions::TransactionState;
 use kafka_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
@@ -11,35 +10,15 @@ use std::collections::HashSet;
 pub(super) async fn handle(call: &Call<'_>, request: ListTransactionsRequest) -> ListTransactionsResponse {
     let is_unknown = |name: &&Str| State::ALL.iter().all(|state| state.name() != name.as_str());
     let unknown_state_filters = request.state_filters.iter().filter(is_unknown).cloned().collect();
-    let listed = match call.relay {
-        Some(relay) => list_at_source(call, relay, request).await,
-        None => list(call, &request),
-    };
-    match listed {
-        Ok(transaction_states) => {
+    match call.destination().list_transactions(&request, || list(call, &request)).await {
+        Ok(mut transaction_states) => {
+            let permissions = call.permissions().without_denial_log();
+            transaction_states
+                .retain(|it| permissions.on_transactional_id(AclOperation::Describe, &it.transactional_id));
             ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() }
         }
         Err(error_code) => ListTransactionsResponse { error_code, ..Default::default() },
     }
-}
-
-async fn list_at_source(
-    call: &Call<'_>,
-    relay: &Relay<'_>,
-    request: ListTransactionsRequest,
-) -> Result<Vec<TransactionState>, ErrorCode> {
-    let (permissions, mut states) = (call.permissions().without_denial_log(), Vec::new());
-    for response in relay.call_all(call.version, request).await.map_err(|failure| failure.code)? {
-        if response.error_code.is_error() {
-            return Err(response.error_code);
-        }
-        states.extend(response.transaction_states);
-    }
-    states.retain(|it| {
-        relay.coordinates(CoordinatorKind::Transaction, &it.transactional_id)
-            && permissions.on_transactional_id(AclOperation::Describe, &it.transactional_id)
-    });
-    Ok(states)
 }
 
 fn list(call: &Call<'_>, request: &ListTransactionsRequest) -> Result<Vec<TransactionState>, ErrorCode> {
@@ -54,12 +33,8 @@ fn list(call: &Call<'_>, request: &ListTransactionsRequest) -> Result<Vec<Transa
             && (request.duration_filter < 0
                 || now.saturating_sub(status.started_at) > request.duration_filter)
     };
-    let permissions = call.permissions().without_denial_log();
-    let listed =
-        call.frontend.node.coordinators.transactions().list(passes)?.into_iter().filter(|(id, _)| {
-            pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
-                && permissions.on_transactional_id(AclOperation::Describe, id)
-        });
+    let listed = call.frontend.node.coordinators.transactions().list(passes)?.into_iter();
+    let listed = listed.filter(|(id, _)| pattern.as_ref().is_none_or(|pattern| pattern.matches(id)));
     let states = listed.map(|(id, status)| TransactionState {
         transactional_id: Str::from(&*id),
         producer_id: status.producer.id,

@@ -97,7 +97,7 @@ use crate::access::Permissions;
 use crate::errors::Failure;
 use crate::exchange::{HandlerFuture, Peer};
 use crate::frontend::Frontend;
-use crate::link::Relay;
+use crate::link::{Destination, Route};
 use crate::quorum;
 use crate::quotas::{Client, Mutations};
 use bytes::Bytes;
@@ -118,8 +118,7 @@ pub(crate) struct Call<'a> {
     pub(crate) version: i16,
     api: ApiKey,
     client_id: Option<Str>,
-    /// Set if a cluster link keeps this cluster from executing the request. Handlers call it after authorization.
-    relay: Option<&'a Relay<'a>>,
+    route: Route<'a>,
 }
 
 impl<'a> Call<'a> {
@@ -131,8 +130,13 @@ impl<'a> Call<'a> {
             version: header.version,
             api: header.api,
             client_id: header.client_id.clone(),
-            relay: None,
+            route: Route::default(),
         }
+    }
+
+    /// Executes the request once it is authorized, here or at the source of a cluster link.
+    fn destination(&self) -> Destination<'a> {
+        self.route.destination(&self.frontend.node, self.version)
     }
 
     /// The client ID, or an empty string.

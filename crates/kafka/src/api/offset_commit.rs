@@ -39,10 +39,9 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetCommitRequest) ->
             offsets.extend(known.ok().map(|name| to_commit(name, partition)));
         }
     }
-    let committed = match call.relay {
-        _ if offsets.is_empty() => Vec::new(),
-        Some(relay) => Box::pin(relay.commit(call.version, &request, &offsets)).await,
-        None => call.frontend.node.coordinators.groups().commit(to_domain(call, &request, offsets)).await,
+    let committed = match offsets.is_empty() {
+        true => Vec::new(),
+        false => call.destination().commit(&request, to_domain(call, &request, offsets)).await,
     };
     let mut committed = committed.into_iter();
     let mut errors =

@@ -1,5 +1,6 @@
 //! OffsetDelete: deletes a group's committed offsets (KIP-496).
 use super::{Call, topics};
+use coordinators::groups::Groups;
 use kafka_wire::messages::offset_delete::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_wire::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 use kafka_wire::{ErrorCode, Uuid};
@@ -25,15 +26,19 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetDeleteRequest) ->
                 .collect(),
             name: topic.name,
         });
-    if let Some(relay) = call.relay {
-        return match relay.call_group(request.group_id.clone(), call.version, request).await {
-            Ok(mut response) => {
+    let delete = |groups, request| delete(call, groups, request);
+    match call.destination().call_group(request.group_id.clone(), request, delete).await {
+        Ok(mut response) => {
+            if !response.error_code.is_error() {
                 response.topics.extend(closed);
-                response
             }
-            Err(failure) => OffsetDeleteResponse { error_code: failure.code, ..Default::default() },
-        };
+            response
+        }
+        Err(error_code) => OffsetDeleteResponse { error_code, ..Default::default() },
     }
+}
+
+async fn delete(call: &Call<'_>, groups: &Groups, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let view = call.view();
     let mut wanted = Vec::new();
     let mut exists = Vec::new();
@@ -45,8 +50,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetDeleteRequest) ->
             wanted.extend(known.then(|| (name.clone(), partition.partition_index)));
         }
     }
-    let deleted =
-        call.frontend.node.coordinators.groups().delete_offsets(Arc::from(&*request.group_id), wanted).await;
+    let deleted = groups.delete_offsets(Arc::from(&*request.group_id), wanted).await;
     let deleted = match deleted {
         Ok(deleted) => deleted,
         Err(error_code) => return OffsetDeleteResponse { error_code, ..Default::default() },
@@ -68,5 +72,5 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetDeleteRequest) ->
             .collect(),
         name: topic.name,
     });
-    OffsetDeleteResponse { topics: topics.chain(closed).collect(), ..Default::default() }
+    OffsetDeleteResponse { topics: topics.collect(), ..Default::default() }
 }

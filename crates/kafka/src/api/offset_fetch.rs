@@ -106,10 +106,7 @@ async fn fetch(
     }
     let wants_all = partitions.is_none();
     let request = GroupRequest { group_id: Arc::from(group_id), partitions, require_stable };
-    let mut offsets = match call.relay {
-        Some(relay) => Box::pin(relay.fetch_offsets(member, request)).await?,
-        None => call.frontend.node.coordinators.groups().fetch_offsets_as(member, request).await?,
-    };
+    let mut offsets = call.destination().fetch_offsets(member, request).await?;
     if wants_all && permissions.are_limited() {
         let permissions = permissions.without_denial_log();
         offsets.retain(|offset| permissions.on_topic(AclOperation::Describe, &offset.topic));

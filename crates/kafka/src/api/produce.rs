@@ -25,6 +25,7 @@ const LEADER_SINCE: i16 = 10;
 /// The position of the attributes in a batch, and the bit that marks a transactional batch.
 const ATTRIBUTES_AT: usize = 21;
 const TRANSACTIONAL: u16 = 1 << 4;
+const NO_RECORDS: &str = "a Produce request has a partition without records";
 
 /// A request after authorization and validation.
 struct Admitted {
@@ -37,10 +38,7 @@ struct Admitted {
 
 pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> HandlerResult {
     if lacks_records(&request) {
-        return HandlerResult::Close("a Produce request has a partition without records");
-    }
-    if let Some(relay) = call.relay {
-        return Box::pin(handle_relayed(call, relay, request)).await;
+        return HandlerResult::Close(NO_RECORDS);
     }
     let admitted = Admitted::new(call, request);
     let results = match admitted.acks {
@@ -66,7 +64,15 @@ pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> HandlerR
     admitted.respond(call, results)
 }
 
-async fn handle_relayed(call: &Call<'_>, relay: &Relay<'_>, request: ProduceRequest) -> HandlerResult {
+/// Replaces [`handle`] for a request that a cluster link forwards or refuses, so that other requests pay nothing for links.
+pub(super) async fn handle_relayed(
+    call: &Call<'_>,
+    relay: &Relay<'_>,
+    request: ProduceRequest,
+) -> HandlerResult {
+    if lacks_records(&request) {
+        return HandlerResult::Close(NO_RECORDS);
+    }
     let relayed = Relayed::send(call, relay, request, &mut Connections::default()).await;
     relayed.respond(call, relay).await
 }

@@ -31,10 +31,7 @@ pub(super) fn group(call: &Call<'_>, operation: AclOperation, id: &str) -> Resul
         let reason = "Share groups are disabled; enable them with kafka-features.sh upgrade --feature share.version=1.";
         return Err(Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason));
     }
-    if view.link.as_ref().is_some_and(|link| link.state.is_mirror()) {
-        let reason = "A cluster link does not carry share groups; use the link's source until this cluster is promoted.";
-        return Err(Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason));
-    }
+    call.destination().check_share_group()?;
     if id.is_empty() {
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, "GroupId can't be empty."));
     }

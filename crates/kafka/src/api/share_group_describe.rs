@@ -13,29 +13,32 @@ pub(super) async fn handle(
     mut request: ShareGroupDescribeRequest,
 ) -> ShareGroupDescribeResponse {
     keep_first(&mut request.group_ids, Str::clone);
-    let groups = request.group_ids.into_iter().map(|group_id| match describe(call, &group_id) {
-        Ok(group) => DescribedGroup {
-            authorized_operations: operations::on_group(
-                &call.permissions(),
-                request.include_authorized_operations,
-                &group_id,
-            ),
-            group_id,
-            ..group
-        },
-        Err(failure) => DescribedGroup {
-            error_code: failure.code,
-            error_message: failure.message,
-            group_id,
-            ..Default::default()
-        },
-    });
-    ShareGroupDescribeResponse { groups: groups.collect(), ..Default::default() }
+    let mut groups = Vec::with_capacity(request.group_ids.len());
+    for group_id in request.group_ids {
+        groups.push(match describe(call, &group_id).await {
+            Ok(group) => DescribedGroup {
+                authorized_operations: operations::on_group(
+                    &call.permissions(),
+                    request.include_authorized_operations,
+                    &group_id,
+                ),
+                group_id,
+                ..group
+            },
+            Err(failure) => DescribedGroup {
+                error_code: failure.code,
+                error_message: failure.message,
+                group_id,
+                ..Default::default()
+            },
+        });
+    }
+    ShareGroupDescribeResponse { groups, ..Default::default() }
 }
 
-fn describe(call: &Call<'_>, id: &str) -> Result<DescribedGroup, Failure> {
+async fn describe(call: &Call<'_>, id: &str) -> Result<DescribedGroup, Failure> {
     let group_id = share::group(call, AclOperation::Describe, id)?;
-    let group = call.frontend.node.coordinators.groups().describe_share_group(&group_id);
+    let group = call.destination().share_groups(id).await?.describe_share_group(&group_id);
     let (group, view, permissions) =
         (group.map_err(|error| share::failure(error, id))?, call.view(), call.permissions());
     let members: Vec<Member> = group.members.into_iter().map(|member| to_wire(&view, member)).collect();

@@ -1,6 +1,7 @@
 //! StreamsGroupDescribe: streams groups with their topology, members and tasks (KIP-1071).
 use super::{Call, keep_first, operations};
 use crate::errors::Failure;
+use coordinators::groups::Groups;
 use kafka_wire::messages::streams_group_describe::DescribedGroup;
 use kafka_wire::messages::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse};
 use kafka_wire::{ErrorCode, Str};
@@ -39,19 +40,9 @@ async fn describe(call: &Call<'_>, group_id: &str) -> Result<DescribedGroup, Fai
     if !permissions.on_group(AclOperation::Describe, group_id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
-    let group = match call.relay {
-        Some(relay) => {
-            let request =
-                StreamsGroupDescribeRequest { group_ids: vec![group_id.into()], ..Default::default() };
-            relay
-                .call_group(group_id.into(), call.version, request)
-                .await?
-                .groups
-                .pop()
-                .ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?
-        }
-        None => call.frontend.node.coordinators.groups().describe_streams_group(group_id)?,
-    };
+    let request = StreamsGroupDescribeRequest { group_ids: vec![group_id.into()], ..Default::default() };
+    let local = |groups: &Groups| Ok(groups.describe_streams_group(group_id)?);
+    let group = call.destination().describe_group(group_id, request, |mut it| it.groups.pop(), local).await?;
     if !topics(&group).all(|name| permissions.on_topic(AclOperation::Describe, name)) {
         let reason = "The group has topics that the client may not describe.";
         return Err(Failure::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, reason));

@@ -41,13 +41,9 @@ async fn beat(
     if !topology_topics(subtopologies).all(|name| permissions.on_topic(AclOperation::Describe, name)) {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
     }
-    if let Some(relay) = call.relay {
-        check_creations(call, &request)?;
-        return relay.call_group(request.group_id.clone(), call.version, request).await;
-    }
     let client = Client { id: call.client_id(), host: &call.peer.host };
     let StreamsReply { mut response, missing } =
-        call.frontend.node.coordinators.groups().streams_heartbeat(&request, client).await?;
+        call.destination().streams_heartbeat(&request, client, || check_creations(call, &request)).await?;
     let mut failures = Vec::new();
     for topic in missing.iter().take(CREATIONS_MAX) {
         failures.extend(create(call, topic).await.err().map(|why| format!("{} ({why})", topic.name)));

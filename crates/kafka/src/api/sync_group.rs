@@ -1,5 +1,6 @@
 //! SyncGroup: the group leader submits the assignment, and each member receives its part.
 use super::Call;
+use coordinators::groups::Groups;
 use coordinators::groups::api::SyncRequest;
 use kafka_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 use kafka_wire::{ErrorCode, Str};
@@ -21,12 +22,12 @@ pub(super) async fn handle(call: &Call<'_>, request: SyncGroupRequest) -> SyncGr
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return SyncGroupResponse { error_code, ..Default::default() };
     }
-    if let Some(relay) = call.relay {
-        let response = relay.call_group(request.group_id.clone(), call.version, request).await;
-        return response
-            .unwrap_or_else(|failure| SyncGroupResponse { error_code: failure.code, ..Default::default() });
-    }
-    let reply = call.frontend.node.coordinators.groups().sync(to_domain(request)).await;
+    let synced = call.destination().call_group(request.group_id.clone(), request, sync);
+    synced.await.unwrap_or_else(|error_code| SyncGroupResponse { error_code, ..Default::default() })
+}
+
+async fn sync(groups: &Groups, request: SyncGroupRequest) -> SyncGroupResponse {
+    let reply = groups.sync(to_domain(request)).await;
     let text = |text: Arc<str>| Str::from(&*text);
     SyncGroupResponse {
         error_code: reply.error,

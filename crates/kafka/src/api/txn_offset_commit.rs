@@ -18,7 +18,13 @@ const TRANSACTIONS_V2_SINCE: i16 = 5;
 
 pub(super) async fn handle(call: &Call<'_>, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     let (refused, offsets) = validate_offsets(call, &request);
-    let mut staged = stage(call, &request, offsets).await.into_iter();
+    let staged = match offsets.is_empty() {
+        true => Vec::new(),
+        false => {
+            call.destination().commit_in_transaction(&request, offsets, |it| stage(call, &request, it)).await
+        }
+    };
+    let mut staged = staged.into_iter();
     let mut errors =
         refused.into_iter().map(|refused| match refused.or_else(|| staged.next()).unwrap_or_default() {
             ErrorCode::COORDINATOR_LOAD_IN_PROGRESS if call.version < LOAD_IN_PROGRESS_SINCE => {
@@ -79,12 +85,6 @@ async fn stage(
     request: &TxnOffsetCommitRequest,
     offsets: Vec<OffsetToCommit>,
 ) -> Vec<ErrorCode> {
-    if offsets.is_empty() {
-        return Vec::new();
-    }
-    if let Some(relay) = call.relay {
-        return Box::pin(relay.commit_in_transaction(call.version, request, &offsets)).await;
-    }
     let within = InTransaction {
         id: Arc::from(&*request.transactional_id),
         is_v2: call.version >= TRANSACTIONS_V2_SINCE,

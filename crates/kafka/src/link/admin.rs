@@ -1,9 +1,9 @@
 //! Forwards administrative changes to the source's controller. The link's driver copies their results back.
 //!
 //! Invariant: broker IDs never cross the link, so replica assignments and replication throttles stay in their cluster.
-use super::relay::{Mode, REQUEST_TIMEOUT, Relay, typed};
+use super::relay::{REQUEST_TIMEOUT, Relay, typed};
 use super::upstream::unavailable;
-use super::{Forwarder, RequestKind};
+use super::{Forwarder, Handling, Mode, RequestKind};
 use crate::errors::Failure;
 use client::kafka::Call;
 use controller::ClusterView;
@@ -30,7 +30,7 @@ impl Forwarder {
             return false;
         };
         if link.state.forwards() {
-            let admission = self.admit(RequestKind::Write).await;
+            let admission = self.admit(Handling::Forwarded(RequestKind::Write)).await;
             if let Some(relay) = admission.relay.as_ref().filter(|relay| relay.mode == Mode::Forward) {
                 // The client asks again until the topic exists.
                 let _created = relay.upstream.metadata(&[name], true).await;
@@ -42,13 +42,13 @@ impl Forwarder {
 
 impl Relay<'_> {
     /// Whether a new topic of this name belongs to the source.
-    pub(crate) fn creates(&self, name: &str) -> bool {
+    pub(super) fn creates(&self, name: &str) -> bool {
         let is_local = self.forwarder.view().topic(name).is_some() && !self.link.links(name);
         !is_local && !is_internal_topic(name) && self.link.matches(name)
     }
 
     /// Whether the source decides the configuration of a resource.
-    pub(crate) fn configures(&self, resource: &ConfigResource) -> bool {
+    pub(super) fn configures(&self, resource: &ConfigResource) -> bool {
         match resource {
             ConfigResource::Topic(name) => self.handles(name),
             ConfigResource::Group(_) => self.mode != Mode::ReadOnly,
@@ -77,12 +77,12 @@ impl Relay<'_> {
     }
 
     /// Forwards an administrative request, all of which the client is authorized to make.
-    pub(crate) async fn administer<C: Call>(&self, request: C) -> Result<C::Reply, Failure> {
+    pub(super) async fn administer<C: Call>(&self, request: C) -> Result<C::Reply, Failure> {
         typed::<C>(self.call_controller(C::VERSION_MAX, request.into(), ErrorCode::REQUEST_TIMED_OUT).await?)
     }
 
     /// Like [`Relay::administer`], for a request about one resource. `result` extracts its error code and message.
-    pub(crate) async fn change<C: Call>(
+    pub(super) async fn change<C: Call>(
         &self,
         topic: Option<&str>,
         request: C,
@@ -95,7 +95,7 @@ impl Relay<'_> {
     }
 
     /// Creates a topic at the source, and waits for its copy.
-    pub(crate) async fn create_topic(
+    pub(super) async fn create_topic(
         &self,
         topic: &NewTopic,
         validate_only: bool,
@@ -137,7 +137,7 @@ impl Relay<'_> {
     }
 
     /// Adds partitions at the source, and waits for their copies.
-    pub(crate) async fn create_partitions(
+    pub(super) async fn create_partitions(
         &self,
         name: &str,
         count: i32,
@@ -156,7 +156,7 @@ impl Relay<'_> {
     }
 
     /// Deletes a topic at the source. The caller deletes the copy, which the link would otherwise keep.
-    pub(crate) async fn delete_topic(&self, name: &str) -> Result<(), Failure> {
+    pub(super) async fn delete_topic(&self, name: &str) -> Result<(), Failure> {
         let request = DeleteTopicsRequest {
             topic_names: vec![name.into()],
             timeout_ms: CHANGE_TIMEOUT_MS.into(),

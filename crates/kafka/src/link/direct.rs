@@ -238,16 +238,15 @@ pub(super) async fn scan(forwarder: &Forwarder, upstream: &Upstream) {
         }
     }
     upstream.activity.lock().partitions.retain(|name, _| led.binary_search(name).is_ok());
-    let ends = upstream.end_offsets(led.clone(), 0).await;
     let partitions = forwarder.broker.partitions();
+    let ends = source_ends(forwarder, upstream, &led).await;
     let copied: Vec<_> =
         led.iter().map(|it| partitions.get(&it.0, it.1).map_or(0, |it| it.high_watermark())).collect();
     // Afterwards, every forwarded batch below those offsets is recorded.
     forwarder.drain().await;
     // In other states, a previous leader may have forwarded the last batch.
     let lookback = if link.state == LinkState::Following { LOOKBACK_OFFSETS } else { 0 };
-    for ((name, end), copied_end) in led.iter().zip(ends).zip(copied) {
-        let source_end = end.ok().filter(|it| !it.error.is_error() && it.offset >= 0).map(|it| it.offset);
+    for ((name, source_end), copied_end) in led.iter().zip(ends).zip(copied) {
         if let Some(end) = source_end {
             let mut activity = upstream.activity.lock();
             let partition = activity.partitions.entry(name.clone()).or_default();
@@ -263,6 +262,27 @@ pub(super) async fn scan(forwarder: &Forwarder, upstream: &Upstream) {
         }
     }
     upstream.activity.lock().complete_scan(begun_ms);
+}
+
+/// The source's end offsets. They also end the wait of consumers that fetch beyond them.
+async fn source_ends(
+    forwarder: &Forwarder,
+    upstream: &Upstream,
+    names: &[PartitionName],
+) -> Vec<Option<i64>> {
+    let local = names.iter().map(|(topic, index)| forwarder.broker.partitions().get(topic, *index));
+    let awaited: Vec<_> = local.map(|it| it.map(|it| (it.take_awaited_offset(), it))).collect();
+    let ends = upstream
+        .list_offsets(names.to_vec(), &vec![client::kafka::list_offsets::LATEST; names.len()], 0)
+        .await;
+    let check = |(end, awaited): (Result<broker::ListedOffset, _>, Option<(i64, Arc<broker::Partition>)>)| {
+        let end = end.ok().filter(|it| !it.error.is_error() && it.offset >= 0).map(|it| it.offset);
+        if let Some((offset, partition)) = awaited {
+            partition.check_awaited_offset(offset, end.unwrap_or(i64::MAX));
+        }
+        end
+    };
+    ends.into_iter().zip(awaited).map(check).collect()
 }
 
 async fn scan_partition(

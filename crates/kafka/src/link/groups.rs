@@ -1,6 +1,7 @@
 //! Forwards the requests of groups and transactions to the source's coordinators.
 //!
 //! Invariant: a request is forwarded by the node that becomes its coordinator at a promotion, so clients keep their connection.
+use super::partitions::REPLACED;
 use super::relay::{REQUEST_TIMEOUT, Relay, typed};
 use super::upstream::{CoordinatorKind, LOOKUP_TIMEOUT, PartitionName, unavailable};
 use crate::api::topics::group;
@@ -8,6 +9,7 @@ use crate::errors::Failure;
 use client::kafka::Call;
 use controller::link::LinkState;
 use coordinators::groups::api::{FetchedOffset, OffsetFetchRequest as OffsetQuery, OffsetToCommit};
+use kafka_wire::messages::list_groups::ListedGroup;
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use kafka_wire::messages::offset_fetch::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
@@ -15,11 +17,11 @@ use kafka_wire::messages::offset_fetch::{
 use kafka_wire::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
 use kafka_wire::messages::{
     AddPartitionsToTxnRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
-    DeleteGroupsRequest, InitProducerIdRequest, InitProducerIdResponse, OffsetCommitRequest,
+    InitProducerIdRequest, InitProducerIdResponse, ListGroupsRequest, OffsetCommitRequest,
     OffsetFetchRequest, TxnOffsetCommitRequest,
 };
 use kafka_wire::{ErrorCode, Request, Response, Str, abs_java_hash};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,10 +30,12 @@ const UNAVAILABLE: ErrorCode = ErrorCode::COORDINATOR_NOT_AVAILABLE;
 const OFFSETS_BY_NAME_UNTIL: i16 = 9;
 /// How long a request may wait for the other members of its group, unless it has a longer rebalance timeout.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long the commits of all clients rely on one lookup of a topic's ID at the source.
+const TOPIC_ID_MS: u64 = 250;
 
 impl Relay<'_> {
     /// Prepares FindCoordinator. If the coordinator's topic is copied, the source must create it, and not this cluster.
-    pub(crate) async fn prepare_coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<(), Failure> {
+    pub(super) async fn prepare_coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<(), Failure> {
         let is_standby = matches!(self.link.state, LinkState::Starting | LinkState::Following);
         // This is the only response to a transactional producer that can carry the reason.
         if is_standby && kind == CoordinatorKind::Transaction {
@@ -46,7 +50,7 @@ impl Relay<'_> {
     }
 
     /// Whether this node forwards the requests for a group or transactional ID.
-    pub(crate) fn coordinates(&self, kind: CoordinatorKind, key: &str) -> bool {
+    pub(super) fn coordinates(&self, kind: CoordinatorKind, key: &str) -> bool {
         let view = self.forwarder.view();
         let leader = match view.topic(kind.topic()) {
             Some(topic) => {
@@ -58,7 +62,7 @@ impl Relay<'_> {
     }
 
     /// Forwards a request to a group's coordinator.
-    pub(crate) async fn call_group<C: Call>(
+    pub(super) async fn call_group<C: Call>(
         &self,
         id: Str,
         version: i16,
@@ -70,7 +74,7 @@ impl Relay<'_> {
     }
 
     /// Forwards a request to the coordinator of a transactional ID.
-    pub(crate) async fn call_transaction<C: Call>(
+    pub(super) async fn call_transaction<C: Call>(
         &self,
         id: Str,
         version: i16,
@@ -130,7 +134,7 @@ impl Relay<'_> {
     }
 
     /// Sends a request to every broker of the source, to list groups or transactions.
-    pub(crate) async fn call_all<C: Call>(&self, version: i16, request: C) -> Result<Vec<C::Reply>, Failure> {
+    pub(super) async fn call_all<C: Call>(&self, version: i16, request: C) -> Result<Vec<C::Reply>, Failure> {
         self.check(UNAVAILABLE)?;
         let (_, brokers) =
             self.upstream.metadata(&[], false).await.map_err(|it| unavailable(UNAVAILABLE, &it))?;
@@ -142,7 +146,7 @@ impl Relay<'_> {
     }
 
     /// Forwards a KIP-848 heartbeat. A topic that was created here before a demotion has another ID at the source.
-    pub(crate) async fn consumer_heartbeat(
+    pub(super) async fn consumer_heartbeat(
         &self,
         version: i16,
         mut request: ConsumerGroupHeartbeatRequest,
@@ -165,21 +169,30 @@ impl Relay<'_> {
         Ok(response)
     }
 
-    /// Deletes groups, and returns an error code for each.
-    pub(crate) async fn delete_groups(&self, ids: &[Str]) -> Vec<ErrorCode> {
-        let mut codes = Vec::with_capacity(ids.len());
-        for id in ids {
-            let request = DeleteGroupsRequest { groups_names: vec![id.clone()] };
-            codes.push(match self.call_group(id.clone(), DeleteGroupsRequest::VERSION_MAX, request).await {
-                Ok(response) => response.results.first().map_or(UNAVAILABLE, |it| it.error_code),
-                Err(failure) => failure.code,
-            });
+    /// The source's groups whose requests this node forwards.
+    pub(super) async fn list_groups(
+        &self,
+        version: i16,
+        mut request: ListGroupsRequest,
+    ) -> Result<Vec<ListedGroup>, Failure> {
+        // A source before Kafka 3.8 has no such filter, and only classic groups.
+        let (types, mut groups) = (std::mem::take(&mut request.types_filter), Vec::new());
+        for response in self.call_all(version, request).await? {
+            if response.error_code.is_error() {
+                return Err(response.error_code.into());
+            }
+            groups.extend(response.groups);
         }
-        codes
+        groups.retain(|group| {
+            let group_type = if group.group_type.is_empty() { "classic" } else { &group.group_type };
+            (types.is_empty() || types.iter().any(|it| it.eq_ignore_ascii_case(group_type)))
+                && self.coordinates(CoordinatorKind::Group, &group.group_id)
+        });
+        Ok(groups)
     }
 
     /// Gets a producer ID from the source.
-    pub(crate) async fn init_producer_id(
+    pub(super) async fn init_producer_id(
         &self,
         version: i16,
         request: InitProducerIdRequest,
@@ -195,7 +208,7 @@ impl Relay<'_> {
     }
 
     /// Adds partitions to a transaction, and returns an error code for each of `names`.
-    pub(crate) async fn add_partitions(
+    pub(super) async fn add_partitions(
         &self,
         version: i16,
         request: &AddPartitionsToTxnRequest,
@@ -226,13 +239,17 @@ impl Relay<'_> {
     }
 
     /// Commits the authorized `offsets` of a request, and returns an error code for each.
-    pub(crate) async fn commit(
+    pub(super) async fn commit(
         &self,
         version: i16,
         request: &OffsetCommitRequest,
         offsets: &[OffsetToCommit],
     ) -> Vec<ErrorCode> {
-        let partitions = offsets.iter().map(|it| {
+        let replaced = match self.replaced_topics(offsets).await {
+            Ok(replaced) => replaced,
+            Err(failure) => return vec![failure.code; offsets.len()],
+        };
+        let partitions = offsets.iter().filter(|it| !replaced.contains(&it.topic)).map(|it| {
             let partition = OffsetCommitRequestPartition {
                 partition_index: it.partition,
                 committed_offset: it.offset,
@@ -255,17 +272,21 @@ impl Relay<'_> {
                 topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it.error_code)),
             );
         }
-        codes_in_order(offsets, &codes, response.as_ref().err())
+        codes_in_order(offsets, &replaced, &codes, response.as_ref().err())
     }
 
     /// Like [`Relay::commit`], within a transaction.
-    pub(crate) async fn commit_in_transaction(
+    pub(super) async fn commit_in_transaction(
         &self,
         version: i16,
         request: &TxnOffsetCommitRequest,
         offsets: &[OffsetToCommit],
     ) -> Vec<ErrorCode> {
-        let partitions = offsets.iter().map(|it| {
+        let replaced = match self.replaced_topics(offsets).await {
+            Ok(replaced) => replaced,
+            Err(failure) => return vec![failure.code; offsets.len()],
+        };
+        let partitions = offsets.iter().filter(|it| !replaced.contains(&it.topic)).map(|it| {
             let partition = TxnOffsetCommitRequestPartition {
                 partition_index: it.partition,
                 committed_offset: it.offset,
@@ -283,7 +304,44 @@ impl Relay<'_> {
                 topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it.error_code)),
             );
         }
-        codes_in_order(offsets, &codes, response.as_ref().err())
+        codes_in_order(offsets, &replaced, &codes, response.as_ref().err())
+    }
+
+    /// The topics in which the offsets refer to other records than the source has. The source is asked, because the link's
+    /// driver needs seconds to notice a recreated topic.
+    async fn replaced_topics(&self, offsets: &[OffsetToCommit]) -> Result<BTreeSet<Arc<str>>, Failure> {
+        self.check(UNAVAILABLE)?;
+        let now_ms = self.forwarder.now_ms();
+        let expected = |name: &str| log::id::parse_id(self.link.topics.get(name)?.source_id.as_deref()?);
+        let mut names: BTreeSet<Arc<str>> = offsets.iter().map(|it| it.topic.clone()).collect();
+        let mut replaced: BTreeSet<_> = names.extract_if(.., |name| self.link.holds(name)).collect();
+        names.retain(|name| match (expected(name), self.upstream.topic_ids.lock().get(name)) {
+            (None, _) => false,
+            (Some(id), Some((found, until_ms))) if now_ms < *until_ms => {
+                replaced.extend((*found != Some(id)).then(|| name.clone()));
+                false
+            }
+            (Some(_), _) => true,
+        });
+        if names.is_empty() {
+            return Ok(replaced);
+        }
+        let wanted: Vec<&str> = names.iter().map(|name| &**name).collect();
+        let lookup =
+            self.unless_failing_over(self.upstream.metadata(&wanted, false)).await.ok_or(UNAVAILABLE)?;
+        let (metadata, _) = lookup.map_err(|error| unavailable(UNAVAILABLE, &error))?;
+        let ids: HashMap<_, _> = metadata.topics.iter().map(|it| (it.name.as_deref(), it.topic_id)).collect();
+        let mut known = self.upstream.topic_ids.lock();
+        known.retain(|_, (_, until_ms)| now_ms < *until_ms);
+        for name in &names {
+            let found = ids.get(&Some(&**name)).copied().filter(|id| !id.is_nil());
+            if found != expected(name) {
+                base::mark!("kafka.commit_in_replaced_topic");
+                replaced.insert(name.clone());
+            }
+            known.insert(name.clone(), (found, now_ms + TOPIC_ID_MS));
+        }
+        Ok(replaced)
     }
 
     /// Removes a leader epoch that may be this cluster's. A consumer that moves back would wait for the source to reach it.
@@ -292,7 +350,7 @@ impl Relay<'_> {
     }
 
     /// A group's offsets at the source. `member` is the ID and epoch of a member of a consumer or streams group.
-    pub(crate) async fn fetch_offsets(
+    pub(super) async fn fetch_offsets(
         &self,
         member: Option<(&str, i32)>,
         query: OffsetQuery,
@@ -350,11 +408,16 @@ impl Relay<'_> {
 
 fn codes_in_order(
     offsets: &[OffsetToCommit],
+    replaced: &BTreeSet<Arc<str>>,
     codes: &HashMap<(&str, i32), ErrorCode>,
     failure: Option<&Failure>,
 ) -> Vec<ErrorCode> {
     let missing = failure.map_or(UNAVAILABLE, |failure| failure.code);
-    offsets.iter().map(|it| codes.get(&(&*it.topic, it.partition)).copied().unwrap_or(missing)).collect()
+    let code = |it: &OffsetToCommit| match replaced.contains(&it.topic) {
+        true => REPLACED,
+        false => codes.get(&(&*it.topic, it.partition)).copied().unwrap_or(missing),
+    };
+    offsets.iter().map(code).collect()
 }
 
 /// Whether a response says that the broker is no longer the coordinator.

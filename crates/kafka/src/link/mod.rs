@@ -1,36 +1,43 @@
 //! The front end's part of a cluster link: it refuses, holds or forwards the writes of clients, depending on the link's state.
 //!
-//! [`Forwarder::admit`] decides that before a handler runs. The handler authorizes the request as always, and then calls its
-//! [`Relay`] instead of the local broker, coordinator or controller. `partitions`, `groups` and `admin` have those calls, `upstream`
-//! finds the source's brokers, `versions` limits what is advertised, and `direct` detects clients that bypass this cluster.
-//! `patterns` resolves regular expressions with the permissions of group members.
+//! [`Forwarder::admit`] decides that from the `table` before a handler runs. The handler authorizes the request as always, and
+//! then calls its [`Destination`], which executes it here or passes it to a [`Relay`]. `partitions`, `groups` and `admin` have the
+//! relay's calls, `upstream` finds the source's brokers, `versions` limits what is advertised, and `direct` detects clients that
+//! bypass this cluster. `patterns` resolves regular expressions with the permissions of group members.
 //!
 //! Invariants: only authorized parts of a request reach the source. A node confirms a state only after every write that it
 //! admitted in an earlier state has completed, and acknowledges nothing once the driver may have stopped waiting for it.
 mod admin;
+mod destination;
 mod direct;
+mod group_destination;
 mod groups;
 mod partitions;
 mod patterns;
 mod relay;
+mod table;
 mod upstream;
 mod versions;
 
+pub(crate) use destination::{Destination, Route};
 pub(crate) use partitions::ForwardedBatches;
 pub(crate) use relay::Relay;
-pub(crate) use upstream::{Connections, CoordinatorKind};
+pub(crate) use table::Handling;
+pub(crate) use upstream::Connections;
 
 use base::Mutex;
 use broker::Broker;
 use client::kafka::SourceConnector;
 use controller::ClusterView;
 use controller::link::{LinkComponent, LinkFuture, LinkState, LinkView, NodeStatus};
-use kafka_wire::Request;
+use coordinators::groups::{CopiedGroups, Groups};
+use kafka_wire::ApiKey;
 use kafka_wire::messages::ApiVersionsResponse;
-use relay::Mode;
+use kafka_wire::messages::api_versions::ApiVersion;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use table::{Mode, RequestKind};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use upstream::Upstream;
@@ -46,7 +53,9 @@ pub struct Forwarder {
     views: watch::Receiver<Arc<ClusterView>>,
     upstream: Mutex<Option<Arc<Upstream>>>,
     in_flight: watch::Sender<InFlight>,
-    pub(crate) subscriptions: patterns::PatternSubscriptions,
+    subscriptions: patterns::PatternSubscriptions,
+    /// Created when a client first reads the copied groups.
+    copied_groups: Mutex<Option<Arc<CopiedGroups>>>,
 }
 
 /// The admitted writes that have not completed, numbered in order of admission.
@@ -72,103 +81,10 @@ impl Drop for WritePermit<'_> {
 #[derive(Default)]
 pub(crate) struct Admission<'a> {
     /// `None` if the request is handled as without a link.
+    link: Option<Arc<LinkView>>,
+    /// `None` if this cluster executes the request.
     pub(crate) relay: Option<Relay<'a>>,
     _permit: Option<WritePermit<'a>>,
-}
-
-/// How a request depends on the link.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestKind {
-    /// It changes records or topics.
-    Write,
-    /// It is a write that a standby executes locally: a change of ACLs or quotas, or a new idempotent producer.
-    StandbyWrite,
-    /// It changes a group or a transaction.
-    CoordinatorWrite,
-    /// It waits for the other members of a group, so a switch cannot wait for it.
-    Rebalance,
-    /// It keeps a classic group member alive, and writes nothing.
-    Heartbeat,
-    /// It reads the state of a coordinator.
-    CoordinatorRead,
-    /// Its response must reflect every acknowledged write, which the copy may still lack.
-    Read,
-}
-
-impl RequestKind {
-    /// `None` for a request that a link does not affect.
-    pub(crate) fn of(request: &Request, view: &ClusterView) -> Option<RequestKind> {
-        use Request::*;
-        let link = view.link.as_ref()?;
-        Some(match request {
-            Produce(request) => {
-                let is_linked = request.topic_data.iter().any(|topic| match topic.topic_id.is_nil() {
-                    true => link.links(&topic.name),
-                    false => view.topic_by_id(topic.topic_id).is_some_and(|it| link.links(&it.name)),
-                });
-                let has_remote_coordinator = request.transactional_id.is_some() && link.state.forwards();
-                (is_linked || has_remote_coordinator).then_some(RequestKind::Write)?
-            }
-            DeleteRecords(_)
-            | CreateTopics(_)
-            | DeleteTopics(_)
-            | CreatePartitions(_)
-            | AlterConfigs(_)
-            | IncrementalAlterConfigs(_) => RequestKind::Write,
-            CreateAcls(_) | DeleteAcls(_) | AlterClientQuotas(_) => RequestKind::StandbyWrite,
-            InitProducerId(request) if request.transactional_id.is_none() => RequestKind::StandbyWrite,
-            // With a list of transactions, the request is a partition leader's, on behalf of a write that is already admitted.
-            AddPartitionsToTxn(request) if !request.transactions.is_empty() => return None,
-            InitProducerId(_)
-            | AddPartitionsToTxn(_)
-            | AddOffsetsToTxn(_)
-            | EndTxn(_)
-            | TxnOffsetCommit(_)
-            | OffsetCommit(_)
-            | OffsetDelete(_)
-            | DeleteGroups(_)
-            | LeaveGroup(_)
-            | ConsumerGroupHeartbeat(_)
-            | StreamsGroupHeartbeat(_) => RequestKind::CoordinatorWrite,
-            JoinGroup(_) | SyncGroup(_) => RequestKind::Rebalance,
-            Heartbeat(_) => RequestKind::Heartbeat,
-            FindCoordinator(_)
-            | OffsetFetch(_)
-            | DescribeGroups(_)
-            | ConsumerGroupDescribe(_)
-            | StreamsGroupDescribe(_)
-            | ListGroups(_)
-            | DescribeTransactions(_)
-            | ListTransactions(_) => RequestKind::CoordinatorRead,
-            ListOffsets(_) => RequestKind::Read,
-            _ => return None,
-        })
-    }
-
-    fn is_write(self) -> bool {
-        matches!(self, RequestKind::Write | RequestKind::StandbyWrite | RequestKind::CoordinatorWrite)
-    }
-
-    /// `None` if the request is handled locally.
-    fn mode(self, link: &LinkView) -> Option<Mode> {
-        use RequestKind::*;
-        let has_forwarded =
-            link.state == LinkState::Switching && link.fallback_state != Some(LinkState::Following);
-        match self {
-            _ if link.state.accepts_writes() => None,
-            _ if link.state.forwards() => Some(Mode::Forward),
-            Heartbeat | CoordinatorRead | Read if has_forwarded => Some(Mode::Forward),
-            Heartbeat | CoordinatorRead if link.state == LinkState::Demoting => None,
-            Read => None,
-            // This includes reads: a failover has yet to lower the offsets of groups.
-            _ if link.state.holds_writes() => Some(Mode::Paused),
-            Write => Some(Mode::ReadOnly),
-            StandbyWrite => None,
-            _ if !link.copies_coordinators => None,
-            CoordinatorRead => Some(Mode::Forward),
-            CoordinatorWrite | Rebalance | Heartbeat => Some(Mode::ReadOnly),
-        }
-    }
 }
 
 impl Forwarder {
@@ -183,6 +99,7 @@ impl Forwarder {
             upstream: Mutex::default(),
             in_flight: watch::Sender::default(),
             subscriptions: patterns::PatternSubscriptions::default(),
+            copied_groups: Mutex::default(),
         })
     }
 
@@ -197,7 +114,11 @@ impl Forwarder {
             let Some(link) = self.link() else { continue };
             let upstream = self.upstream(&link);
             let monitors = async {
-                tokio::join!(versions::monitor(&self, &upstream), direct::monitor(&self, &upstream))
+                tokio::join!(
+                    versions::monitor(&self, &upstream),
+                    direct::monitor(&self, &upstream),
+                    self.free_copied_groups()
+                )
             };
             tokio::select! {
                 biased;
@@ -210,6 +131,20 @@ impl Forwarder {
         }
     }
 
+    fn copied_groups(&self, coordinator: &Groups) -> Arc<CopiedGroups> {
+        self.copied_groups.lock().get_or_insert_with(|| Arc::new(CopiedGroups::new(coordinator))).clone()
+    }
+
+    /// Drops the copied groups whenever the link stops copying.
+    async fn free_copied_groups(&self) {
+        loop {
+            self.while_link(|link| !link.state.copies()).await;
+            self.while_link(|link| link.state.copies()).await;
+            *self.copied_groups.lock() = None;
+            tokio::task::yield_now().await;
+        }
+    }
+
     /// Whether the cluster has a link. This is all that a request pays if it has none.
     #[inline]
     pub(crate) fn has_link(&self) -> bool {
@@ -217,17 +152,17 @@ impl Forwarder {
     }
 
     /// Decides how a request is handled. During a switch, it first waits for the next state.
-    pub(crate) async fn admit(&self, kind: RequestKind) -> Admission<'_> {
+    pub(crate) async fn admit(&self, handling: Handling) -> Admission<'_> {
         let deadline = Instant::now() + HOLD_MAX;
         loop {
             // The permit precedes the view, so a write either sees a new state or delays its confirmation.
-            let permit = kind.is_write().then(|| self.permit());
+            let permit = handling.is_write().then(|| self.permit());
             let view = self.view();
             let Some(link) = view.link.clone() else { return Admission::default() };
-            let mode = kind.mode(&link);
+            let mode = handling.mode(&link);
             if mode != Some(Mode::Paused) || Instant::now() >= deadline {
-                let relay = mode.map(|mode| Relay::new(self, &view, link, mode));
-                return Admission { relay, _permit: permit };
+                let relay = mode.map(|mode| Relay::new(self, &view, link.clone(), mode));
+                return Admission { link: Some(link), relay, _permit: permit };
             }
             drop((permit, view));
             let _in_time = timeout_at(deadline, self.while_link(|it| it.state == link.state)).await;
@@ -247,7 +182,13 @@ impl Forwarder {
     /// Removes the API versions and features that the source lacks, as long as requests may have to be forwarded to it.
     pub(crate) fn limit_versions(&self, response: &mut ApiVersionsResponse) {
         if let Some(link) = self.link().filter(|link| versions::apply_to(link)) {
+            let is_heartbeat = |api: &&ApiVersion| api.api_key == ApiKey::ConsumerGroupHeartbeat.key();
+            let for_local_groups =
+                response.api_keys.iter().find(is_heartbeat).filter(|_| link.local_groups.is_some()).cloned();
             self.upstream(&link).versions.lock().limit(response);
+            if !response.api_keys.iter().any(|api| is_heartbeat(&api)) {
+                response.api_keys.extend(for_local_groups);
+            }
         }
     }
 

@@ -8,23 +8,31 @@ use super::upstream::{
 };
 use crate::api::topics::group;
 use crate::errors::Failure;
-use broker::{DeleteRecords, DeletedRecords, ListOffset, ListedOffset, ProducedPartition};
+use broker::{DeleteRecords, DeletedRecords, Isolation, ListOffset, ListedOffset, ProducedPartition};
 use client::kafka::{Call, SourceConnection, list_offsets};
 use kafka_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_wire::messages::fetch::PartitionData;
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use kafka_wire::messages::{
-    DeleteRecordsRequest, DeleteRecordsResponse, ListOffsetsRequest, ListOffsetsResponse, ProduceRequest,
-    ProduceResponse,
+    DeleteRecordsRequest, DeleteRecordsResponse, FetchResponse, ListOffsetsRequest, ListOffsetsResponse,
+    ProduceRequest, ProduceResponse,
 };
-use kafka_wire::{ApiKey, Bytes, ErrorCode};
+use kafka_wire::{ApiKey, Bytes, ErrorCode, Records};
 use log::BatchHeader;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// The last Produce version with topic names. The next one differs only in using IDs, which an old source lacks.
 const PRODUCE_BY_NAME_UNTIL: i16 = 12;
 /// The longest time that the source may wait for replication, so that it responds within [`REQUEST_TIMEOUT`].
 const REPLICATION_TIMEOUT_MS: i32 = 20_000;
+/// The ListOffsets timestamp that selects the record with the highest timestamp.
+const MAX_TIMESTAMP: i64 = -3;
+/// How long a fetch without any records waits if it has a held topic, because consumers repeat it at once.
+const HELD_FETCH_DELAY: Duration = Duration::from_millis(500);
 const NOT_LEADER: ErrorCode = ErrorCode::NOT_LEADER_OR_FOLLOWER;
+/// The retriable error for a topic whose copy is not of the source's current topic with that name.
+pub(super) const REPLACED: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
 
 /// Batches that were sent to the source.
 pub(crate) struct ForwardedBatches {
@@ -118,34 +126,72 @@ impl Relay<'_> {
         outcomes.map(|outcome| outcome.unwrap_or_else(refused)).collect()
     }
 
-    /// Replaces the copy's end offsets with the source's. An application that reads up to the end offset to restore its state, as
-    /// Kafka Streams does, would otherwise miss its latest writes.
-    pub(crate) async fn correct_end_offsets(
+    /// Asks the source where the copy may lack the result: for end offsets, the highest timestamp, and times after the last
+    /// copied record. An application that reads up to the end offset to restore its state, as Kafka Streams does, would otherwise
+    /// miss its latest writes.
+    pub(super) async fn correct_offsets(
         &self,
-        isolation_level: i8,
+        isolation: Isolation,
         wanted: &[ListOffset],
         listed: &mut [ListedOffset],
     ) {
-        let (mut names, mut slots) = (Vec::new(), Vec::new());
+        let failed = |error| ListedOffset { error, timestamp: -1, offset: -1, leader_epoch: -1 };
+        let (mut names, mut timestamps, mut slots) = (Vec::new(), Vec::new(), Vec::new());
         for (wanted, slot) in wanted.iter().zip(listed) {
-            if wanted.timestamp == list_offsets::LATEST && self.asks_source(&wanted.topic, slot.error) {
+            if slot.error.is_error() || !self.handles(&wanted.topic) {
+                continue;
+            }
+            if self.link.holds(&wanted.topic) {
+                *slot = failed(REPLACED);
+            } else if matches!(
+                (wanted.timestamp, slot.offset),
+                (list_offsets::LATEST | MAX_TIMESTAMP, _) | (0.., ..0)
+            ) {
                 names.push((wanted.topic.clone(), wanted.partition));
+                timestamps.push(wanted.timestamp);
                 slots.push(slot);
             }
         }
-        let ends = self.upstream.end_offsets(names, isolation_level).await;
-        for (slot, end) in slots.into_iter().zip(ends) {
-            let failed = ListedOffset { error: NOT_LEADER, timestamp: -1, offset: -1, leader_epoch: -1 };
-            *slot = self.check(NOT_LEADER).and(end).unwrap_or(failed);
+        let isolation_level = matches!(isolation, Isolation::ReadCommitted).into();
+        let found = self.upstream.list_offsets(names, &timestamps, isolation_level).await;
+        for (slot, found) in slots.into_iter().zip(found) {
+            *slot = self.check(NOT_LEADER).and(found).unwrap_or(failed(NOT_LEADER));
         }
     }
 
-    fn asks_source(&self, topic: &str, local_error: ErrorCode) -> bool {
-        !local_error.is_error() && self.handles(topic) && self.check_topic(topic).is_ok()
+    /// Removes the records of held topics. A consumer would commit their offsets in the source's topic of the same name.
+    pub(crate) async fn withhold_held_topics(&self, response: &mut FetchResponse) {
+        let view = self.forwarder.view();
+        let (Some(link), mut is_withheld) = (&view.link, false) else { return };
+        for topic in &mut response.responses {
+            let name = view.topic_by_id(topic.topic_id).map_or(&*topic.topic, |it| &it.name);
+            if !link.holds(name) || !self.handles(name) {
+                continue;
+            }
+            for it in topic
+                .partitions
+                .iter_mut()
+                .filter(|it| it.error_code != ErrorCode::TOPIC_AUTHORIZATION_FAILED)
+            {
+                let (partition_index, records) = (it.partition_index, Some(Records::EMPTY));
+                *it = PartitionData {
+                    partition_index,
+                    error_code: REPLACED,
+                    high_watermark: -1,
+                    records,
+                    ..Default::default()
+                };
+                is_withheld = true;
+            }
+        }
+        let is_empty = |it: &PartitionData| it.records.as_ref().is_none_or(Records::is_empty);
+        if is_withheld && response.responses.iter().all(|topic| topic.partitions.iter().all(is_empty)) {
+            tokio::time::sleep(HELD_FETCH_DELAY).await;
+        }
     }
 
     /// Deletes records of linked topics at the source, and those of other topics here. The copy follows the source's log start.
-    pub(crate) async fn delete_records(
+    pub(super) async fn delete_records(
         &self,
         wanted: Vec<DeleteRecords>,
         timeout_ms: i32,
@@ -190,18 +236,24 @@ impl Relay<'_> {
 }
 
 impl Upstream {
-    /// The source's end offsets of partitions, which must be grouped by topic.
-    pub(super) async fn end_offsets(
+    /// The source's offsets in partitions, which must be grouped by topic, each for its timestamp.
+    pub(super) async fn list_offsets(
         &self,
         names: Vec<PartitionName>,
+        timestamps: &[i64],
         isolation_level: i8,
     ) -> Vec<Result<ListedOffset, Failure>> {
         let send = |connection: &SourceConnection, positions: &[usize]| {
             let partitions = positions.iter().map(|position| (&*names[*position].0, names[*position].1));
-            let request = ListOffsetsRequest {
+            let mut request = ListOffsetsRequest {
                 isolation_level,
                 ..list_offsets::request(partitions, list_offsets::LATEST)
             };
+            for (partition, position) in
+                request.topics.iter_mut().flat_map(|it| &mut it.partitions).zip(positions)
+            {
+                partition.timestamp = timestamps[*position];
+            }
             let version = connection.version(ApiKey::ListOffsets, list_offsets::VERSION)?;
             Ok(connection.send(version, request.into(), LOOKUP_TIMEOUT))
         };
@@ -238,8 +290,12 @@ fn split_listed(response: ListOffsetsResponse) -> Vec<PartitionResult<ListedOffs
     for topic in response.topics {
         for it in topic.partitions {
             // The copy may not know the source's current epoch, so clients must not validate their position against it.
-            let listed =
-                ListedOffset { error: it.error_code, timestamp: -1, offset: it.offset, leader_epoch: -1 };
+            let listed = ListedOffset {
+                error: it.error_code,
+                timestamp: it.timestamp,
+                offset: it.offset,
+                leader_epoch: -1,
+            };
             results.push((topic.name.clone(), it.partition_index, it.error_code, listed));
         }
     }

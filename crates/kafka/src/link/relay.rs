@@ -1,9 +1,9 @@
-//! A handler's access to the source of a cluster link, for one request or one run of produce requests.
+//! The access to the source of a cluster link, for one request or one run of produce requests.
 //!
 //! Invariant: a response of the source is returned only if this broker still has its lease and the registration under which the
 //! request was admitted. Otherwise a promotion may have chosen its cut without waiting for this node.
 use super::upstream::{Sent, Upstream, unavailable};
-use super::{Forwarder, versions};
+use super::{Forwarder, Mode, versions};
 use crate::errors::Failure;
 use client::kafka::{Call, SourceConnection};
 use controller::ClusterView;
@@ -17,17 +17,6 @@ use std::time::Duration;
 
 /// The timeout of a forwarded request. It is below the default request timeout of clients, so that they receive the error.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
-
-/// What a relay does with a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
-    /// It sends the request to the source.
-    Forward,
-    /// It returns an error that clients do not retry.
-    ReadOnly,
-    /// It returns a retriable error.
-    Paused,
-}
 
 /// Forwards or refuses the parts of a request that concern the source.
 pub(crate) struct Relay<'a> {

@@ -13,10 +13,11 @@ use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use futures_util::future::BoxFuture;
 use kafka_wire::messages::metadata::MetadataRequestTopic;
 use kafka_wire::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse};
-use kafka_wire::{ErrorCode, Response, Str};
+use kafka_wire::{ErrorCode, Response, Str, Uuid};
 use net::Address;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -30,11 +31,11 @@ const KEY_BYTES_MAX: usize = 512;
 const ADMIN_REQUESTS_MAX: usize = 8;
 
 /// A topic and a partition number.
-pub(super) type PartitionName = (Arc<str>, i32);
+pub(crate) type PartitionName = (Arc<str>, i32);
 
 /// The key types of FindCoordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum CoordinatorKind {
+pub(super) enum CoordinatorKind {
     Group = 0,
     Transaction = 1,
 }
@@ -58,6 +59,10 @@ pub(super) struct Upstream {
     pub(super) activity: Arc<Mutex<Activity>>,
     pub(super) admin_requests: Semaphore,
     pub(super) kafka: Kafka,
+    /// Until when a standby reads its copy of the groups without asking the source.
+    pub(super) silent_until_ms: AtomicU64,
+    /// The IDs of some linked topics at the source, each with the time until which it is used. `None` for a missing topic.
+    pub(super) topic_ids: Mutex<BTreeMap<Arc<str>, (Option<Uuid>, u64)>>,
     leaders: Mutex<BTreeMap<PartitionName, Arc<Address>>>,
     coordinators: Mutex<BTreeMap<(CoordinatorKind, String), Address>>,
 }
@@ -97,6 +102,8 @@ impl Upstream {
             versions: Mutex::default(),
             activity: previous.map(|it| it.activity.clone()).unwrap_or_default(),
             admin_requests: Semaphore::new(ADMIN_REQUESTS_MAX),
+            silent_until_ms: AtomicU64::new(0),
+            topic_ids: Mutex::default(),
             leaders: Mutex::default(),
             coordinators: Mutex::default(),
         }
