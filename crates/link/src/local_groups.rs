@@ -40,7 +40,8 @@ pub(crate) async fn settle(context: &LinkContext, link: &LinkView) -> Result<(),
     let deadline = Instant::now() + MOVE_TIMEOUT;
     while let Err(error) = move_offsets(context, link, to_local, from.partitions.len()).await {
         if Instant::now() >= deadline {
-            return Err(format!("cannot move the offsets of the local groups: {error}"));
+            let advice = if to_local { "" } else { ". Deleting the topic __local_group_state gives them up" };
+            return Err(format!("cannot move the offsets of the local groups: {error}{advice}"));
         }
         tokio::time::sleep(RETRY_BACKOFF).await;
     }

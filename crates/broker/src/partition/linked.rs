@@ -7,10 +7,13 @@ use super::{Leadership, Partition, RoleChange};
 use crate::ErrorCode;
 use crate::requests::FetchPartition;
 use base::reserve::Priority;
-use controller::link::LinkState;
+use controller::link::{LinkState, LinkView};
 use controller::view::{ClusterView, OFFSETS_TOPIC, is_coordinator_topic};
 use log::{Batch, LogError};
 use std::sync::atomic::{AtomicI64, Ordering};
+
+/// The lag of a link above which the copies of the coordinators' topics are not compacted.
+const HISTORY_LAG_MS: i64 = 120_000;
 
 /// How a cluster link affects a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -293,16 +296,18 @@ impl Partition {
     pub(crate) fn compaction_limit(&self) -> i64 {
         match self.link_mode() {
             LinkMode::FailingOver => 0,
-            LinkMode::Mirror if self.keeps_earlier_commits() => 0,
             LinkMode::WriteBack => self.retention_limit(),
             _ => i64::MAX,
         }
     }
 
-    /// Whether this is a copy of `__consumer_offsets` from which a failover would have to restore the offsets of a held topic.
-    fn keeps_earlier_commits(&self) -> bool {
-        &*self.topic == OFFSETS_TOPIC
+    /// Whether this is the copy of a coordinator's topic whose earlier records a failover would need: to restore the offsets of a
+    /// held topic, or to find the transactions that a lagging partition lacks.
+    pub(crate) fn keeps_history(&self, now_ms: i64) -> bool {
+        let is_lagging = |link: &LinkView| link.complete_ms.is_some_and(|ms| now_ms - ms > HISTORY_LAG_MS);
+        self.link_mode() == LinkMode::Mirror
+            && is_coordinator_topic(&self.topic)
             && !self.log.is_disk_full()
-            && self.view().link.as_ref().is_some_and(|link| link.holds_any())
+            && self.view().link.as_ref().is_some_and(|link| is_lagging(link) || link.holds_any())
     }
 }

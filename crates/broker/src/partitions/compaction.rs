@@ -93,6 +93,7 @@ impl Partitions {
         let is_unmoved = self.cleaner.unmoved.lock().get(&key) == Some(&dirty.first_uncleanable);
         (!is_unmoved
             && dirty.is_due(&config)
+            && !replica.partition.keeps_history(self.world.clock.wall_ms())
             && dirty.first_uncleanable <= replica.partition.compaction_limit())
         .then_some(dirty)
     }

@@ -221,6 +221,7 @@ fn shortened(mut report: FailoverReport) -> FailoverReport {
         if report.incomplete_partitions.is_empty()
             && report.transactions.is_empty()
             && report.lowered_offsets.is_empty()
+            && report.group_offsets.is_empty()
             && report.warnings.len() == 1
         {
             let kept = report.end_offsets.len() / 2;

@@ -169,7 +169,7 @@ impl Driver {
             Action::ChooseEpochFloor => {
                 run.observed.epoch_floor = self.runtime.epoch_floor_above(link.leader_epoch_floor)?;
             }
-            Action::MoveLocalGroups => {}
+            Action::MoveLocalGroups => crate::local_groups::settle(&self.context, &link).await?,
             Action::RemoveGroupMembers => {
                 hand_back::remove_members(&self.context.local, &source, &link).await?
             }

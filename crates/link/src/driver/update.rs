@@ -24,6 +24,7 @@ impl Driver {
     pub(super) async fn update(&mut self, link: Arc<LinkView>, options: &UpdateOptions) -> Result<()> {
         self.context.controller.view().level.require(ClusterLevel::VERIFIED_LINKS, "Updates of a link")?;
         let record = updated(&link, options)?;
+        crate::local_groups::check(&self.context, &record)?;
         let mut planned = LinkView { pattern: record.topic_pattern()?, record, ..LinkView::clone(&link) };
         let changes_topics = planned.topic_filter != link.topic_filter;
         let changes_connection = options.source.is_some() || options.command_config.is_some();
@@ -152,12 +153,17 @@ fn updated(link: &LinkRecord, options: &UpdateOptions) -> Result<LinkRecord> {
     for (field, option) in [
         (&mut record.command_config, &options.command_config),
         (&mut record.topic_filter, &options.topic_filter),
+        (&mut record.local_groups, &options.local_groups),
     ] {
         if let Some(value) = option {
             *field = Some(value.clone()).filter(|it| !it.is_empty());
         }
     }
     record.delete_delay_ms = options.delete_delay_ms.unwrap_or(link.delete_delay_ms);
+    if record.local_groups != link.local_groups {
+        // In other states their offsets may be moving.
+        require(link, "update --local-groups", &[Following, Forwarding])?;
+    }
     if record.topic_filter != link.topic_filter {
         require(link, "update --topics", &[Starting, Following, Forwarding])?;
         // The fence is removed from the topics for which it was set.
