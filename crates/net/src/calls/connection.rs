@@ -1,7 +1,8 @@
 //! An open connection to a peer: queued requests are sent in one vectored write, and responses are matched to them in order.
 //!
 //! Invariants: a response belongs to the oldest in-flight request and carries its correlation ID, or the connection is closed.
-//! Outgoing records are not copied, and an incoming response is one contiguous buffer.
+//! Outgoing records are not copied, and an incoming response is one contiguous buffer. A connection is replaced before its SASL
+//! session expires, but only when no request is in flight, so no call fails or changes its order.
 use super::lane::{Calls, Queued};
 use super::rejection::Rejections;
 use super::tcp::RESPONSE_BYTES_MAX;
@@ -32,6 +33,8 @@ const ARRIVAL_MAX: Duration = Duration::from_secs(30);
 pub(crate) enum End {
     /// There were no calls for a long time.
     Idle,
+    /// Its SASL session will expire, so the waiting calls need a new connection.
+    Expiring,
     /// The transport was dropped.
     Dropped,
     /// A call is overdue.
@@ -73,6 +76,7 @@ pub(crate) async fn run_connection(
     calls: &mut Calls,
     queue: &mut mpsc::UnboundedReceiver<Queued>,
     idle_max: Duration,
+    renew_at: Option<Instant>,
     rejections: &mut Rejections,
 ) -> (End, u64) {
     let frames = Frames::new(RESPONSE_BYTES_MAX, UPFRONT_BYTES);
@@ -84,6 +88,7 @@ pub(crate) async fn run_connection(
         responses: 0,
         arrived: 0,
         late: None,
+        renew_at,
     };
     let end = connection.run(calls, queue, idle_max).await;
     (end, connection.responses)
@@ -100,6 +105,8 @@ struct Connection<'a> {
     arrived: u64,
     /// The response that is overdue but still arriving.
     late: Option<OverdueResponse>,
+    /// When the connection stops sending requests, if its session has a limited lifetime.
+    renew_at: Option<Instant>,
 }
 
 /// An overdue response.
@@ -122,7 +129,11 @@ impl Connection<'_> {
         tokio::pin!(timer);
         let mut taken = Vec::new();
         loop {
-            self.send(calls);
+            if !self.is_expiring(calls) {
+                self.send(calls);
+            } else if calls.sent.is_empty() && !calls.waiting.is_empty() {
+                return End::Expiring;
+            }
             if let Err(error) = self.write() {
                 return End::of(&error);
             }
@@ -172,6 +183,11 @@ impl Connection<'_> {
                 }
             }
         }
+    }
+
+    /// A new connection always sends its first requests, so that a very short session cannot prevent progress.
+    fn is_expiring(&self, calls: &Calls) -> bool {
+        self.renew_at.is_some_and(|at| at <= Instant::now() && (self.responses > 0 || !calls.sent.is_empty()))
     }
 
     /// Whether the overdue response has started to arrive and is making progress.

@@ -3,10 +3,10 @@
 //! Invariants: calls are sent in queue order. A request that was sent over a failed connection is never resent, because it may
 //! have been executed. A refused connection immediately fails every waiting call.
 use super::connection::{self, End};
-use super::login::log_in;
+use super::login::{Credentials, log_in};
 use super::rejection::Rejections;
 use super::tcp::{BYTES_MAX, CALLS_MAX};
-use super::{CallError, ConnectGuard, Lane, NodeLogin, dial};
+use super::{CallError, ConnectGuard, Lane, dial};
 use crate::{Address, Stream, TlsClient};
 use base::Mutex;
 use bytes::Bytes;
@@ -82,7 +82,7 @@ pub(crate) struct Lanes {
     idle_max: Duration,
     /// The TLS configuration of the connections.
     tls: Option<Arc<TlsClient>>,
-    login: Option<NodeLogin>,
+    login: Option<Credentials>,
     guard: Option<Arc<dyn ConnectGuard>>,
 }
 
@@ -98,7 +98,7 @@ impl Lanes {
         runtime: Handle,
         idle_max: Duration,
         tls: Option<Arc<TlsClient>>,
-        login: Option<NodeLogin>,
+        login: Option<Credentials>,
         guard: Option<Arc<dyn ConnectGuard>>,
     ) -> Arc<Lanes> {
         Arc::new(Lanes { by_key: Mutex::default(), runtime, idle_max, tls, login, guard })
@@ -192,7 +192,7 @@ struct LaneTask {
     lane: Lane,
     lanes: Weak<Lanes>,
     tls: Option<Arc<TlsClient>>,
-    login: Option<NodeLogin>,
+    login: Option<Credentials>,
     guard: Option<Arc<dyn ConnectGuard>>,
     rejections: Rejections,
     calls: Calls,
@@ -227,13 +227,14 @@ impl LaneTask {
                     Some(tls) => Stream::from(tls.connect(socket, &self.to.host).await?),
                     None => Stream::from(socket),
                 };
-                if let Some(login) = &self.login {
-                    log_in(&stream, login).await?;
-                }
-                Ok(stream)
+                let renew_at = match &self.login {
+                    Some(login) => log_in(&stream, login).await?,
+                    None => None,
+                };
+                Ok((stream, renew_at))
             };
-            let stream = match waiting_for(&mut self.calls, &mut self.queue, attempt).await {
-                Ok(Ok(stream)) => stream,
+            let (stream, renew_at) = match waiting_for(&mut self.calls, &mut self.queue, attempt).await {
+                Ok(Ok(connected)) => connected,
                 Ok(Err(error)) => {
                     pause = next_backoff(pause);
                     self.not_connected(&error);
@@ -250,6 +251,7 @@ impl LaneTask {
                 &mut self.calls,
                 &mut self.queue,
                 idle_max,
+                renew_at,
                 &mut self.rejections,
             )
             .await;
@@ -263,7 +265,7 @@ impl LaneTask {
             pause = if responses > 0 { Duration::ZERO } else { next_backoff(pause) };
             match end {
                 End::Idle if self.retire() => return,
-                End::Idle => pause = Duration::ZERO,
+                End::Idle | End::Expiring => pause = Duration::ZERO,
                 End::Dropped => return,
                 End::Overdue => self.lost("the request timed out"),
                 End::Closed if self.calls.is_empty() => {}

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 pub use dial::connect;
 pub use fetch_window::{FETCH_WINDOW_MAX, RoundTrip};
-pub use login::NodeLogin;
+pub use login::{NodeLogin, TokenSource};
 pub use tcp::{BYTES_MAX, CALLS_MAX, IDLE_MAX, RESPONSE_BYTES_MAX, TIMEOUT_MAX, Tcp, TcpOptions};
 
 /// The kind of traffic that a call belongs to. Each lane to an address has its own connection, because Kafka responses are

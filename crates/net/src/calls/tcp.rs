@@ -3,7 +3,8 @@
 //! Invariants: a call is in its lane's queue when [`Transport::call`] returns. Each lane is one task, which owns its connection.
 //! A lane holds at most [`CALLS_MAX`] calls and [`BYTES_MAX`] bytes. An idle lane ends and closes its connection.
 use super::lane::{Lanes, Queued, Share};
-use super::{CallError, ConnectGuard, Lane, NodeLogin, PendingCall, Transport};
+use super::login::Credentials;
+use super::{CallError, ConnectGuard, Lane, NodeLogin, PendingCall, TokenSource, Transport};
 use crate::{Address, TlsClient};
 use kafka_wire::{Request, RequestHeader, Str};
 use std::sync::Arc;
@@ -39,6 +40,8 @@ pub struct TcpOptions {
     pub tls: Option<Arc<TlsClient>>,
     /// The node's credentials, if its peers require authentication.
     pub login: Option<NodeLogin>,
+    /// OAuth tokens, which are used instead of `login`.
+    pub tokens: Option<Arc<dyn TokenSource>>,
     /// Keeps connections away from processes that they would disturb.
     pub guard: Option<Arc<dyn ConnectGuard>>,
 }
@@ -52,6 +55,7 @@ impl TcpOptions {
             runtime,
             tls: None,
             login: None,
+            tokens: None,
             guard: None,
         }
     }
@@ -68,7 +72,8 @@ pub struct Tcp {
 impl Tcp {
     /// A transport without connections.
     pub fn new(options: TcpOptions) -> Tcp {
-        let TcpOptions { client_id, idle_max, runtime, tls, login, guard } = options;
+        let TcpOptions { client_id, idle_max, runtime, tls, login, tokens, guard } = options;
+        let login = tokens.map(Credentials::Token).or(login.map(Credentials::Password));
         Tcp {
             lanes: Lanes::new(runtime, idle_max, tls, login, guard),
             client_id: Str::from(client_id),

@@ -1,9 +1,15 @@
 //! Calls over real sockets, against a server that each test scripts.
 use kafka_wire::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
-use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse, ProduceRequest};
+use kafka_wire::messages::{
+    EnvelopeRequest, EnvelopeResponse, ProduceRequest, SaslAuthenticateResponse, SaslHandshakeResponse,
+};
 use kafka_wire::{Bytes, Request, RequestHeader, Response};
-use net::{Address, CALLS_MAX, CallError, Lane, PendingCall, RESPONSE_BYTES_MAX, Tcp, TcpOptions, Transport};
+use net::{
+    Address, CALLS_MAX, CallError, Lane, NodeLogin, PendingCall, RESPONSE_BYTES_MAX, Tcp, TcpOptions,
+    Transport,
+};
+use security::sasl::Mechanism;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -62,6 +68,16 @@ impl Connection {
     async fn respond(&mut self, correlation_id: i32, number: i32) {
         let frame = response(number).to_frame(VERSION, correlation_id).expect("a good response");
         self.write(&frame.concat()).await;
+    }
+
+    /// Accepts any PLAIN credentials.
+    async fn authenticate(&mut self, session_lifetime_ms: i64) {
+        let accepted = SaslAuthenticateResponse { session_lifetime_ms, ..Default::default() };
+        for response in [Response::from(SaslHandshakeResponse::default()), accepted.into()] {
+            let (header, _) = self.request().await;
+            let frame = response.to_frame(header.version, header.correlation_id).expect("a good response");
+            self.write(&frame.concat()).await;
+        }
     }
 
     async fn write(&mut self, bytes: &[u8]) {
@@ -357,4 +373,31 @@ async fn an_unresolvable_host_name_fails_the_call() {
     let tcp = tcp();
     let nowhere = Address { host: "no-such-host.invalid".to_owned(), port: 1 };
     assert_eq!(lost(call(&tcp, &nowhere, 1)).await.split(':').next(), Some("no connection"));
+}
+
+#[tokio::test]
+async fn a_connection_is_replaced_before_its_session_expires_and_no_call_fails() {
+    let server = Server::start().await;
+    let login = NodeLogin { mechanism: Mechanism::Plain, name: "link".to_owned(), password: "secret".into() };
+    let tcp = Tcp::new(TcpOptions { login: Some(login), ..TcpOptions::new(7, Handle::current()) });
+    let mut calls = vec![call(&tcp, &server.address, 0)];
+    let mut old = server.accept().await;
+    old.authenticate(1).await;
+    let (id, number) = old.number().await;
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    calls.extend([1, 2].map(|number| call(&tcp, &server.address, number)));
+    old.respond(id, number).await;
+    let mut new = server.accept().await;
+    assert_eq!(old.stream.read(&mut [0]).await.expect("closed without another request"), 0);
+    // This lifetime overflows an instant on some platforms.
+    new.authenticate(i64::MAX).await;
+    for expected in 1..=3 {
+        let (id, number) = new.number().await;
+        assert_eq!(number, expected);
+        new.respond(id, number).await;
+        calls.extend((expected == 2).then(|| call(&tcp, &server.address, 3)));
+    }
+    for (number, calling) in (0..).zip(calls) {
+        assert_eq!(ended(calling).await, Ok(response(number)));
+    }
 }
