@@ -64,23 +64,9 @@ impl Access<KafkaLogin> {
     /// # Errors
     /// A value is invalid, or a key store or trust store is unusable.
     pub fn for_kafka(properties: &Properties) -> Result<Access<KafkaLogin>, Error> {
-        let protocol = value(properties, "security.protocol").unwrap_or("PLAINTEXT");
-        let (has_tls, has_login) = match protocol.to_ascii_uppercase().as_str() {
-            "PLAINTEXT" => (false, false),
-            "SSL" => (true, false),
-            "SASL_PLAINTEXT" => (false, true),
-            "SASL_SSL" => (true, true),
-            _ => {
-                return Err(Error::Settings(format!(
-                    "security.protocol is {protocol}; choose PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
-                )));
-            }
-        };
-        Ok(Access {
-            tls: has_tls.then(|| tls(properties, "ssl")).transpose()?,
-            login: has_login.then(|| kafka_login(properties)).transpose()?,
-            timeout: TIMEOUT_DEFAULT,
-        })
+        let (tls, has_login) = kafka_protocol(properties)?;
+        let login = has_login.then(|| kafka_login(properties)).transpose()?;
+        Ok(Access { tls, login, timeout: TIMEOUT_DEFAULT })
     }
 }
 
@@ -116,7 +102,24 @@ pub fn parse_servers(text: &str, port: u16) -> Result<Vec<Address>, Error> {
     text.split(',').map(server).collect()
 }
 
-fn kafka_login(properties: &Properties) -> Result<KafkaLogin, Error> {
+/// The TLS configuration that `security.protocol` selects, and whether it requires SASL.
+pub(crate) fn kafka_protocol(properties: &Properties) -> Result<(Option<Arc<TlsClient>>, bool), Error> {
+    let protocol = value(properties, "security.protocol").unwrap_or("PLAINTEXT");
+    let (has_tls, has_login) = match protocol.to_ascii_uppercase().as_str() {
+        "PLAINTEXT" => (false, false),
+        "SSL" => (true, false),
+        "SASL_PLAINTEXT" => (false, true),
+        "SASL_SSL" => (true, true),
+        _ => {
+            return Err(Error::Settings(format!(
+                "security.protocol is {protocol}; choose PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
+            )));
+        }
+    };
+    Ok((has_tls.then(|| tls(properties, "ssl")).transpose()?, has_login))
+}
+
+pub(crate) fn kafka_login(properties: &Properties) -> Result<KafkaLogin, Error> {
     let mechanism = value(properties, "sasl.mechanism").ok_or_else(|| {
         Error::Settings("sasl.mechanism is not set; choose PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512".to_owned())
     })?;

@@ -12,6 +12,7 @@ mod failover;
 pub mod http;
 pub mod kafka;
 mod link;
+mod oauth;
 pub mod properties;
 pub mod registry;
 pub mod zookeeper;

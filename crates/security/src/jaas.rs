@@ -74,6 +74,11 @@ impl LoginModule {
         self.options.get(name)
     }
 
+    /// All options, sorted by name.
+    pub fn options(&self) -> impl Iterator<Item = (&str, &Secret)> {
+        self.options.iter().map(|(name, value)| (name.as_str(), value))
+    }
+
     /// The users that a server accepts, from the options `user_NAME="password"`.
     pub fn users(&self) -> Passwords {
         let named = |(key, password): (&String, &Secret)| {

@@ -4,14 +4,15 @@
 //! one user at a time and returns to the pool only when no response is outstanding, so a delayed request never blocks another
 //! user. No request is retried here. Errors never contain text from the command config file.
 use super::{Call, Kafka, check};
+use crate::oauth::ClientCredentials;
 use crate::properties::value;
-use crate::{Access, Error};
+use crate::{Access, Error, KafkaLogin, access};
 use base::properties::{FILE_BYTES_MAX, Properties};
 use base::{Disk, Mutex, World};
 use futures_util::future::BoxFuture;
 use kafka_wire::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
 use kafka_wire::{ApiKey, Request, Response, Str};
-use net::{Address, CallError, Lane, NodeLogin, Peers, PendingCall, Tcp, TcpOptions};
+use net::{Address, CallError, Lane, NodeLogin, Peers, PendingCall, Tcp, TcpOptions, TokenSource};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -281,11 +282,18 @@ fn configure(
     }
     let properties =
         Properties::parse(&content).map_err(|_| failure(format!("is invalid; {FOR_DETAILS}")))?;
-    let access =
-        Access::for_kafka(&properties).map_err(|error| failure(without_values(&error, &properties)))?;
-    let login =
-        access.login.map(|it| NodeLogin { mechanism: it.mechanism, name: it.name, password: it.password });
-    let transport: Peers = Arc::new(Tcp::new(TcpOptions { tls: access.tls, login, ..options }));
+    let invalid = |error| failure(without_values(&error, &properties));
+    let (tls, has_login) = access::kafka_protocol(&properties).map_err(invalid)?;
+    let (mut login, mut tokens) = (None, None);
+    if has_login && ClientCredentials::are_selected(&properties) {
+        let credentials = ClientCredentials::new(&properties);
+        let credentials = credentials.map_err(|reason| failure(format!("is invalid: {reason}")))?;
+        tokens = Some(Arc::new(credentials) as Arc<dyn TokenSource>);
+    } else if has_login {
+        let KafkaLogin { mechanism, name, password } = access::kafka_login(&properties).map_err(invalid)?;
+        login = Some(NodeLogin { mechanism, name, password });
+    }
+    let transport: Peers = Arc::new(Tcp::new(TcpOptions { tls, login, tokens, ..options }));
     *configured = Some(Configured { content, transport: transport.clone() });
     Ok(transport)
 }
@@ -296,6 +304,11 @@ fn without_values(error: &Error, properties: &Properties) -> String {
     let Some((_, key)) = CLIENT_KEYS.iter().filter_map(|key| Some((text.find(key)?, *key))).min() else {
         return format!("is invalid; {FOR_DETAILS}");
     };
+    if key == "sasl.mechanism" {
+        return format!(
+            "is invalid: check {key}; a link supports PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER"
+        );
+    }
     let is_file = key.ends_with(".location") || key.ends_with(".login.config");
     if is_file && value(properties, key).is_some_and(|path| Path::new(path).is_relative()) {
         return format!(
