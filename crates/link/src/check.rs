@@ -1,38 +1,46 @@
 //! Finds what the source's version, permissions, settings and users would prevent, for `zoolog link check` and `start`.
+//! `access` compares which clients the clusters admit, `permissions` tests the link's principal, and `settings` compares the brokers.
 //!
 //! Invariants: nothing is changed in either cluster. A temporary failure of the source is an error, never a finding, so it cannot
 //! make a link poll offsets for good.
+mod access;
+mod permissions;
+mod settings;
+
+pub(crate) use access::LinkLogin;
+pub use access::forwarding_obstacles;
+pub(crate) use permissions::{may_have_transactions, transaction_obstacle};
+
+use super::sync::fence_record::wildcard_fence;
+use super::sync::translation::{MIN_ISR_KEY, SIZE_KEY, translate};
+use super::sync::uncopied::{Credentials, MISSING_USERS, TOKENS};
+use super::sync::{acl_name, defaults_of, readable_configs};
 use super::{LinkContext, schemas};
+use access::ALLOW_EVERYONE_KEY;
 use client::Error;
-use client::kafka::{Call, Kafka, Resource, SourceCluster};
+use client::kafka::{Broker, Call, Kafka, Resource, SourceCluster};
+use controller::config::ConfigMap;
 use controller::link::{Finding, LinkRecord, LinkView, Severity};
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
 use controller::{ClusterLevel, ClusterView};
-use kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use kafka_wire::messages::metadata::MetadataResponseTopic;
-use kafka_wire::messages::{
-    DescribeClusterRequest, DescribeConfigsRequest, DescribeDelegationTokenRequest, ListTransactionsRequest,
-    MetadataRequest,
-};
+use kafka_wire::messages::{DescribeClusterRequest, ListTransactionsRequest, MetadataRequest};
 use kafka_wire::{ApiKey, ErrorCode, Str};
-use security::authorizer::AclOperation;
-use std::collections::{BTreeMap, BTreeSet};
+use security::authorizer::{AclOperation, ResourceType};
+use settings::BrokerSettings;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use takeover::examples;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The resource type of topics in DescribeConfigs.
-const OF_TOPIC: i8 = 2;
-const TOPICS_PER_REQUEST: usize = 500;
 pub(super) const NO_TREE_DEMOTION: &str = "a link that copies znodes writes nothing back and cannot be demoted. To go back after \
                                            a promotion, finalize it and run `zoolog link start --failback` at the source";
 pub(super) const VERIFICATION_KEY: &str = "transaction.partition.verification.enable";
-const ALLOW_EVERYONE_KEY: &str = "allow.everyone.if.no.acl.found";
-const NO_AUTHORIZER: &str = "the source has an authorizer and this cluster has none, so any client could use the link's permissions; \
-                             set authorizer.class.name here before `zoolog link forward`";
+const NOT_COPIED: &str =
+    "not copied: passwords, delegation tokens, broker configuration and client metrics subscriptions";
 
 /// The lowest version of each API, and what its absence means.
-const REQUIRED_APIS: [(ApiKey, i16, Severity, &str); 4] = [
+const REQUIRED_APIS: [(ApiKey, i16, Severity, &str); 3] = [
     (
         ApiKey::Fetch,
         4,
@@ -45,12 +53,11 @@ const REQUIRED_APIS: [(ApiKey, i16, Severity, &str); 4] = [
         Severity::Warning,
         "topics have no IDs, so a topic that is quickly recreated is harder to detect",
     ),
-    (ApiKey::WriteTxnMarkers, 1, Severity::Warning, "transactions cannot be written back after a promotion"),
     (ApiKey::ListTransactions, 0, Severity::Warning, "a link with transactional producers cannot be demoted"),
 ];
 
 /// The operations that the link needs on each topic, and what their absence means.
-const TOPIC_OPERATIONS: [(AclOperation, Severity, &str); 3] = [
+const TOPIC_OPERATIONS: [(AclOperation, Severity, &str); 6] = [
     (AclOperation::Read, Severity::Error, "they cannot be copied; allow it, or exclude them with --topics"),
     (AclOperation::DescribeConfigs, Severity::Warning, "their settings are not copied"),
     (
@@ -58,22 +65,40 @@ const TOPIC_OPERATIONS: [(AclOperation, Severity, &str); 3] = [
         Severity::Warning,
         "records cannot be forwarded or written back; a standby does not need it",
     ),
+    (AclOperation::Alter, Severity::Warning, "new partitions cannot be forwarded or written back"),
+    (
+        AclOperation::AlterConfigs,
+        Severity::Warning,
+        "changes of their settings cannot be forwarded or written back",
+    ),
+    (AclOperation::Delete, Severity::Warning, "deletions cannot be forwarded or written back"),
+];
+
+/// Values in a topic's configuration that limit a link.
+const TOPIC_VALUES: [(&str, &str, &str); 3] = [
+    (
+        "message.timestamp.type",
+        "LogAppendTime",
+        "these topics use LogAppendTime, so records that are written back get new timestamps",
+    ),
+    (
+        "unclean.leader.election.enable",
+        "true",
+        "these topics allow unclean leader elections, which can remove copied records and stop a partition's copy",
+    ),
+    (SIZE_KEY, "0", "these topics reject all records with max.message.bytes=0, which is not copied"),
 ];
 
 /// The same for the cluster.
-const CLUSTER_OPERATIONS: [(AclOperation, &str); 6] = [
+const CLUSTER_OPERATIONS: [(AclOperation, &str); 5] = [
     (AclOperation::Describe, "ACLs are not copied, and some groups may be hidden"),
-    (AclOperation::DescribeConfigs, "quotas are not copied"),
+    (AclOperation::DescribeConfigs, "quotas are not copied, and broker settings are not compared"),
     (AclOperation::Create, "clients of this cluster may be unable to create topics before the promotion"),
     (
         AclOperation::AlterConfigs,
-        "a promotion cannot prepare the source for transactions that are written back",
+        "a promotion cannot prepare the source for transactions that are written back, and quotas cannot be changed there",
     ),
-    (AclOperation::Alter, "a promotion cannot fence the source with ACLs"),
-    (
-        AclOperation::ClusterAction,
-        "the source may reject transactions that are written back after a promotion",
-    ),
+    (AclOperation::Alter, "a promotion cannot fence the source with ACLs, and ACLs cannot be changed there"),
 ];
 
 struct Inspection<'a> {
@@ -111,44 +136,31 @@ pub async fn inspect(
         ),
         Ok(_) => {}
     }
-    topics.retain(|topic| {
-        !topic.is_internal
-            && !is_internal_topic(name_of(topic))
-            && pattern.as_ref().is_none_or(|it| it.matches(name_of(topic)))
-    });
+    topics.retain(|topic| !topic.is_internal && !is_internal_topic(name_of(topic)));
+    let link = LinkView { record: record.clone(), pattern, ..LinkView::default() };
+    let excluded: Vec<_> = topics.extract_if(.., |topic| !link.matches(name_of(topic))).collect();
+    let excluded = excluded.iter().map(name_of).filter(|name| *name != registry::TOPIC).collect();
+    inspection.add_for(Severity::Info, excluded, "--topics excludes these topics");
     let settings = optional(inspection.source.settings(Resource::Broker(broker)).await)?.unwrap_or_default();
-    let mut values = BTreeMap::new();
-    values.extend(settings.into_iter().filter_map(|it| Some((it.key, it.value?))));
+    let (values, login) = (BrokerSettings::new(settings), LinkLogin::read(context, record).await?);
     inspection.topics(&topics).await?;
-    inspection.security().await?;
+    inspection.acls(&values).await?;
+    for obstacle in access::find_obstacles(context, &inspection.source, &link, &login).await? {
+        inspection.add(Severity::Warning, format!("writes cannot be forwarded: {obstacle}"));
+    }
+    inspection.credentials(&login).await?;
     inspection.settings(&values);
-    if let Some(reason) = required_upgrade(&inspection.source).await? {
+    let obstacle = match required_upgrade(&inspection.source).await? {
+        None => transaction_obstacle(&inspection.source).await?,
+        upgrade => upgrade,
+    };
+    if let Some(reason) = obstacle {
         inspection.add(Severity::Warning, reason);
     }
     record.copies_coordinators =
         inspection.coordinators(&record.source_cluster_id, poll_offsets, &values).await?;
     inspection.findings.sort_by_key(|finding| finding.severity);
     Ok(inspection.findings)
-}
-
-/// Why forwarding would give the clients of this cluster permissions that they lack at the source.
-pub async fn forwarding_obstacles(context: &LinkContext, link: &LinkView) -> Vec<String> {
-    if context.controller.view().broker_config.access.has_authorizer {
-        return Vec::new();
-    }
-    match has_authorizer(&context.source(link).kafka().with_timeout(TIMEOUT)).await {
-        Ok(true) => vec![NO_AUTHORIZER.to_owned()],
-        Ok(false) => Vec::new(),
-        Err(error) => vec![format!("cannot find out whether the source has an authorizer: {error}")],
-    }
-}
-
-/// A source that rejects the question counts as having one.
-async fn has_authorizer(source: &Kafka) -> Result<bool, Error> {
-    match source.at(any_broker(source).await?).acls().await {
-        Err(error) if error.is_security_disabled() => Ok(false),
-        outcome => optional(outcome).map(|_| true),
-    }
 }
 
 /// Why a Zoolog source must be upgraded before a write-back. Version 0.2.0 cannot disable its check for hanging transactions.
@@ -166,7 +178,7 @@ pub(super) async fn required_upgrade(source: &Kafka) -> Result<Option<String>, E
 }
 
 /// The transactional IDs that the source lists.
-pub(super) async fn transactional_ids(source: &Kafka) -> Result<Vec<Str>, Error> {
+async fn transactional_ids(source: &Kafka) -> Result<Vec<Str>, Error> {
     let mut ids = Vec::new();
     for broker in source.cluster_with(&[]).await?.brokers {
         let listed = optional(source.call(&broker.address, &ListTransactionsRequest::default()).await)?;
@@ -175,9 +187,8 @@ pub(super) async fn transactional_ids(source: &Kafka) -> Result<Vec<Str>, Error>
     Ok(ids)
 }
 
-async fn any_broker(source: &Kafka) -> Result<net::Address, Error> {
-    let broker = source.cluster_with(&[]).await?.brokers.pop();
-    broker.map(|it| it.address).ok_or_else(|| Error::Missing("running broker".to_owned()))
+pub(super) async fn any_broker(source: &Kafka) -> Result<Broker, Error> {
+    source.cluster_with(&[]).await?.brokers.pop().ok_or_else(|| Error::Missing("running broker".to_owned()))
 }
 
 /// `None` if the source does not support or permit the request.
@@ -276,108 +287,122 @@ impl Inspection<'_> {
             larger.map(name_of).collect(),
             "these topics have more replicas than this cluster has brokers",
         );
-        let mut described = Vec::new();
-        for chunk in topics.chunks(TOPICS_PER_REQUEST) {
-            let resources = chunk.iter().map(|topic| DescribeConfigsResource {
-                resource_type: OF_TOPIC,
-                resource_name: name_of(topic).into(),
-                configuration_keys: Some(vec![
-                    "message.timestamp.type".into(),
-                    "unclean.leader.election.enable".into(),
-                ]),
-            });
-            let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
-            described.extend(self.ask(request).await?.results);
+        let names: Vec<&str> = topics.iter().map(name_of).collect();
+        let configs = self.source.with_retries(|| readable_configs(&self.source, &names)).await?;
+        let readable = || names.iter().zip(&configs).filter_map(|(name, it)| Some((*name, it.as_ref()?)));
+        for (key, value, message) in TOPIC_VALUES {
+            let matching = readable().filter(|(_, config)| config.value(key).is_some_and(|it| it == value));
+            self.add_for(Severity::Warning, matching.map(|(name, _)| name).collect(), message);
         }
-        for (value, message) in [
-            (
-                "LogAppendTime",
-                "these topics use LogAppendTime, so records that are written back get new timestamps",
-            ),
-            (
-                "true",
-                "these topics allow unclean leader elections, which can remove copied records and stop a partition's copy",
-            ),
-        ] {
-            let matching =
-                described.iter().filter(|it| it.configs.iter().any(|it| it.value.as_deref() == Some(value)));
-            self.add_for(Severity::Warning, matching.map(|it| &*it.resource_name).collect(), message);
+        let (broker, mut rejected) = (&self.view.broker_config, BTreeMap::<String, Vec<&str>>::new());
+        for (name, config) in readable() {
+            for key in translate(broker, config, &ConfigMap::new(), brokers).1.into_keys() {
+                rejected.entry(key).or_default().push(name);
+            }
+        }
+        for (key, names) in rejected {
+            self.add_for(
+                Severity::Warning,
+                names,
+                &format!("this cluster does not accept the source's {key}"),
+            );
+        }
+        let is_too_high = |value: &String| value.parse().is_ok_and(|minimum: usize| minimum > brokers);
+        let lowered = readable().filter(|(_, config)| config.value(MIN_ISR_KEY).is_some_and(is_too_high));
+        let message =
+            format!("{MIN_ISR_KEY} of these topics is lowered to this cluster's {brokers} broker(s)");
+        self.add_for(Severity::Warning, lowered.map(|(name, _)| name).collect(), &message);
+        if let Some(warning) = settings::compare_topic_defaults(broker, &defaults_of(&configs)) {
+            self.add(Severity::Warning, warning);
         }
         Ok(())
     }
 
-    async fn security(&mut self) -> Result<(), Error> {
-        if has_authorizer(&self.source).await? {
-            self.add(Severity::Info, "the link sees only the topics and groups that its principal may describe; a super user sees all");
-            let access = &self.view.broker_config.access;
-            if !access.has_authorizer {
-                self.add(Severity::Warning, NO_AUTHORIZER);
-            } else if access.allow_everyone_if_no_acl_found {
+    /// Checks the permissions of the link's principal, and what the source's ACLs mean here.
+    async fn acls(&mut self, settings: &BrokerSettings) -> Result<(), Error> {
+        let acls = match self.source.at(any_broker(&self.source).await?.address).acls().await {
+            Err(error) if error.is_security_disabled() => {
+                self.add(Severity::Info, "the source has no authorizer, so a promotion with write-back cannot fence it, and reports stray writes instead");
+                return Ok(());
+            }
+            listed => optional(listed)?.unwrap_or_default(),
+        };
+        self.add(
+            Severity::Info,
+            "the link sees only the topics and groups that its principal may describe; a super user sees all",
+        );
+        let request =
+            DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
+        let operations = self.ask(request).await?.cluster_authorized_operations;
+        for (operation, consequence) in CLUSTER_OPERATIONS {
+            if lacks(operations, operation) {
                 let message = format!(
-                    "{ALLOW_EVERYONE_KEY} is true here; unless the source also has it, forwarding gives clients more permissions"
+                    "the link's principal lacks {} on the cluster, so {consequence}",
+                    operation.name()
                 );
                 self.add(Severity::Warning, message);
             }
-            let request =
-                DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-            let operations = self.ask(request).await?.cluster_authorized_operations;
-            for (operation, consequence) in CLUSTER_OPERATIONS {
-                if lacks(operations, operation) {
-                    self.add(
-                        Severity::Warning,
-                        format!(
-                            "the link's principal lacks {} on the cluster, so {consequence}",
-                            operation.name()
-                        ),
-                    );
-                }
-            }
-        } else {
-            self.add(Severity::Info, "the source has no authorizer, so a promotion with write-back cannot fence it, and reports stray writes instead");
         }
-        let users = optional(self.source.at(any_broker(&self.source).await?).scram_users().await)?
-            .unwrap_or_default();
-        let mut missing = BTreeSet::new();
-        missing.extend(
-            users
-                .iter()
-                .filter(|it| self.view.access.credential(it.mechanism, &it.name).is_none())
-                .map(|it| &*it.name),
+        let groups = optional(self.source.groups().await)?.unwrap_or_default();
+        let ids = transactional_ids(&self.source).await?;
+        for (resource_type, listed, message) in [
+            (
+                ResourceType::Group,
+                Vec::from_iter(groups.into_iter().map(|it| it.name)),
+                "the link's principal lacks Read on these groups, so their members and commits cannot be forwarded",
+            ),
+            (
+                ResourceType::TransactionalId,
+                Vec::from_iter(ids.into_iter().map(String::from)),
+                "the link's principal lacks Write on these transactional IDs, so their transactions cannot be forwarded",
+            ),
+        ] {
+            let denied = permissions::denied(&self.source, resource_type, listed, &acls).await?;
+            self.add_for(Severity::Warning, denied.iter().map(String::as_str).collect(), message);
+        }
+        let fence: Vec<String> =
+            wildcard_fence().iter().filter(|it| acls.contains(it)).map(acl_name).collect();
+        self.add_for(
+            Severity::Warning,
+            fence.iter().map(String::as_str).collect(),
+            "these ACLs are copied and apply here too; delete them at the source if an earlier promotion left them",
         );
-        if !missing.is_empty() {
-            let names = Vec::from_iter(missing).join(", ");
-            self.add(
-                Severity::Warning,
-                format!("passwords cannot be copied; create these SCRAM users here: {names}"),
+        let access = &self.view.broker_config.access;
+        let may_allow_everyone =
+            settings.hides(ALLOW_EVERYONE_KEY) || settings.value(ALLOW_EVERYONE_KEY) == Some("true");
+        if may_allow_everyone && access.has_authorizer && !access.allow_everyone_if_no_acl_found {
+            let message = format!(
+                "{ALLOW_EVERYONE_KEY} is false here and may be true at the source, so clients can lose access to topics and groups without an ACL"
             );
-        }
-        if !self.ask(DescribeDelegationTokenRequest { owners: None }).await?.tokens.is_empty() {
-            self.add(
-                Severity::Warning,
-                "delegation tokens are not copied; their owners need new ones from this cluster",
-            );
+            self.add(Severity::Warning, message);
         }
         Ok(())
     }
 
-    fn settings(&mut self, source: &BTreeMap<String, String>) {
-        if source.get(VERIFICATION_KEY).is_some_and(|it| it == "true") {
+    async fn credentials(&mut self, login: &LinkLogin) -> Result<(), Error> {
+        let credentials = Credentials::read(&self.source, login).await?;
+        let missing = Vec::from_iter(credentials.missing_users(self.view));
+        if !missing.is_empty() {
+            self.add(Severity::Warning, format!("{MISSING_USERS}: {}", missing.join(", ")));
+        }
+        self.add_for(
+            Severity::Warning,
+            credentials.token_owners.iter().map(String::as_str).collect(),
+            TOKENS,
+        );
+        self.add(Severity::Info, NOT_COPIED);
+        Ok(())
+    }
+
+    fn settings(&mut self, source: &BrokerSettings) {
+        if source.value(VERIFICATION_KEY) == Some("true") {
             let message = format!(
                 "to write transactions back, a promotion sets {VERIFICATION_KEY}=false at the source until the link is demoted or finalized"
             );
             self.add(Severity::Info, message);
         }
-        let config = &self.view.broker_config;
-        for (key, ours) in [
-            ("transaction.max.timeout.ms", config.transactions.max_timeout_ms),
-            ("group.max.session.timeout.ms", config.groups.max_session_timeout_ms),
-            ("socket.request.max.bytes", config.network.socket_request_max_bytes),
-        ] {
-            if let Some(theirs) =
-                source.get(key).and_then(|it| it.parse::<i32>().ok()).filter(|it| *it > ours)
-            {
-                self.add(Severity::Warning, format!("{key} is {theirs} at the source and {ours} here; raise it, or clients may be rejected"));
-            }
+        for warning in source.compare(&self.view.broker_config) {
+            self.add(Severity::Warning, warning);
         }
     }
 
@@ -386,18 +411,19 @@ impl Inspection<'_> {
         &mut self,
         cluster_id: &str,
         poll_offsets: bool,
-        settings: &BTreeMap<String, String>,
+        settings: &BrokerSettings,
     ) -> Result<bool, Error> {
         let groups = optional(self.source.groups().await)?.unwrap_or_default();
         let shared = groups.iter().filter(|it| it.kind == "share").map(|it| &*it.name).collect();
         self.add_for(
             Severity::Warning,
             shared,
-            "share groups are not copied; stop them before a promotion, and reset their offsets after it",
+            "share groups cannot run here before a promotion; only their start offsets are copied, so records can be delivered again",
         );
         let transactional_ids = transactional_ids(&self.source).await?;
         // Kafka creates these topics on first use. A source that needs one and does not show it hides it.
-        let has_no_offsets_yet = groups.is_empty() && settings.contains_key("offsets.topic.num.partitions");
+        let has_no_offsets_yet =
+            groups.is_empty() && settings.value("offsets.topic.num.partitions").is_some();
         let reason = if poll_offsets {
             "--poll-offsets is set".to_owned()
         } else if cluster_id.starts_with("redpanda.") {

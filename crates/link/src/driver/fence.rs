@@ -1,27 +1,25 @@
 //! Keeps the source from accepting the writes of other clients. Kafka has no read-only mode, so this uses ACLs or a topic setting.
 //!
-//! Invariants: a change completes only when every broker of the source shows it. Removing a fence restores what this cluster had
-//! copied before it.
+//! Invariants: a change completes only when every broker of the source shows it. Removing a fence leaves the entries that the source
+//! had before it, and restores the limits that this cluster had copied.
 use super::cut::POLL_INTERVAL;
 use super::{DriverError, Result, SOURCE_TIMEOUT};
 use crate::LinkContext;
-use crate::sync::PROBE_TOPIC;
+use crate::check::any_broker;
+use crate::sync::fence_record::{self, deny};
+use crate::sync::translation::{SIZE_KEY, SourceConfig};
+use crate::sync::{PROBE_TOPIC, acl_name, readable_configs};
 use client::Error;
 use client::kafka::{Broker, Kafka, check};
-use controller::link::{LinkView, SourceFence, node_address};
+use controller::link::{LinkView, SourceFence};
 use controller::view::is_internal_topic;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use kafka_wire::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use kafka_wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
-use net::Address;
-use security::authorizer::{
-    AccessControlEntry, AclBinding, AclOperation, AclPermissionType, PatternType, ResourcePattern,
-    ResourceType,
-};
-use std::collections::BTreeMap;
+use security::authorizer::{AclBinding, AclOperation, ResourceType};
+use std::collections::{BTreeMap, BTreeSet};
 
-const SIZE_KEY: &str = "max.message.bytes";
 /// The resource type of topics in the config APIs.
 const TOPIC: i8 = 2;
 
@@ -52,33 +50,10 @@ pub(super) async fn set(
     link: &LinkView,
     is_fenced: bool,
 ) -> Result<()> {
-    let topics: Vec<&str> = link.topics.keys().map(|it| &**it).filter(|it| !is_internal_topic(it)).collect();
     let outcome = match link.fence {
         None => Ok(()),
-        Some(SourceFence::Acls) => {
-            let mut acls = match link.topic_filter {
-                Some(_) => {
-                    topics.iter().map(|name| deny(ResourceType::Topic, name, AclOperation::Write)).collect()
-                }
-                None => crate::sync::fence_acls(),
-            };
-            let (host, port) = node_address(context.controller.node_id());
-            match context.local.at(Address { host, port }).acls().await {
-                Ok(copied) => acls.retain(|acl| is_fenced || copied.binary_search(acl).is_err()),
-                Err(error) if error.is_security_disabled() => {}
-                Err(error) => return Err(error.into()),
-            }
-            set_acls(source, &acls, is_fenced).await
-        }
-        Some(SourceFence::MessageSize) => {
-            let view = context.controller.view();
-            let copied = |name| view.topic(name)?.overrides.get(SIZE_KEY).map(String::as_str);
-            let limits = topics
-                .into_iter()
-                .map(|name| (name, if is_fenced { Some("0") } else { copied(name) }))
-                .collect();
-            set_size_limits(source, limits, is_fenced).await
-        }
+        Some(SourceFence::Acls) => fence_with_acls(context, source, link, is_fenced).await,
+        Some(SourceFence::MessageSize) => fence_with_size_limits(context, source, link, is_fenced).await,
     };
     let action = if is_fenced {
         "fence the source (--no-fence skips this)"
@@ -88,16 +63,46 @@ pub(super) async fn set(
     Ok(outcome.map_err(|error| format!("cannot {action}: {error}"))?)
 }
 
-fn deny(resource_type: ResourceType, name: &str, operation: AclOperation) -> AclBinding {
-    AclBinding {
-        pattern: ResourcePattern { resource_type, pattern_type: PatternType::Literal, name: name.to_owned() },
-        entry: AccessControlEntry {
-            principal: "User:*".parse().expect("the wildcard is a valid principal"),
-            host: "*".to_owned(),
-            operation,
-            permission_type: AclPermissionType::Deny,
-        },
+async fn fence_with_acls(
+    context: &LinkContext,
+    source: &Kafka,
+    link: &LinkView,
+    is_fenced: bool,
+) -> Result<()> {
+    let list = || async { source.at(any_broker(source).await?.address).acls().await };
+    let listed = BTreeSet::from_iter(source.with_retries(list).await?);
+    let acls = if is_fenced {
+        let acls = fence_record::fence_acls(link);
+        fence_record::add(context, link, Vec::from_iter(acls.difference(&listed).map(acl_name))).await?;
+        acls
+    } else {
+        fence_record::added_acls(context, link, &listed).await?
+    };
+    set_acls(source, &Vec::from_iter(acls), is_fenced).await
+}
+
+async fn fence_with_size_limits(
+    context: &LinkContext,
+    source: &Kafka,
+    link: &LinkView,
+    is_fenced: bool,
+) -> Result<()> {
+    let mut topics: Vec<&str> =
+        link.topics.keys().map(|it| &**it).filter(|it| !is_internal_topic(it)).collect();
+    if is_fenced {
+        let configs = source.with_retries(|| readable_configs(source, &topics)).await?;
+        let is_zero = |config: &SourceConfig| config.value(SIZE_KEY).is_some_and(|it| it == "0");
+        let open = topics.iter().zip(&configs).filter(|(_, config)| !config.as_ref().is_some_and(is_zero));
+        topics = open.map(|(name, _)| *name).collect();
+        fence_record::add(context, link, Vec::from_iter(topics.iter().map(ToString::to_string))).await?;
+    } else if let Some(added) = fence_record::read(context, link).await? {
+        topics.retain(|name| added.contains(*name));
     }
+    let view = context.controller.view();
+    let copied = |name| view.topic(name)?.overrides.get(SIZE_KEY).map(String::as_str);
+    let limits =
+        topics.into_iter().map(|name| (name, if is_fenced { Some("0") } else { copied(name) })).collect();
+    set_size_limits(source, limits, is_fenced).await
 }
 
 async fn set_acls(source: &Kafka, acls: &[AclBinding], are_wanted: bool) -> Result<()> {
@@ -105,9 +110,7 @@ async fn set_acls(source: &Kafka, acls: &[AclBinding], are_wanted: bool) -> Resu
         return Ok(());
     }
     let change = || async {
-        let brokers = source.cluster_with(&[]).await?.brokers;
-        let broker = brokers.into_iter().next().ok_or_else(|| Error::Missing("running broker".to_owned()))?;
-        let broker = source.at(broker.address);
+        let broker = source.at(any_broker(source).await?.address);
         if are_wanted { broker.create_acls(acls).await } else { broker.delete_acls(acls).await.map(drop) }
     };
     source.with_retries(change).await?;

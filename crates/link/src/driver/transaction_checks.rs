@@ -3,7 +3,9 @@
 //! Invariant: the link's record has the previous value of a key before the source gets the new one, so any driver can restore it.
 use super::fence::until_all_brokers;
 use super::{Driver, DriverError, Result};
-use crate::check::{VERIFICATION_KEY, optional, required_upgrade, transactional_ids};
+use crate::check::{
+    VERIFICATION_KEY, may_have_transactions, optional, required_upgrade, transaction_obstacle,
+};
 use client::Error;
 use client::kafka::{Kafka, Resource, Setting, Source};
 use controller::link::LinkView;
@@ -26,6 +28,10 @@ impl Driver {
         if let Some(reason) = required_upgrade(&source).await? {
             return self.require_no_transactions(&link, reason).await;
         }
+        let link = match transaction_obstacle(&source).await? {
+            Some(reason) => self.require_no_transactions(&link, reason).await?,
+            None => link,
+        };
         let (link, outcome) = match enabled_checks(&source).await {
             Ok(previous) => {
                 let disabled = previous.keys().map(|key| (key.clone(), Some(DISABLED.to_owned()))).collect();
@@ -47,10 +53,10 @@ impl Driver {
         self.require_no_transactions(&link, reason).await
     }
 
-    /// A source whose checks stay enabled can be written back to only if it has no transactional producers.
+    /// A source that cannot take transactions can be written back to only if it has no transactional producers.
     async fn require_no_transactions(&mut self, link: &LinkView, reason: String) -> Result<Arc<LinkView>> {
-        if !transactional_ids(&self.source(link)).await?.is_empty() {
-            return Err(format!("{reason}, or add --no-write-back").into());
+        if may_have_transactions(&self.source(link)).await? {
+            return Err(format!("{reason}. To promote without a write-back, add --no-write-back").into());
         }
         self.change(link, |it| (it.replaced_settings, it.write_back_warning) = (Values::new(), Some(reason)))
             .await

@@ -2,13 +2,14 @@
 //!
 //! Invariants: a copy keeps its records at least as long as its source, whatever the defaults of the two clusters. On a standby, a
 //! change that would remove records takes effect only after a delay, because it may be an accident.
+use super::translation::{MIN_ISR_KEY, RETENTION_KEYS, SIZE_KEY, keep};
+pub(super) use super::translation::{SourceConfig, translate, unlimited_retention};
 use super::{Report, Result, Round, TIMEOUT_MS};
+use crate::check::optional;
 use crate::error_code::check;
 use client::kafka::Kafka;
 use controller::admin::{ConfigChanges, ConfigResource};
-use controller::config::{
-    self, BrokerConfig, ConfigMap, DescribedResource, TopicConfig, validate_topic_config,
-};
+use controller::config::{ConfigMap, TopicConfig};
 use controller::link::LinkState;
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
@@ -23,25 +24,6 @@ pub(super) const OF_TOPIC: i8 = 2;
 pub(super) const TOPICS_PER_REQUEST: usize = 200;
 /// DYNAMIC_TOPIC_CONFIG and DYNAMIC_GROUP_CONFIG, as DescribeConfigs numbers the sources of values.
 const OVERRIDE_SOURCES: [i8; 2] = [1, 8];
-const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
-/// Clients depend on these, as on the retention, so they are also copied if the source's brokers only have another default.
-const CLIENT_VISIBLE_KEYS: [&str; 8] = [
-    "compression.type",
-    "delete.retention.ms",
-    "max.compaction.lag.ms",
-    "max.message.bytes",
-    "message.timestamp.after.max.ms",
-    "message.timestamp.before.max.ms",
-    "message.timestamp.type",
-    "min.compaction.lag.ms",
-];
-
-/// The configuration of a resource at the source.
-#[derive(Default)]
-pub(super) struct SourceConfig {
-    pub(super) overrides: ConfigMap,
-    inherited: ConfigMap,
-}
 
 /// Describes resources of one type in one request. The results have the order of `names`.
 pub(super) async fn describe(
@@ -49,6 +31,14 @@ pub(super) async fn describe(
     resource_type: i8,
     names: &[&str],
 ) -> Result<Vec<Result<SourceConfig>>> {
+    Ok(request(source, resource_type, names).await?.into_iter().map(|config| Ok(config?)).collect())
+}
+
+async fn request(
+    source: &Kafka,
+    resource_type: i8,
+    names: &[&str],
+) -> Result<Vec<Result<SourceConfig, client::Error>>, client::Error> {
     let resources = names
         .iter()
         .map(|name| DescribeConfigsResource {
@@ -75,68 +65,27 @@ pub(super) async fn describe(
     Ok(names.iter().map(config_of).collect())
 }
 
-/// The overrides of a copy whose source does not reveal its configuration.
-pub(super) fn unlimited_retention() -> ConfigMap {
-    RETENTION_KEYS
-        .into_iter()
-        .zip(["delete", "-1", "-1"])
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect()
-}
-
-/// The overrides of a copy that now has `current`, and the source's entries that this cluster rejects.
-pub(super) fn translate(
-    broker: &BrokerConfig,
-    source: &SourceConfig,
-    current: &ConfigMap,
-    replicas: usize,
-) -> (ConfigMap, ConfigMap) {
-    let mut wanted = source.overrides.clone();
-    let keys = [&RETENTION_KEYS[..], &CLIENT_VISIBLE_KEYS[..]].concat();
-    for default in config::describe(broker, DescribedResource::Topic(&ConfigMap::new()), Some(&keys)) {
-        if let Some(value) =
-            source.inherited.get(&default.name).filter(|it| Some(*it) != default.value.as_ref())
-        {
-            wanted.insert(default.name, value.clone());
+/// The configuration of each topic; `None` if the source does not permit reading it, or has just deleted the topic.
+pub(crate) async fn readable(
+    source: &Kafka,
+    names: &[&str],
+) -> Result<Vec<Option<SourceConfig>>, client::Error> {
+    let mut configs = Vec::new();
+    for chunk in names.chunks(TOPICS_PER_REQUEST) {
+        let mut described = optional(request(source, OF_TOPIC, chunk).await)?.unwrap_or_default().into_iter();
+        for _ in chunk {
+            configs.push(match described.next() {
+                None
+                | Some(Err(client::Error::Kafka { code: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, .. })) => None,
+                Some(config) => optional(config)?,
+            });
         }
     }
-    // Throttles name the brokers of one cluster, and disabling tiered storage would delete this cluster's objects.
-    let is_throttle = |key: &str| key.ends_with(".replication.throttled.replicas");
-    wanted.retain(|key, _| !is_throttle(key));
-    for (key, value) in current {
-        if is_throttle(key) || (key == "remote.storage.enable" && value.eq_ignore_ascii_case("true")) {
-            wanted.insert(key.clone(), value.clone());
-        }
-    }
-    // This value is the fence of a promotion.
-    if wanted.get("max.message.bytes").is_some_and(|it| it == "0") {
-        keep(&mut wanted, current, "max.message.bytes");
-    }
-    if let Some(value) =
-        wanted.get_mut("min.insync.replicas").filter(|it| it.parse().is_ok_and(|n: usize| n > replicas))
-    {
-        *value = replicas.to_string();
-    }
-    if validate_topic_config(broker, &wanted).is_ok() {
-        return (wanted, ConfigMap::new());
-    }
-    let mut accepted = ConfigMap::new();
-    // A value can be valid only together with a later one, so rejected entries get a second try.
-    for _ in 0..2 {
-        wanted.retain(|key, value| {
-            accepted.insert(key.clone(), value.clone());
-            validate_topic_config(broker, &accepted).is_err() && accepted.remove(key).is_some()
-        });
-    }
-    if RETENTION_KEYS.iter().any(|key| wanted.contains_key(*key)) {
-        accepted.extend(unlimited_retention());
-    }
-    (accepted, wanted)
+    Ok(configs)
 }
 
-fn keep(wanted: &mut ConfigMap, current: &ConfigMap, key: &str) {
-    wanted.remove(key);
-    wanted.extend(current.get(key).map(|value| (key.to_owned(), value.clone())));
+pub(super) fn replication_factor(topic: &TopicView) -> usize {
+    topic.partitions.first().map_or(1, |it| it.target_replicas().len())
 }
 
 fn removes_more(old: &TopicConfig, new: &TopicConfig) -> bool {
@@ -208,10 +157,21 @@ impl TopicConfigs {
     ) -> Result<Vec<String>> {
         let (controller, now_ms) = (&round.context.controller, round.context.world.clock.monotonic_ms());
         let broker = controller.view().broker_config.clone();
-        let replicas = topic.partitions.first().map_or(1, |it| it.target_replicas().len());
+        let replicas = replication_factor(topic);
         let (mut wanted, rejected) = translate(&broker, config, &topic.overrides, replicas);
         let mut warnings: Vec<String> =
             rejected.keys().map(|key| format!("this cluster does not accept the source's {key}")).collect();
+        if config
+            .value(MIN_ISR_KEY)
+            .is_some_and(|it| it.parse().is_ok_and(|minimum: usize| minimum > replicas))
+        {
+            warnings.push(format!(
+                "{MIN_ISR_KEY} is lower than at the source, because these topics have too few replicas here"
+            ));
+        }
+        if config.value(SIZE_KEY).is_some_and(|it| it == "0") {
+            warnings.push(format!("the source rejects all records with {SIZE_KEY}=0, which is not copied"));
+        }
         let is_standby = matches!(round.link.state, LinkState::Starting | LinkState::Following);
         let earlier = self.delayed.remove(&topic.name);
         if is_standby && removes_more(&topic.config, &TopicConfig::effective(&broker, &wanted).0) {

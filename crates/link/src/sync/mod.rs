@@ -1,16 +1,26 @@
 //! Copies the source's metadata in rounds: `topics` and their `configs`, the ACLs, quotas and group configuration in `resources`,
-//! and polled group `offsets`. Schemas are the records of a linked topic. After a promotion, `reverse` copies in the other direction.
+//! and polled group `offsets`. Schemas are the records of a linked topic. After a promotion, `reverse`, `recreated` and
+//! `reverse_resources` copy in the other direction. `translation` allows for different defaults, `fence_record` distinguishes the
+//! fence from the source's own entries, and `uncopied` and `differences` report what differs.
 //!
-//! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`] deletes records. Whatever is not
-//! copied is reported.
+//! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`] and `recreated` delete records.
+//! Whatever is not copied is reported.
 mod configs;
+mod differences;
+pub(crate) mod fence_record;
 mod offsets;
+mod recreated;
 mod resources;
 mod reverse;
+mod reverse_resources;
 mod topics;
+pub(crate) mod translation;
+pub(crate) mod uncopied;
 
-pub(super) use resources::PROBE_TOPIC;
-pub use resources::fence_acls;
+pub(crate) use configs::readable as readable_configs;
+pub use differences::{MetadataComparison, MetadataDifference, MetadataKind, compare_metadata};
+pub(crate) use resources::{ACLS, PROBE_TOPIC, acl_name, local_acls};
+pub(crate) use reverse::defaults_of;
 pub(super) use topics::is_deselected;
 
 use super::LinkContext;
@@ -50,6 +60,10 @@ type Result<T, E = SyncError> = std::result::Result<T, E>;
 pub struct MetadataSync {
     context: LinkContext,
     configs: configs::TopicConfigs,
+    uncopied: uncopied::Uncopied,
+    delays: recreated::Delays,
+    /// The users and groups in which the source differed before the last demotion paused writes.
+    before_pause: Vec<String>,
 }
 
 /// The inputs of one round.
@@ -71,6 +85,10 @@ impl Report {
         self.warnings.entry(message.into()).or_default().push(subject.to_string());
     }
 
+    fn warnings(&self) -> Vec<String> {
+        self.warnings.iter().map(|(message, subjects)| format!("{message}: {}", examples(subjects))).collect()
+    }
+
     fn add(&mut self, what: &str, outcome: Result<()>) {
         match outcome {
             Ok(()) => {}
@@ -83,7 +101,8 @@ impl Report {
 impl MetadataSync {
     /// The state before the first round.
     pub fn new(context: LinkContext) -> MetadataSync {
-        MetadataSync { context, configs: configs::TopicConfigs::default() }
+        let (configs, uncopied, delays, before_pause) = Default::default();
+        MetadataSync { context, configs, uncopied, delays, before_pause }
     }
 
     /// Runs one round and returns its warnings. A failure of one resource does not keep the others from being copied.
@@ -100,35 +119,55 @@ impl MetadataSync {
         let outcome = self.configs.copy(&round, &mut report).await;
         report.add("topic configuration", outcome);
         round.copy_offsets(&metadata, &mut report).await;
+        if report.errors.is_empty() {
+            self.uncopied.report(&round, &mut report).await;
+        }
         // A link starts although single resources fail. Its next round reports them.
         if !report.errors.is_empty() && link.state != LinkState::Starting {
             return Err(examples(report.errors));
         }
-        Ok(report
-            .warnings
-            .iter()
-            .map(|(message, subjects)| format!("{message}: {}", examples(subjects)))
-            .collect())
+        Ok(report.warnings())
     }
 
-    /// Repeats local changes at the source. ACLs, quotas and group configuration are included only if `is_complete`.
+    /// Repeats local changes at the source, and returns warnings about those that it does not get. ACLs, quotas and group
+    /// configuration are included only if `is_complete`.
     pub async fn write_back(
         &mut self,
         source: &Kafka,
         link: &LinkView,
         is_complete: bool,
-    ) -> Result<(), String> {
+    ) -> Result<Vec<String>, String> {
         let link = self.with_current_topics(link)?;
         let round = Round { context: &self.context, source, link: &link };
         self.configs.rounds += 1;
-        let outcome = round.write_back((!is_complete).then_some(self.configs.rounds)).await;
-        outcome.map_err(|error| format!("cannot repeat a change at the source: {error}"))
+        let written = async {
+            let (cluster, mut report) = (source.cluster().await?, Report::default());
+            let turn = (!is_complete).then_some(self.configs.rounds);
+            round.write_back_topics(&cluster, turn, &mut self.delays, &mut report).await?;
+            round.report_acls(&mut report).await?;
+            let Some(broker) = cluster.brokers.first().filter(|_| is_complete) else {
+                return Ok(report.warnings());
+            };
+            let broker = source.at(broker.address.clone());
+            round.write_back_resources(&broker, &mut report).await?;
+            if link.state == LinkState::Promoted {
+                let mut report = Report::default();
+                round.report_users_and_groups(&broker, &mut report).await?;
+                self.before_pause = report.warnings();
+            }
+            Ok([report.warnings(), self.before_pause.clone()].concat())
+        };
+        written.await.map_err(|error: SyncError| format!("cannot repeat a change at the source: {error}"))
     }
 
-    /// Applies what the source did to a topic, although that removes records here.
+    /// Applies what the other cluster did to a topic, although that removes records here, or after a promotion at the source.
     pub async fn release(&mut self, source: &Kafka, link: &LinkView, topic: &str) -> Result<(), String> {
         let link = self.with_current_topics(link)?;
         let round = Round { context: &self.context, source, link: &link };
+        if link.state == LinkState::Promoted {
+            round.release_at_source(topic).await.map_err(|error| error.to_string())?;
+            return self.write_back(source, &link, false).await.map(drop);
+        }
         round.release(topic).await.map_err(|error| error.to_string())?;
         self.configs.end_delay(topic);
         Ok(())
@@ -143,7 +182,7 @@ impl MetadataSync {
 }
 
 /// The results of the futures, in order.
-async fn concurrently<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
+pub(crate) async fn concurrently<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     stream::iter(futures).buffered(CONCURRENCY).collect().await
 }
 

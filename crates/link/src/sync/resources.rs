@@ -4,17 +4,19 @@
 //! before it copies it, so a removal at the source is also followed after a change of the controller. While ACLs change, they never
 //! allow what neither the old nor the new set allows by an entry.
 use super::configs::{TOPICS_PER_REQUEST, describe};
+use super::fence_record::{self, deny, wildcard_fence};
 use super::{Report, Result, Round, SyncError, TIMEOUT_MS, broker_address};
 use crate::error_code::check;
 use client::Error;
-use client::kafka::BrokerClient;
+use client::kafka::{BrokerClient, Kafka};
 use controller::admin::{AdminError, ConfigResource};
 use controller::quotas::QuotaEntity;
+use controller::{ClusterView, layout};
 use kafka_wire::ApiKey;
 use kafka_wire::messages::{ApiVersionsRequest, ListConfigResourcesRequest, MetadataResponse};
 use security::authorizer::{
     AccessControlEntry, AclBinding, AclBindingFilter, AclOperation, AclPermissionType, PatternFilter,
-    PatternType, ResourcePattern, ResourceType,
+    ResourcePattern, ResourceType,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use takeover::kafka::{OF_GROUP, quota_entity};
@@ -23,25 +25,48 @@ use takeover::kafka::{OF_GROUP, quota_entity};
 const NAME_BYTES_MAX: usize = 16 << 20;
 /// The name in the temporary ACL that shows whether DENY ACLs apply to the link's principal. That ACL is never copied.
 pub(crate) const PROBE_TOPIC: &str = "__zoolog_link_probe";
-pub(super) const ACLS: &str = "acls";
-const QUOTAS: &str = "quotas";
+pub(crate) const ACLS: &str = "acls";
+pub(super) const QUOTAS: &str = "quotas";
 pub(super) const GROUPS: &str = "group-configs";
 
-/// The ACLs with which a promotion fences the source. They are never copied.
-pub fn fence_acls() -> Vec<AclBinding> {
-    let deny = |(resource_type, operation)| AclBinding {
-        pattern: ResourcePattern { resource_type, pattern_type: PatternType::Literal, name: "*".to_owned() },
-        entry: AccessControlEntry {
-            principal: "User:*".parse().expect("the wildcard principal is valid"),
-            host: "*".to_owned(),
-            operation,
-            permission_type: AclPermissionType::Deny,
-        },
-    };
-    let (read, write) = (AclOperation::Read, AclOperation::Write);
-    [(ResourceType::Topic, write), (ResourceType::Group, read), (ResourceType::TransactionalId, write)]
-        .map(deny)
-        .into()
+pub(crate) fn local_acls(view: &ClusterView) -> BTreeSet<AclBinding> {
+    view.access.authorizer.bindings(&AclBindingFilter::default()).collect()
+}
+
+/// The groups that have a configuration here.
+pub(super) fn local_groups(view: &ClusterView) -> BTreeSet<String> {
+    let configured = view.groups.iter().filter(|(_, group)| !group.overrides.is_empty());
+    configured.map(|(name, _)| layout::group_of_entity(name)).collect()
+}
+
+/// `None` if the source has no authorizer.
+pub(super) async fn source_acls(broker: &BrokerClient<'_>) -> Result<Option<BTreeSet<AclBinding>>> {
+    match broker.acls().await {
+        Err(error) if error.is_security_disabled() => Ok(None),
+        listed => Ok(Some(listed?.into_iter().filter(|acl| acl.pattern.name != PROBE_TOPIC).collect())),
+    }
+}
+
+pub(super) async fn source_quotas(
+    broker: &BrokerClient<'_>,
+) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>> {
+    let mut quotas = BTreeMap::new();
+    for (entity, values) in broker.quotas().await? {
+        quotas.insert(quota_entity(entity.into_iter().collect()).map_err(Error::Settings)?, values);
+    }
+    Ok(quotas)
+}
+
+/// The groups that have a configuration at the source. `None` if it cannot list them, as before Kafka 4.1.
+pub(super) async fn source_groups(source: &Kafka) -> Result<Option<BTreeSet<String>>> {
+    let apis = source.call_any(&ApiVersionsRequest::default()).await?.api_keys;
+    if !apis.iter().any(|api| api.api_key == ApiKey::ListConfigResources.key() && api.max_version > 0) {
+        return Ok(None);
+    }
+    let listed = source.call_any(&ListConfigResourcesRequest { resource_types: vec![OF_GROUP] }).await?;
+    check(listed.error_code, "the source")?;
+    let names = listed.config_resources.iter().map(|it| it.resource_name.to_string());
+    Ok(Some(names.filter(|it| !it.is_empty()).collect()))
 }
 
 impl Round<'_> {
@@ -69,21 +94,21 @@ impl Round<'_> {
     }
 
     async fn copy_acls(&self, broker: &BrokerClient<'_>, report: &mut Report) -> Result<()> {
-        let (controller, fence) = (&self.context.controller, fence_acls());
-        let mut wanted: BTreeSet<AclBinding> = match broker.acls().await {
-            Err(error) if error.is_security_disabled() => return Ok(()),
-            listed => listed?.into_iter().collect(),
-        };
-        wanted.retain(|acl| !fence.contains(acl) && acl.pattern.name != PROBE_TOPIC);
+        let controller = &self.context.controller;
+        fence_record::clear(self.context, self.link).await?;
+        let Some(listed) = source_acls(broker).await? else { return Ok(()) };
+        let wanted = &listed - &fence_record::added_acls(self.context, self.link, &listed).await?;
         let removed = self.record(ACLS, wanted.iter().map(acl_name).collect()).await?;
-        let present: BTreeSet<AclBinding> =
-            controller.view().access.authorizer.bindings(&AclBindingFilter::default()).collect();
+        let present = local_acls(&controller.view());
+        // Before a fail-back, the link in the other direction has fenced this cluster. It copied this cluster's own entries.
+        let is_old_fence = |acl: &AclBinding| {
+            let name = &acl.pattern.name;
+            wildcard_fence().contains(acl)
+                || (self.link.links(name) && *acl == deny(ResourceType::Topic, name, AclOperation::Write))
+        };
         let mut obsolete = Vec::new();
         for acl in present.difference(&wanted) {
-            // A link with a topic filter fences each topic by name.
-            let is_fence =
-                fence.contains(acl) || (acl.entry == fence[0].entry && self.link.links(&acl.pattern.name));
-            if removed.contains(&acl_name(acl)) || (self.link.is_failback && is_fence) {
+            if removed.contains(&acl_name(acl)) || (self.link.is_failback && is_old_fence(acl)) {
                 obsolete.push(acl);
             } else {
                 report.warn("these ACLs exist only in this cluster", acl_name(acl));
@@ -113,10 +138,7 @@ impl Round<'_> {
 
     async fn copy_quotas(&self, broker: &BrokerClient<'_>, report: &mut Report) -> Result<()> {
         let controller = &self.context.controller;
-        let mut wanted = BTreeMap::new();
-        for (entity, values) in broker.quotas().await? {
-            wanted.insert(quota_entity(entity.into_iter().collect()).map_err(Error::Settings)?, values);
-        }
+        let mut wanted = source_quotas(broker).await?;
         let removed = self.record(QUOTAS, wanted.keys().map(QuotaEntity::path).collect()).await?;
         wanted.extend(
             removed.iter().filter_map(|path| QuotaEntity::at(path)).map(|entity| (entity, BTreeMap::new())),
@@ -139,18 +161,10 @@ impl Round<'_> {
         Ok(controller.forget_copied(self.link, QUOTAS, &removed).await?)
     }
 
-    /// Only Kafka 4.1 and later can list the groups that have a configuration.
     async fn copy_group_configs(&self, report: &mut Report) -> Result<()> {
-        let apis = self.source.call_any(&ApiVersionsRequest::default()).await?.api_keys;
-        if !apis.iter().any(|api| api.api_key == ApiKey::ListConfigResources.key() && api.max_version > 0) {
-            return Ok(());
-        }
-        let listed =
-            self.source.call_any(&ListConfigResourcesRequest { resource_types: vec![OF_GROUP] }).await?;
-        check(listed.error_code, "the source")?;
-        let names: Vec<&str> =
-            listed.config_resources.iter().map(|it| &*it.resource_name).filter(|it| !it.is_empty()).collect();
-        let removed = self.record(GROUPS, names.iter().map(ToString::to_string).collect()).await?;
+        let Some(listed) = source_groups(self.source).await? else { return Ok(()) };
+        let names: Vec<&str> = listed.iter().map(String::as_str).collect();
+        let removed = self.record(GROUPS, listed.clone()).await?;
         let mut wanted: Vec<_> = removed.iter().map(|name| (name.as_str(), BTreeMap::new())).collect();
         for chunk in names.chunks(TOPICS_PER_REQUEST) {
             for (name, config) in chunk.iter().zip(describe(self.source, OF_GROUP, chunk).await?) {
@@ -172,7 +186,7 @@ impl Round<'_> {
 }
 
 /// Identifies an ACL in messages and in the tree, so the form must not change.
-pub(super) fn acl_name(AclBinding { pattern, entry }: &AclBinding) -> String {
+pub(crate) fn acl_name(AclBinding { pattern, entry }: &AclBinding) -> String {
     let ResourcePattern { resource_type, pattern_type, name } = pattern;
     let AccessControlEntry { principal, host, operation, permission_type } = entry;
     format!("{permission_type} {principal} from {host} {operation} on {resource_type}:{pattern_type}:{name}")

@@ -24,6 +24,8 @@ const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
 const LINKED_PARTITIONS_MAX: usize = 100_000;
 
 const DELETED: &str = "the source has deleted the topic, or hides it from the link's principal";
+const FEWER_REPLICAS: &str =
+    "these topics have fewer replicas than at the source; `zoolog topic set TOPIC --replicas N` adds some";
 const DESELECTED: &str = "--topics no longer selects the topic";
 
 /// Whether a linked topic is outside the link's filter, which `zoolog link update` has changed.
@@ -68,6 +70,10 @@ impl Round<'_> {
                 let mut entry = entry_for(local, self.link.topics.get(name).map(|it| &**it), topic);
                 if self.link.is_failback && !self.link.links(name) && entry.hold.is_none() {
                     (entry.is_released, entry.is_failback) = (true, true);
+                }
+                let replicas = topic.partitions.iter().map(|it| it.replica_nodes.len()).min();
+                if entry.hold.is_none() && replicas > Some(configs::replication_factor(local)) {
+                    report.warn(FEWER_REPLICAS, name);
                 }
                 existing.push((local, topic, entry.hold.clone()));
                 entries.push((name.into(), Some(entry)));

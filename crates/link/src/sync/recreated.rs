@@ -1,0 +1,136 @@
+//! After a promotion: replaces the source's topic when this cluster has created another one with its name.
+//!
+//! Invariants: nothing is written back to a topic that has the records of another. Only the source has those records, so they are
+//! deleted only after the delete delay, during which they must not change, or at an operator's request. A topic that the link has
+//! never copied or created is deleted only at that request.
+use super::{Result, Round, SyncError};
+use client::Error;
+use client::kafka::{Isolation, OffsetSpec, Topic};
+use controller::link::LinkedTopic;
+use controller::view::TopicView;
+use log::id::format_id;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The kind of the recorded names of the topics that only the source still has.
+const DELETED: &str = "deleted-topics";
+const RECREATED: &str = "the topic was recreated here, and only the source has the records of the old one. It is recreated there \
+                         after the delete delay, or at once by `zoolog link release TOPIC`";
+const UNRELATED: &str =
+    "the source has a different topic with this name; `zoolog link release TOPIC` deletes it there";
+
+/// What becomes of the source's topic.
+pub(super) enum Outcome {
+    /// It has never had a record, so it can take the local topic's.
+    Unused,
+    Deleted,
+    Held(&'static str),
+}
+
+/// For each held topic, the source's end offsets and when the delay ends.
+#[derive(Default)]
+pub(super) struct Delays(BTreeMap<Arc<str>, (BTreeMap<i32, i64>, u64)>);
+
+/// A topic's ID as the link's entries have it.
+pub(super) fn source_id(topic: &Topic) -> Option<String> {
+    Some(topic.id).filter(|id| !id.is_nil()).map(format_id)
+}
+
+fn deleted_name(name: &str, source_id: Option<&str>) -> String {
+    format!("{name}:{}", source_id.unwrap_or_default())
+}
+
+impl Round<'_> {
+    /// Remembers the topics that were deleted here, before their entries are removed.
+    pub(super) async fn record_deleted(&self, topics: &[(&Arc<str>, &Arc<LinkedTopic>)]) -> Result<()> {
+        let related = topics.iter().filter(|(_, entry)| entry.hold.as_deref() != Some(UNRELATED));
+        let names: BTreeSet<String> =
+            related.map(|(name, entry)| deleted_name(name, entry.source_id.as_deref())).collect();
+        if !names.is_empty() {
+            self.context.controller.record_copied(self.link, DELETED, &names).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the source's topic is the copy or the origin of an earlier local topic.
+    async fn is_predecessor(&self, ours: &TopicView, theirs: &Topic) -> Result<bool> {
+        let id = source_id(theirs);
+        if let Some(entry) = self.link.topics.get(&ours.name) {
+            let is_same = entry.source_id == id || (entry.source_id.is_none() && entry.hold.is_none());
+            return Ok(is_same && entry.hold.as_deref() != Some(UNRELATED));
+        }
+        let deleted = self.context.controller.record_copied(self.link, DELETED, &BTreeSet::new()).await?;
+        Ok(deleted.contains(&deleted_name(&ours.name, id.as_deref())))
+    }
+
+    /// Decides about a topic of the source that does not belong to the local one. It stays held if a request fails.
+    pub(super) async fn resolve(
+        &self,
+        delays: &mut Delays,
+        ours: &TopicView,
+        theirs: &Topic,
+    ) -> Result<(Outcome, Result<()>)> {
+        let reason = if self.is_predecessor(ours, theirs).await? { RECREATED } else { UNRELATED };
+        let resolved = async {
+            let partitions: Vec<i32> = theirs.partitions.iter().map(|it| it.index).collect();
+            let ends =
+                self.source.offsets(&ours.name, &partitions, OffsetSpec::End, Isolation::Uncommitted).await?;
+            let is_unused = !ends.is_empty() && ends.values().all(|end| *end == 0);
+            if is_unused && theirs.partitions.len() <= ours.partitions.len() {
+                return Ok(Outcome::Unused);
+            }
+            let now_ms = self.context.world.clock.monotonic_ms();
+            let earlier = delays.0.remove(&ours.name).filter(|(earlier, _)| *earlier == ends);
+            let due_ms = earlier.map_or(now_ms.saturating_add(self.link.delete_delay_ms), |it| it.1);
+            delays.0.insert(ours.name.clone(), (ends, due_ms));
+            if reason == UNRELATED || (now_ms < due_ms && !is_unused) {
+                base::mark!("link.recreated_topic_held");
+                return Ok(Outcome::Held(reason));
+            }
+            self.delete_at_source(&ours.name).await.map(|()| Outcome::Deleted)
+        };
+        Ok(match resolved.await {
+            Ok(outcome) => (outcome, Ok(())),
+            Err(error) => (Outcome::Held(reason), Err(error)),
+        })
+    }
+
+    /// Forgets the delays of the topics that are no longer held.
+    pub(super) fn end_delays(&self, delays: &mut Delays) {
+        delays.0.retain(|name, _| self.link.topics.get(name).is_some_and(|it| it.hold.is_some()));
+    }
+
+    /// Deletes the source's topic for which a local one is held.
+    pub(super) async fn release_at_source(&self, name: &str) -> Result<()> {
+        let Some(entry) = self.link.topics.get(name).filter(|it| it.hold.is_some()) else {
+            return Err(SyncError::Refused(format!("the link holds no topic named {name}")));
+        };
+        match self.source.cluster_with(&[name]).await {
+            Err(Error::Missing(_)) => Ok(()),
+            Ok(cluster) if source_id(cluster.topic(name)?) == entry.source_id => {
+                self.delete_at_source(name).await
+            }
+            Ok(_) => Err(SyncError::Refused(format!(
+                "the source has just recreated {name}; check its records there, and then retry"
+            ))),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn delete_at_source(&self, name: &str) -> Result<()> {
+        // A driver with an outdated view must not delete a topic of a source that orders the writes again.
+        let current = self.context.controller.synced_link().await?;
+        if current.is_none_or(|it| it.generation != self.link.generation) {
+            return Err(SyncError::Refused("another node has changed the link".to_owned()));
+        }
+        base::mark!("link.topic_recreated_at_source");
+        tracing::warn!(
+            topic = name,
+            "deleting a topic at the link's source, because this cluster has recreated it"
+        );
+        match self.source.delete_topic(name).await {
+            Err(Error::Missing(_)) => Ok(()),
+            outcome => Ok(outcome?),
+        }
+    }
+}
