@@ -1,0 +1,256 @@
+"""No client gains a permission and no guarantee weakens through a link: ACLs, authentication, defaults and the way back."""
+
+from contextlib import closing
+
+import pytest
+from confluent_kafka import Producer
+from released.test_upgrade import release, replace
+
+from harness import ports, topics
+from harness.waiting import wait_until
+from links import logs
+from links.clusters import SECONDS, ApacheCluster, ZoologCluster
+from links.steps import cli, commit, committed, config, eventually, write
+from moving.servers import AUTHORIZER
+from security.oauth import Service
+from transactions import clients as transactions
+
+pytestmark = pytest.mark.timeout(900)
+long = pytest.mark.long
+APACHE = [pytest.param("kafka-4.3.1", marks=long), pytest.param("kafka-3.9.1", marks=long)]
+PROMOTE = ("link", "promote", "--yes", "--quiet-period", "0s", "--pause-timeout", "60s")
+DEMOTE = ("link", "demote", "--yes", "--pause-timeout", "60s")
+OWN_RULE = ("--deny", "*", "--operation", "write", "--topic", "*")
+MODULES = "org.apache.kafka.common.security"
+WIDER_ACCESS = "link.allow.wider.access=true\n"
+PLAIN = {
+    "sasl.enabled.mechanisms": "PLAIN",
+    "listener.name.sasl_plaintext.plain.sasl.jaas.config": f'{MODULES}.plain.PlainLoginModule required user_link="secret";',
+}
+PLAIN_LOGIN = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=link\nsasl.password=secret\n"
+
+
+@pytest.fixture
+def with_sasl(owned):
+    """Starts a source with a SASL listener for the link, and returns both. Tests use the plaintext inter-broker listener."""
+    def start(kind, settings):
+        one, address = owned(ZoologCluster() if kind == "zoolog" else ApacheCluster(kind)), f"127.0.0.1:{ports.block(1)}"
+        server = one.nodes[1] if kind == "zoolog" else one.places[1]
+        plaintext = f"PLAINTEXT://{server.kafka if kind == 'zoolog' else one.kafka}"
+        listeners = {it: f"{server.settings.get(it, plaintext)},SASL_PLAINTEXT://{address}" for it in ("listeners", "advertised.listeners")}
+        protocols = {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT"}
+        if kind == "zoolog":
+            server.settings |= listeners | protocols | settings
+        else:
+            server.configure(listeners | protocols | settings)
+        return one.start(), address
+
+    return start
+
+
+def findings(target, *options):
+    return " ".join(it["message"] for it in target.cli.json("link", "check", *options))
+
+
+def acls(one):
+    return cli(one).json("acl", "list")
+
+
+@pytest.mark.parametrize("kind", ["zoolog", *APACHE])
+def test_the_sources_own_deny_rule_is_copied_and_is_not_removed_with_the_fence(cluster, kind):
+    source, target = cluster(kind, settings=AUTHORIZER), cluster(settings=AUTHORIZER)
+    topics.create(source.kafka, "orders")
+    cli(source)("acl", "create", *OWN_RULE)
+    eventually(lambda: len(acls(source)), 1)
+    own = acls(source)
+    target.link("start", "--from", source.kafka, "--no-tree")
+    assert acls(target) == own
+    target.cli("acl", "create", "--allow", "eve", "--operation", "write", "--topic", "orders")
+    assert "User:eve" in target.cli.fails(1, "link", "forward")
+    target.cli("acl", "delete", "--principal", "eve", "--yes")
+    target.link("forward")
+    target.cli(*PROMOTE)
+    assert (len(acls(source)), acls(target)) == (3, own)
+    target.cli(*DEMOTE)
+    assert acls(source) == acls(target) == own
+    target.cli(*PROMOTE)
+    target.cli("acl", "delete", *OWN_RULE, "--yes")
+    target.cli(*DEMOTE)
+    assert acls(source) == acls(target) == []
+
+
+@long
+def test_a_fence_of_the_previous_release_is_removed_except_for_the_rules_that_the_operator_keeps(cluster):
+    source, target = cluster(settings=AUTHORIZER), cluster(settings=AUTHORIZER, binary=release("94253cb1"))
+    topics.create(source.kafka, "orders")
+    source.cli("acl", "create", *OWN_RULE)
+    own = acls(source)
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.cli(*PROMOTE)
+    replace(target, 1)
+    target.wait_status("To keep one, create it on this cluster first")
+    target.cli("acl", "create", *OWN_RULE)
+    target.cli(*DEMOTE)
+    assert acls(source) == acls(target) == own
+
+
+@long
+def test_a_cancelled_promotion_keeps_the_sources_own_size_limit(cluster):
+    source, target = cluster(), cluster()
+    for name in ("frozen", "orders"):
+        topics.create(source.kafka, name)
+    source.cli("topic", "set", "frozen", "max.message.bytes=0")
+    target.link("start", "--from", source.kafka, "--no-tree", "--poll-offsets")
+    target.wait_status("max.message.bytes=0, which is not copied: frozen")
+    # The promotion fences the source, and then cannot reach its end offsets.
+    target.link("throttle", "1")
+    for _ in range(3):
+        write(source, "orders", "x" * 100_000)
+    assert "ends at offset" in target.cli.fails(1, *PROMOTE[:-1], "3s", "--no-write-back")
+    assert [config(source, it)["max.message.bytes"] == "0" for it in ("frozen", "orders")] == [True, False]
+
+
+@pytest.mark.parametrize("kind", [pytest.param("zoolog", marks=long), *APACHE])
+def test_the_sources_defaults_are_inherited_or_reported(cluster, kind):
+    source = cluster(kind, settings={"min.insync.replicas": 2, "offsets.retention.minutes": 20160})
+    target = cluster(count=3, settings={"min.insync.replicas": 1, "default.replication.factor": 3})
+    topics.create(source.kafka, "orders")
+    found = findings(target, "--from", source.kafka, "--no-tree")
+    assert "offsets.retention.minutes is 20160 at the source and 10080 here" in found
+    assert "min.insync.replicas is 2 at the source and 1 here" in found
+    target.link("start", "--from", source.kafka, "--no-tree")
+    eventually(lambda: config(target, "orders").get("min.insync.replicas"), "2")
+
+
+@pytest.mark.parametrize("kind", ["zoolog", *APACHE])
+def test_a_demotion_writes_each_change_back_or_lists_it(cluster, kind):
+    source, target = cluster(kind, settings=AUTHORIZER), cluster(settings=AUTHORIZER | {"log.retention.ms": -1})
+    for name in ("deleted", "orders"):
+        topics.create(source.kafka, name)
+    cli(source)("user", "create", "ann", stdin=b"secret")
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.wait_status("create these SCRAM users here: ann")
+    target.cli(*PROMOTE)
+    topics.create(target.kafka, "new")
+    target.cli("topic", "set", "orders", "--unset", "retention.ms")
+    target.cli("topic", "delete", "deleted", "--yes")
+    target.cli("quota", "set", "--client-id", "new", "producer_byte_rate=1000000")
+    target.cli("config", "set", "--group", "billing", "consumer.session.timeout.ms=51234")
+    target.cli("acl", "create", "--allow", "eve", "--operation", "write", "--topic", "new")
+    target.cli("user", "create", "bob", stdin=b"secret")
+    listed = target.cli.run(*DEMOTE).stderr.decode()
+    for text in ("copies these again: deleted", "User:eve", "lacks these SCRAM users: bob"):
+        assert text in listed
+    if kind == "kafka-3.9.1":
+        assert "these groups: billing" in listed
+    else:
+        eventually(lambda: "51234" in cli(source)("config", "show", "--group", "billing"), True)
+    eventually(lambda: [config(one, it)["retention.ms"] for one in (source, target) for it in ("new", "orders")], ["-1"] * 4)
+    eventually(lambda: cli(source).json("quota", "list"), target.cli.json("quota", "list"))
+
+
+@pytest.mark.parametrize(("kind", "delay"), [("zoolog", "1h"), pytest.param("zoolog", "0s", marks=long), pytest.param("kafka-4.3.1", "1h", marks=long)])
+def test_a_topic_that_is_recreated_after_the_promotion_is_recreated_at_the_source(cluster, kind, delay):
+    source, target = cluster(kind), cluster()
+    topics.create(source.kafka, "orders")
+    write(source, "orders", *"abc")
+    target.link("start", "--from", source.kafka, "--no-tree", "--delete-delay", delay)
+    target.cli(*PROMOTE)
+    target.cli("topic", "delete", "orders", "--yes")
+    topics.create(target.kafka, "orders")
+    for value in "vwxyz":
+        write(target, "orders", value)
+    if delay == "1h":
+        assert "zoolog link release" in target.cli.fails(1, *DEMOTE)
+        assert cli(source)("read", "orders").split() == list("abc")
+        target.link("release", "orders", "--yes")
+    target.cli(*DEMOTE)
+    assert cli(source)("read", "orders").split() == list("vwxyz")
+
+
+@pytest.mark.parametrize("kind", ["zoolog", *APACHE])
+def test_check_names_each_missing_permission_and_the_documented_acls_suffice(with_sasl, cluster, tmp_path, kind):
+    (source, address), target = with_sasl(kind, AUTHORIZER | PLAIN), cluster(settings=AUTHORIZER)
+    (file := tmp_path / "source.properties").write_text(PLAIN_LOGIN)
+    options = ("--from", address, "--no-tree", "--source-config", file)
+
+    def allow(operations, *resources):
+        cli(source)("acl", "create", "--allow", "link", "--operation", operations, *resources)
+
+    topics.create(source.kafka, "orders")
+    commit(source, "billing", "orders", 0)
+    transactions.producer(source.kafka, "writer")
+    allow("read,write,create,delete,alter,describe-configs,alter-configs", "--topic", "*")
+    allow("describe,describe-configs", "--group", "*", "--cluster")
+    allow("describe", "--transactional-id", "*")
+    for text in ("cannot be forwarded: *, billing", "cannot be forwarded: *, writer", "ClusterAction", "ID zoolog-link"):
+        eventually(lambda: text in findings(target, *options), True)  # noqa: B023
+    allow("read,delete,alter-configs", "--group", "*")
+    allow("write", "--transactional-id", "writer")
+    allow("create,alter,alter-configs,cluster-action", "--cluster")
+    target.link("start", *options)
+    assert "anonymous clients can write" in target.cli.fails(1, "link", "forward")
+    file.write_text(PLAIN_LOGIN + WIDER_ACCESS)
+    target.link("forward")
+    assert "ID zoolog-link" in target.cli.fails(1, *PROMOTE)
+    allow("write", "--transactional-id", "*")
+    eventually(lambda: "link's principal lacks" in findings(target, *options), False)
+    commit(target, "billing", "orders", 1)
+    target.cli(*PROMOTE)
+    writer = transactions.producer(target.kafka, "writer")
+    transactions.begin(writer, "orders", "promoted")
+    writer.commit_transaction(SECONDS)
+    commit(target, "billing", "orders", 2)
+    target.cli(*DEMOTE)
+    assert (transactions.committed(source.kafka, "orders"), committed(source, "billing", "orders")) == (["promoted"], 2)
+
+
+def forward_until(target, is_done):
+    """Forwards single records without retries, all of which must succeed."""
+    results, producer = [], Producer({"bootstrap.servers": target.kafka, "retries": 0})
+
+    def forward_one():
+        producer.produce("orders", "value", on_delivery=lambda error, _: results.append(error))
+        assert (producer.flush(SECONDS), results[-1]) == (0, None)
+        return is_done(len(results))
+
+    wait_until(forward_one, 3 * SECONDS, every=0.1)
+
+
+@long
+@pytest.mark.parametrize("kind", ["zoolog", *APACHE])
+def test_no_request_fails_when_the_sessions_at_the_source_expire(with_sasl, cluster, tmp_path, kind):
+    (source, address), target = with_sasl(kind, PLAIN | {"connections.max.reauth.ms": 6000}), cluster()
+    (file := tmp_path / "source.properties").write_text(PLAIN_LOGIN + WIDER_ACCESS)
+    topics.create(source.kafka, "orders")
+    target.link("start", "--from", address, "--no-tree", "--source-config", file)
+    target.link("forward")
+    forward_until(target, lambda count: count == 150)
+    target.cli(*PROMOTE)
+    target.cli(*DEMOTE)
+
+
+@long
+def test_the_link_logs_in_with_oauth_client_credentials_and_renews_its_token(with_sasl, cluster, tmp_path):
+    with closing(Service(seconds=8)) as service:
+        (source, address), target = with_sasl("zoolog", {"sasl.enabled.mechanisms": "OAUTHBEARER"} | service.settings()), cluster()
+        file = tmp_path / "source.properties"
+        options = ("--from", address, "--no-tree", "--source-config", file)
+
+        def use_endpoint(path):
+            file.write_text(
+                f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={service.url}/{path}\n"
+                f'sasl.jaas.config={MODULES}.oauthbearer.OAuthBearerLoginModule required clientId="ann" clientSecret="s3cret";\n{WIDER_ACCESS}')
+
+        topics.create(source.kafka, "orders")
+        use_endpoint("forged")
+        assert "signature" in target.cli.fails(1, "link", "start", *options)
+        use_endpoint("token")
+        target.link("start", *options)
+        target.link("forward")
+        given = service.given
+        forward_until(target, lambda _: service.given >= given + 3)
+        logs.wait_equal(source.kafka, target.kafka, "orders")
+    target.kill_all()
+    files = [*target.folder.rglob("*.log"), *target.folder.rglob("stderr.txt")]
+    assert files and not [it for it in files if b"s3cret" in it.read_bytes() or b"Bearer" in it.read_bytes()]
