@@ -416,9 +416,9 @@ impl Inspection<'_> {
         let groups = optional(self.source.groups().await)?.unwrap_or_default();
         let shared = groups.iter().filter(|it| it.kind == "share").map(|it| &*it.name).collect();
         self.add_for(
-            Severity::Warning,
+            Severity::Info,
             shared,
-            "share groups cannot run here before a promotion; only their start offsets are copied, so records can be delivered again",
+            "only the start offsets of share groups are copied, and their consumers cannot use this cluster before a promotion or failover",
         );
         let transactional_ids = transactional_ids(&self.source).await?;
         // Kafka creates these topics on first use. A source that needs one and does not show it hides it.

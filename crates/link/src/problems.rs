@@ -21,10 +21,8 @@ pub(super) async fn report(context: &LinkContext, service: &impl LinkService) {
         // A held topic is stopped and behind on purpose, and only the controller reports it.
         status.partitions.retain(|it| link.topics.get(&*it.topic).is_none_or(|topic| topic.hold.is_none()));
         let held = link.topics.values().filter(|topic| topic.hold.is_some());
-        published.set(
-            &status,
-            if link.state.is_mirror() && context.controller.is_active() { held.count() } else { 0 },
-        );
+        let is_reported = (link.state.is_mirror() || link.writes_back) && context.controller.is_active();
+        published.set(&status, if is_reported { held.count() } else { 0 });
     }
 }
 

@@ -135,7 +135,8 @@ impl Driver {
             self.keep_epochs_ahead(&*remembered?).await?;
         } else if link.state == LinkState::Promoted && link.writes_back && !link.is_paused {
             let source = self.source(&link);
-            self.sync.write_back(&source, &link, false).await?;
+            let warnings = self.sync.write_back(&source, &link, false).await?;
+            self.runtime.driver_status.lock().warnings = warnings;
             self.remember_source(&link).await?;
         }
         Ok(())

@@ -129,7 +129,9 @@ impl Driver {
                 })?;
             }
             Action::WriteBackMetadata => {
-                self.sync.write_back(&source, &link, true).await?;
+                let mut warnings = self.sync.write_back(&source, &link, true).await?;
+                warnings.retain(|warning| !run.warnings.contains(warning));
+                run.warnings.extend(warnings);
                 run.link = self.current(&link)?;
             }
             Action::RequireForwardable => self.require_forwardable(&link).await?,
