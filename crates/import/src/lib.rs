@@ -11,6 +11,6 @@ mod zookeeper;
 pub use error::ImportError;
 pub use kafka::{Mirror, Progress};
 pub use zookeeper::client_import::import_tree;
-pub use zookeeper::observer::Observer;
 pub use zookeeper::observer::connection::QuorumSecurity;
 pub use zookeeper::observer::follower::{Attempt, Follower, SourceStatus};
+pub use zookeeper::observer::{Observer, require_finished_import};

@@ -57,7 +57,7 @@ pub fn settle(znodes: &mut Znodes) -> Result<Vec<String>, Incomplete> {
     Ok(warnings)
 }
 
-fn check(znodes: &Znodes) -> Result<(), Incomplete> {
+pub(crate) fn check(znodes: &Znodes) -> Result<(), Incomplete> {
     let incomplete = |path: &str, what| Err(Incomplete { path: path.to_owned(), what });
     if !znodes.nodes.contains_key(ROOT) {
         return incomplete(ROOT, "is missing");

@@ -13,7 +13,7 @@ pub(crate) struct MigrationOptions {
     #[arg(long, conflicts_with_all = ["follow", "join"], help_heading = HEADING)]
     prepare: bool,
 
-    /// Follows the ensemble with these quorum ports (the first port in server.N) and relays clients to it, until `zoolog migration promote`
+    /// Follows the ensemble with these quorum ports (the first port in server.N) and relays clients to it, until `zoolog migration promote`; later starts continue without this option
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = parse, conflicts_with = "join", help_heading = HEADING)]
     follow: Vec<Address>,
 
@@ -33,18 +33,16 @@ impl MigrationOptions {
         world: &World,
         settings: &mut Settings,
     ) -> Result<Option<Preloaded>, StartError> {
-        if self.prepare {
-            return node::prepare_beside_server(world, settings).await;
-        }
-        if self.follow.is_empty() {
-            return Ok(None);
-        }
-        let old = OldEnsemble {
+        let given = (!self.follow.is_empty()).then(|| OldEnsemble {
             quorum_ports: self.follow.clone(),
             client_ports: self.relay_to.clone(),
             secure_client_ports: self.relay_tls_to.clone(),
-        };
-        node::follow_until_promoted(world, settings, old).await.map(|()| None)
+        });
+        node::follow_until_promoted(world, settings, given).await?;
+        match self.prepare {
+            true => node::prepare_beside_server(world, settings).await,
+            false => Ok(None),
+        }
     }
 }
 

@@ -5,16 +5,22 @@ use crate::cli::parse_override;
 use crate::signals::Signals;
 use crate::{configured, fail};
 use clap::Args;
+use client::Access;
 use config::wiring;
 use net::Address;
 use node::StartError;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
+
+/// The timeout of a request to the local server.
+const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 const HELP: &str = "\
 Stops an old Apache ZooKeeper server from starting again, during a move to new hosts.
 
-Start it on each old host before `zoolog migration promote`, as the user that owns the directories. When the \
+Start it on each old host before `zoolog migration promote`, as the user that owns the directories. It \
+announces itself to the promotion through the server's client port. When the \
 promotion stops the server, it writes the fence and reports the server's last zxid to the new nodes. A server \
 that is already stopped is fenced immediately. Press Ctrl-C after the promotion.
 
@@ -34,6 +40,10 @@ pub(crate) struct Fence {
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     overrides: Vec<(String, String)>,
 
+    /// A ZooKeeper client properties file, if the server requires TLS or SASL from its clients
+    #[arg(long, value_name = "FILE", conflicts_with = "remove")]
+    command_config: Option<PathBuf>,
+
     /// Removes the fence after a failed promotion
     #[arg(long, requires = "zk")]
     remove: bool,
@@ -50,10 +60,16 @@ pub(crate) async fn run(fence: &Fence, signals: &mut Signals) -> ExitCode {
         Ok(config) => wiring::settings(config),
         Err(code) => return code,
     };
+    let properties = crate::import::client_properties(&world, fence.command_config.as_deref());
+    let access = match properties.and_then(|it| Access::for_zookeeper(&it).map_err(|error| error.to_string()))
+    {
+        Ok(access) => Access { timeout: SERVER_TIMEOUT, ..access },
+        Err(reason) => return fail(&reason),
+    };
     let result = match fence.remove {
         true => node::unfence_old_server(&world, &settings, &fence.zk).await,
         false => tokio::select! {
-            result = node::fence_old_server(&world, &settings) => result.map(drop),
+            result = node::fence_old_server(&world, &settings, &access) => result.map(drop),
             _ = signals.next() => Ok(()),
         },
     };

@@ -15,7 +15,7 @@ use config::wiring;
 use import::{ImportError, Mirror, Observer, Progress};
 use std::error::Error;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -143,9 +143,10 @@ async fn check_import(world: &World, import: &Import) -> Outcome {
         .await
 }
 
-fn client_properties(world: &World, import: &Import) -> Result<Properties, String> {
+/// The content of `--command-config`.
+pub(crate) fn client_properties(world: &World, file: Option<&Path>) -> Result<Properties, String> {
     let mut properties = Properties::new();
-    if let Some(file) = &import.command_config {
+    if let Some(file) = file {
         let content = world
             .disk
             .read_file(file, FILE_BYTES_MAX)
@@ -156,7 +157,7 @@ fn client_properties(world: &World, import: &Import) -> Result<Properties, Strin
 }
 
 async fn from_keeper(world: &World, servers: &str, settings: &node::Settings, import: &Import) -> Outcome {
-    let properties = client_properties(world, import)?;
+    let properties = client_properties(world, import.command_config.as_deref())?;
     let report =
         crate::import_keeper::run(world, servers, &properties, import.user.as_deref(), settings).await?;
     print(&report, "imported", "skipped");
@@ -170,7 +171,7 @@ async fn from_kafka(
     import: &Import,
     signals: &mut Signals,
 ) -> Outcome {
-    let properties = client_properties(world, import)?;
+    let properties = client_properties(world, import.command_config.as_deref())?;
     let kafka = Kafka::new(parse_servers(servers, PORT_DEFAULT)?, Access::for_kafka(&properties)?);
     let mut mirror =
         Mirror::open(world.clone(), kafka, &node::directories_of(&settings), settings.broker).await?;

@@ -4,6 +4,7 @@
 //! [`Error::Lost`] the caller resumes it or opens a new one; events come in the server's order, and none is dropped.
 mod bulk_reads;
 mod digest_md5;
+pub mod fencing;
 mod history;
 pub mod kafka_layout;
 pub mod promotion;

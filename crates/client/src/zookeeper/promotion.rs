@@ -2,10 +2,12 @@
 //!
 //! The command is a client of the old ensemble. It writes a [`Request`] to an ephemeral znode, which the nodes receive as
 //! observers, in order with all other transactions. Each node publishes a [`RelayReport`] in its response to `srvr`.
-//! `zoolog fence` publishes a [`FenceReport`] for each stopped old server.
+//! `fencing` has the messages of `zoolog fence`.
 //!
 //! Invariant: a node relays clients only while the znode does not exist.
+use super::fencing::{OldVoters, field};
 use net::{Address, parse_address};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// The znode in the old ensemble. Its creation zxid identifies one attempt.
@@ -36,29 +38,6 @@ impl Request {
     }
 }
 
-/// The line that each connection to the quorum port of a fenced old server receives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct FenceReport {
-    /// The server's ID.
-    pub server_id: i32,
-    /// The last transaction in its files.
-    pub last_zxid: i64,
-}
-
-impl FenceReport {
-    /// Parses a complete line.
-    pub fn parse(line: &str) -> Option<FenceReport> {
-        let (id, zxid) = line.strip_prefix("Fenced: server=")?.strip_suffix('\n')?.split_once(" zxid=0x")?;
-        Some(FenceReport { server_id: id.parse().ok()?, last_zxid: i64::from_str_radix(zxid, 16).ok()? })
-    }
-}
-
-impl fmt::Display for FenceReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "Fenced: server={} zxid={:#x}", self.server_id, self.last_zxid)
-    }
-}
-
 /// The state of a following node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RelayState {
@@ -70,7 +49,7 @@ pub enum RelayState {
     Relaying,
     /// It has disconnected its clients.
     Paused,
-    /// It converts its copy as soon as a majority of the old voters is fenced.
+    /// It converts its copy as soon as a majority of the old voters is fenced and their leader is gone.
     Ready,
     /// It has no clients, and the attempt should be aborted.
     Blocked,
@@ -107,33 +86,84 @@ pub struct RelayReport {
     pub servers: Vec<Address>,
     /// Their TLS client ports.
     pub secure_servers: Vec<Address>,
+    /// `None` from a node of 0.3.0.
+    pub prerequisites: Option<Prerequisites>,
+}
+
+/// The facts about a node from which the command decides whether a promotion can finish.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Prerequisites {
+    /// A random number that identifies the node's directories.
+    pub instance: u64,
+    /// The voters in the copy's `/zookeeper/config`.
+    pub old_voters: Option<OldVoters>,
+    /// The addresses in `--follow` that accept connections.
+    pub open_ports: Vec<Address>,
+    /// Those that refuse connections, as the quorum port of a reachable follower does.
+    pub closed_ports: Vec<Address>,
+    /// The configured quorum port of each new voter whose host is reachable, by node ID.
+    pub voter_ports: BTreeMap<i32, u16>,
+}
+
+impl Prerequisites {
+    fn parse(line: &str) -> Option<Prerequisites> {
+        let voter_port = |pair: &str| {
+            let (id, port) = pair.split_once(':')?;
+            Some((id.parse().ok()?, port.parse().ok()?))
+        };
+        Some(Prerequisites {
+            instance: field(line, "instance")?.parse().ok()?,
+            old_voters: OldVoters::parse(field(line, "old_voters")?),
+            open_ports: list(line, "open_ports", parse_address)?,
+            closed_ports: list(line, "closed_ports", parse_address)?,
+            voter_ports: list(line, "voter_ports", voter_port)?.into_iter().collect(),
+        })
+    }
+}
+
+impl fmt::Display for Prerequisites {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "instance={} old_voters={} open_ports={} closed_ports={} voter_ports={}",
+            self.instance,
+            joined(&self.old_voters),
+            joined(&self.open_ports),
+            joined(&self.closed_ports),
+            joined(self.voter_ports.iter().map(|(id, port)| format!("{id}:{port}")))
+        )
+    }
+}
+
+fn list<T>(line: &str, name: &str, parse: impl Fn(&str) -> Option<T>) -> Option<Vec<T>> {
+    field(line, name)?.split_terminator(',').map(parse).collect()
+}
+
+fn joined(items: impl IntoIterator<Item = impl ToString>) -> String {
+    items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
 }
 
 impl RelayReport {
     /// Finds the line in a response.
     pub fn find(response: &str) -> Option<RelayReport> {
         let line = response.lines().find_map(|line| line.strip_prefix(REPORT_PREFIX))?;
-        let field = |name: &str| line.split(' ').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-        let list = |name| Some(field(name)?.split(',').filter(|item| !item.is_empty()));
-        let state = field("state")?;
+        let state = field(line, "state")?;
         Some(RelayReport {
-            node_id: field("node")?.parse().ok()?,
-            voters: list("voters")?.map(|id| id.parse().ok()).collect::<Option<_>>()?,
+            node_id: field(line, "node")?.parse().ok()?,
+            voters: list(line, "voters", |id| id.parse().ok())?,
             state: STATES.iter().find(|(_, name)| *name == state)?.0,
-            attempt: field("attempt")?.parse().ok()?,
-            connections: field("connections")?.parse().ok()?,
-            shortest_session_ms: field("shortest_session_ms")?.parse().ok()?,
-            servers: list("servers")?.map(parse_address).collect::<Option<_>>()?,
-            secure_servers: list("secure_servers")?.map(parse_address).collect::<Option<_>>()?,
+            attempt: field(line, "attempt")?.parse().ok()?,
+            connections: field(line, "connections")?.parse().ok()?,
+            shortest_session_ms: field(line, "shortest_session_ms")?.parse().ok()?,
+            servers: list(line, "servers", parse_address)?,
+            secure_servers: list(line, "secure_servers", parse_address)?,
+            prerequisites: Prerequisites::parse(line),
         })
     }
 }
 
 impl fmt::Display for RelayReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fn joined(items: &[impl ToString]) -> String {
-            items.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
-        }
         let RelayReport { node_id, attempt, connections, shortest_session_ms, .. } = self;
         let state = STATES.iter().find(|(state, _)| *state == self.state).map_or("", |(_, name)| name);
         write!(
@@ -143,7 +173,8 @@ impl fmt::Display for RelayReport {
             joined(&self.voters),
             joined(&self.servers),
             joined(&self.secure_servers)
-        )
+        )?;
+        self.prerequisites.iter().try_for_each(|prerequisites| write!(f, " {prerequisites}"))
     }
 }
 
@@ -156,10 +187,7 @@ mod tests {
         for request in [Request::Pause, Request::Ready] {
             assert_eq!(Request::decode(request.encode().as_bytes()), request);
         }
-        let fence = FenceReport { server_id: 3, last_zxid: 0x1_0000_002a };
-        assert_eq!(FenceReport::parse(&fence.to_string()), Some(fence));
-        assert_eq!(FenceReport::parse("Fenced: server=3 zxid=0x1000"), None, "a truncated zxid is too low");
-        let report = RelayReport {
+        let mut report = RelayReport {
             node_id: 2,
             voters: vec![1, 2, 3],
             state: RelayState::Paused,
@@ -168,7 +196,16 @@ mod tests {
             shortest_session_ms: 6_000,
             servers: ["a:2181", "[::1]:2181"].into_iter().filter_map(parse_address).collect(),
             secure_servers: Vec::new(),
+            prerequisites: None,
         };
+        assert_eq!(RelayReport::find(&format!("{report}\n")).as_ref(), Some(&report));
+        report.prerequisites = Some(Prerequisites {
+            instance: u64::MAX,
+            old_voters: OldVoters::parse("2/1,2,3"),
+            open_ports: Vec::new(),
+            closed_ports: report.servers.clone(),
+            voter_ports: [(1, 2888), (3, 2889)].into(),
+        });
         assert_eq!(RelayReport::find(&format!("Mode: relay\n{report}\n")), Some(report));
         assert_eq!(RelayReport::find("Mode: leader\n"), None);
     }

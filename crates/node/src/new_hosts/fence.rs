@@ -1,15 +1,21 @@
 //! `zoolog fence`: runs on an old host, stops its Apache ZooKeeper server from starting again, and reports the end of its log.
 //!
-//! Invariants: the report is served only while the fence is durable and this process holds the server's ports. A fence is removed only
+//! Invariants: the report is served only while the fence is durable and this process holds the server's ports. It is signed only with a
+//! key from the server's own log, which proves that the log is the one that the server has written. A fence is removed only
 //! while a majority of the new voters has no znode log.
+use super::announcer::Announcer;
 use crate::migration::directories_of;
 use crate::node::{StartError, Step};
 use crate::prepare::{EXIT_DELAY, POLL_INTERVAL, is_server_running};
 use crate::settings::Settings;
 use base::World;
-use client::Access;
+use client::zookeeper::fencing::{
+    Announcement, FenceReport, KEY_ZNODE, Key, OldVoters, ReportRequest, is_report_request,
+};
 use client::zookeeper::four_letter_command;
-use client::zookeeper::promotion::{FenceReport, RelayReport, RelayState, ZNODE};
+use client::zookeeper::promotion::{RelayReport, RelayState, ZNODE};
+use client::zookeeper::srvr::ApacheServer;
+use client::{Access, ZooKeeperLogin};
 use log::LogDir;
 use net::Address;
 use std::collections::BTreeSet;
@@ -17,43 +23,63 @@ use std::convert::Infallible;
 use std::io::ErrorKind;
 use std::time::Duration;
 use takeover::TakeoverError;
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpListener;
-use tokio::time::sleep;
+use takeover::zookeeper::LogEnd;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
 
 const SRVR_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a server may take to exit after it has closed its client port.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a connection may take to send its request.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+const CONNECTIONS_MAX: usize = 256;
 
 /// Fences a stopped server, or a running one when it stops during a promotion. Then serves the report until it is cancelled.
+/// `access` is for the server's client port.
 ///
 /// # Errors
 /// The directories are not those of an old server, or the server stops outside a promotion.
 pub fn fence_old_server<'a>(
     world: &'a World,
     settings: &'a Settings,
+    access: &'a Access<ZooKeeperLogin>,
 ) -> Step<'a, Result<Infallible, StartError>> {
     Box::pin(async move {
         let (disk, directories) = (&*world.disk, directories_of(settings));
-        let quorum = settings.zookeeper.as_ref().and_then(|config| config.quorum.as_ref());
-        let (own, quorum) = settings.own_server_entry.as_ref().zip(quorum).ok_or_else(|| {
-            StartError::Failed("the configuration has no server.N entry for this server".to_owned())
-        })?;
+        let config = settings.zookeeper.as_ref();
+        let (Some(own), Some(config), Some(quorum)) =
+            (&settings.own_server_entry, config, config.and_then(|config| config.quorum.as_ref()))
+        else {
+            return Err(StartError::Failed(
+                "the configuration has no server.N entry for this server".to_owned(),
+            ));
+        };
         directories.require_old_host(disk)?;
         let _lock = LogDir::open(world.clone(), &directories.znodes).map_err(TakeoverError::from)?;
+        directories.require_writable_old_host(disk)?;
+        let (server_id, ids) = (settings.ensemble.node_id, super::voter_ids(settings));
+        let voters = OldVoters::new(ids.into_iter().collect(), settings.rolling_obstacle.is_none());
         let was_running = is_server_running(settings).await;
         if was_running {
+            let announcement = Announcement { server_id, address: own.clone(), voters: voters.clone() };
+            let announcer = Announcer::open(world, settings, config, access, &announcement).await?;
             tracing::info!(
                 next_step = "keep this command running, and run `zoolog migration promote`",
                 "waiting for the Apache ZooKeeper server to stop"
             );
-            while is_server_running(settings).await {
-                sleep(POLL_INTERVAL).await;
+            tokio::select! {
+                never = announcer.run() => match never {},
+                () = until_stopped(world, settings) => {}
             }
-            sleep(EXIT_DELAY).await;
+        } else {
+            require_not_serving(&Address { host: own.host.clone(), port: config.client_port }).await?;
         }
         // A server that is already starting exits when it cannot bind this port.
         let _election_port = listen(&own.host, quorum.election_port).await?;
-        let end = directories.log_end(disk, ZNODE)?;
-        if was_running && !end.has_znode {
+        let end = directories.log_end(disk, ZNODE, KEY_ZNODE)?;
+        if was_running && !end.znode(ZNODE).is_some_and(|znode| znode.is_alive) {
             return Err(StartError::Failed(
                 "the server has stopped outside a promotion, and was not fenced. Start it and run this command again. \
                  To fence it anyway, run this command while it is stopped".to_owned(),
@@ -61,20 +87,78 @@ pub fn fence_old_server<'a>(
         }
         directories.fence_old_host(disk)?;
         let listener = listen(&own.host, own.port).await?;
+        let key = key_in(&end);
+        if key.is_none() {
+            tracing::warn!(
+                "the newest logs contain no promotion, so the new nodes do not count this server; \
+                 if it ran during one, check dataLogDir"
+            );
+        }
         tracing::info!(
             last_zxid = %end.zxid,
             next_step = "keep this command running until the new nodes serve clients",
             "the server is fenced and cannot start again"
         );
-        let report = FenceReport { server_id: settings.ensemble.node_id, last_zxid: end.zxid.0 }.to_string();
+        let report = FenceReport { server_id, last_zxid: end.zxid.0, voters: Some(voters) };
+        let mut connections = JoinSet::new();
         loop {
-            match listener.accept().await {
-                // The line fits into the socket's buffer, and the nodes retry.
-                Ok((mut stream, _)) => drop(stream.write_all(report.as_bytes()).await),
-                Err(_) => sleep(POLL_INTERVAL).await,
+            let accepted = listener.accept().await;
+            while connections.try_join_next().is_some() {}
+            match accepted {
+                Ok((stream, _)) if connections.len() < CONNECTIONS_MAX => {
+                    connections.spawn(respond(stream, report.clone(), key));
+                }
+                _ => sleep(POLL_INTERVAL).await,
             }
         }
     })
+}
+
+async fn until_stopped(world: &World, settings: &Settings) {
+    while is_server_running(settings).await {
+        sleep(POLL_INTERVAL).await;
+    }
+    sleep(EXIT_DELAY).await;
+    let (directories, deadline) = (directories_of(settings), Instant::now() + EXIT_TIMEOUT);
+    while directories.require_stopped_old_host(&*world.disk).is_err() && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// The ports of a server in another network namespace seem to be free.
+async fn require_not_serving(client_port: &Address) -> Result<(), StartError> {
+    let access = Access { tls: None, login: None, timeout: super::probes::PROBE_TIMEOUT };
+    match four_letter_command(client_port, &access, "srvr")
+        .await
+        .ok()
+        .as_deref()
+        .and_then(ApacheServer::parse)
+    {
+        Some(_) => Err(StartError::Failed(format!(
+            "the server at {client_port} is running, but not on this host's ports; run this command on its host, or in its container"
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The key of the latest promotion in the log.
+fn key_in(end: &LogEnd) -> Option<Key> {
+    let promotion = end.znode(ZNODE)?;
+    Some(match end.znode(KEY_ZNODE).filter(|key| key.owner == promotion.owner) {
+        Some(key) => Key::of_data(&key.data),
+        None => Key::of_stat(promotion.owner, promotion.czxid.0, promotion.ctime_ms),
+    })
+}
+
+async fn respond(mut stream: TcpStream, report: FenceReport, key: Option<Key>) {
+    let mut request = ReportRequest::default();
+    let is_complete = matches!(timeout(REQUEST_TIMEOUT, stream.read_exact(&mut request)).await, Ok(Ok(_)));
+    let line = match key.filter(|_| is_complete && is_report_request(&request)) {
+        Some(key) => report.signed(&key, &request),
+        None => report.unsigned(),
+    };
+    // The line fits into the socket's buffer, and the nodes retry.
+    let _may_be_closed = stream.write_all(line.as_bytes()).await;
 }
 
 /// Lets the server start again, if the nodes at these client ports were not promoted.
@@ -111,7 +195,7 @@ pub fn unfence_old_server<'a>(
         }
         if following.len() <= voters / 2 {
             return Err(StartError::Failed(
-                "the new nodes may have been promoted, so the fence stays. Start all of them with --follow, and list them in --zk".to_owned(),
+                "the new nodes may have been promoted, so the fence stays. Start all of them, and list them in --zk".to_owned(),
             ));
         }
         Ok(directories.unfence_old_host(disk)?)

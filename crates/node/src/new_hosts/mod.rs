@@ -1,10 +1,12 @@
 //! `serve --follow`: moves an Apache ZooKeeper ensemble to new hosts. Before its znode log exists, a node follows the old ensemble
 //! as an observer and relays clients to it. `zoolog migration promote` ends that.
 //!
-//! `probes` watches the old voters and the other nodes, and `stage` decides what the node does. `fence` runs on the old hosts.
+//! `probes` watches the old voters and the other nodes, and `stage` decides what the node does. `fence` and `announcer` run on the old hosts.
 //!
 //! Invariants: the node converts its copy only if a majority of the old voters is fenced and has logged nothing that the copy
-//! lacks. A node without such a copy starts empty and does not vote until it has replicated the log.
+//! lacks. A node without such a copy starts empty and does not vote until it has replicated the log. A node that has followed
+//! never bootstraps an empty tree, with or without the flag.
+mod announcer;
 pub(crate) mod fence;
 mod probes;
 mod stage;
@@ -13,17 +15,20 @@ use crate::bind_retry::open_ports;
 use crate::data_dirs::ZNODES_DIR;
 use crate::migration::{directories_of, log_report};
 use crate::node::{StartError, Step};
+use crate::ports::Ports;
 use crate::settings::Settings;
 use base::World;
-use client::zookeeper::promotion::{RelayReport, RelayState};
+use client::zookeeper::fencing::OldVoters;
+use client::zookeeper::promotion::{Prerequisites, RelayReport, RelayState};
 use import::{Follower, QuorumSecurity, SourceStatus};
 use log::LogDir;
 use net::Address;
-use probes::Probes;
+use probes::{Findings, Port, Probes};
 use stage::Stage;
 use std::sync::Arc;
 use std::time::Duration;
 use takeover::TakeoverError;
+use takeover::zookeeper::Following;
 use zookeeper::{Relay, RelayTargets, ZooKeeperConfig};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -41,37 +46,63 @@ pub struct OldEnsemble {
     pub secure_client_ports: Vec<Address>,
 }
 
-/// Follows the old ensemble and relays clients until the new one is promoted. Returns at once if the node has a znode log.
+/// Follows the old ensemble and relays clients until the new one is promoted. Without `given`, it continues with the addresses that the
+/// directories have recorded. Returns at once if there are none, or if the node has a znode log.
 ///
 /// # Errors
 /// The configuration or the directories do not allow it, or the conversion fails.
 pub fn follow_until_promoted<'a>(
     world: &'a World,
     settings: &'a mut Settings,
-    old: OldEnsemble,
+    given: Option<OldEnsemble>,
 ) -> Step<'a, Result<(), StartError>> {
     Box::pin(async move {
         let (disk, directories) = (&*world.disk, directories_of(settings));
-        if !disk.exists(&directories.znodes.join(ZNODES_DIR)) {
-            directories.require_new(
-                disk,
-                "--follow requires empty directories. To replace a server in place, omit it.",
-            )?;
-            follow(world, settings, &old).await?;
+        import::require_finished_import(disk, &directories)?;
+        let recorded = directories.following(disk)?;
+        let (old, advice) = match (given, &recorded) {
+            (Some(old), _) => {
+                (old, "--follow requires empty directories. To replace a server in place, omit it.")
+            }
+            (None, Some(recorded)) => {
+                tracing::info!(
+                    follow = recorded.quorum_ports.join(","),
+                    "continuing the move to new hosts that --follow has begun; to cancel it, empty this node's directories"
+                );
+                (
+                    OldEnsemble::of(recorded),
+                    "The node was started with --follow. To use this data instead, delete .zoolog_following.",
+                )
+            }
+            (None, None) => return Ok(()),
+        };
+        if disk.exists(&directories.znodes.join(ZNODES_DIR)) {
+            directories.require_promoted_log(disk)?;
+        } else {
+            directories.require_new(disk, advice)?;
+            let _lock = LogDir::open(world.clone(), &directories.znodes).map_err(TakeoverError::from)?;
+            let instance = recorded.map_or_else(|| world.random.u64(), |recorded| recorded.instance);
+            directories.begin_following(disk, &old.record(instance))?;
+            follow(world, settings, &old, instance).await?;
         }
         if directories.can_enroll(disk) {
             directories.enroll(disk, settings.ensemble.node_id, voter_ids(settings).into_iter().collect())?;
         }
+        directories.end_following(disk)?;
         settings.ensemble.begins_empty = false;
         tokio::spawn(probes::report_old_leader(old.quorum_ports));
         Ok(())
     })
 }
 
-async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result<(), StartError> {
+/// Returns when the directories have a znode log. The caller holds their lock.
+async fn follow(
+    world: &World,
+    settings: &Settings,
+    old: &OldEnsemble,
+    instance: u64,
+) -> Result<(), StartError> {
     let config = validate(world, settings)?;
-    let directories = directories_of(settings);
-    let _lock = LogDir::open(world.clone(), &directories.znodes).map_err(TakeoverError::from)?;
     // The other ports are closed again: an open quorum port shows the other nodes that this one has converted.
     let port =
         open_ports(world, settings).await?.zookeeper.ok_or_else(|| unsupported("a free clientPort"))?;
@@ -85,8 +116,9 @@ async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result
         shortest_session_ms: 0,
         servers: targets.plaintext.clone(),
         secure_servers: targets.secure.clone(),
+        prerequisites: None,
     };
-    let relay = Relay::start(port, config, world, targets)?;
+    let relay = Relay::start(port, config, world, targets.clone())?;
     let inter_node = settings.inter_node(&*world.random)?;
     let listener =
         inter_node.listener(crate::peer_transports::quorum_listener(settings)).cloned().unwrap_or_default();
@@ -95,11 +127,19 @@ async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result
         login: listener.login,
         runtime: tokio::runtime::Handle::current(),
     };
-    let follower = Arc::new(Follower::start(world.clone(), old.quorum_ports.clone(), security)?);
-    let probes = Probes::start(&follower, settings, &old.quorum_ports);
-    let (mut logged, mut has_warned) = (None, false);
+    let follower = Follower::start(
+        world.clone(),
+        old.quorum_ports.clone(),
+        targets.plaintext.clone(),
+        instance,
+        security,
+    )?;
+    let follower = Arc::new(follower);
+    let probes = Probes::start(world, &follower, settings, &old.quorum_ports, targets);
+    let (mut logged, mut has_warned, mut host_check) = (None, false, HostCheck::default());
     let commit_bound = loop {
-        let (source, found) = (follower.status(), probes.findings());
+        let (mut source, found) = (follower.status(), probes.findings());
+        host_check.apply(world, settings, &mut source).await;
         let now_ms = world.clock.monotonic_ms();
         let stage = Stage::of(&source, &found);
         relay.set_open(stage.is_relaying());
@@ -107,9 +147,10 @@ async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result
         // The command must not see the attempt before the last client is gone.
         if stage.is_relaying() || report.connections == 0 {
             (report.state, report.attempt) =
-                (stage.relay_state(), source.attempt.map_or(0, |attempt| attempt.id));
+                (stage.relay_state(), source.attempt.as_ref().map_or(0, |attempt| attempt.id));
         }
         report.shortest_session_ms = source.shortest_session_ms.unwrap_or(0);
+        report.prerequisites = Some(prerequisites(instance, &source, &found));
         let status = stage.guidance(&source);
         relay.set_srvr_response(srvr_response(&source, &report, stage.is_relaying()) + &status.lines());
         let is_due = |(state, last, at_ms): &(RelayState, String, u64)| {
@@ -125,7 +166,7 @@ async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result
             logged = Some((stage.relay_state(), status.stage, now_ms));
         }
         if source.has_tree && !std::mem::replace(&mut has_warned, true) {
-            warn_about_source(&source);
+            warn_about_source(&source, config);
         }
         match stage {
             Stage::Converting(bound) => break Some(bound),
@@ -134,8 +175,8 @@ async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result
         }
     };
     probes.stop().await;
+    let (disk, directories) = (world.disk.clone(), directories_of(settings));
     if let Some((bound, follower)) = commit_bound.zip(Arc::into_inner(follower)) {
-        let disk = world.disk.clone();
         let convert = move || {
             let (znodes, last) = follower.finish(bound).map_err(|reason| {
                 StartError::Failed(format!(
@@ -146,9 +187,46 @@ async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result
         };
         log_report(world.workers.blocking(convert).await??);
         world.workers.trim_memory();
+    } else {
+        directories.join_promoted(&*disk)?;
     }
     relay.close().await;
     Ok(())
+}
+
+fn prerequisites(instance: u64, source: &SourceStatus, found: &Findings) -> Prerequisites {
+    Prerequisites {
+        instance,
+        old_voters: OldVoters::of_config(&source.config),
+        open_ports: found.addresses(|port| matches!(port, Port::Open | Port::Fenced { .. })),
+        closed_ports: found.addresses(|port| *port == Port::Closed),
+        voter_ports: found.voter_ports.clone(),
+    }
+}
+
+/// Checks once in each attempt that this node could write its log and open its ports, before it reports `ready`.
+#[derive(Default)]
+struct HostCheck {
+    attempt: i64,
+    obstacle: Option<String>,
+}
+
+impl HostCheck {
+    async fn apply(&mut self, world: &World, settings: &Settings, source: &mut SourceStatus) {
+        let Some(attempt) = source.attempt.as_mut().filter(|attempt| attempt.log_bytes > 0) else { return };
+        if self.attempt != attempt.id {
+            let checked = HostCheck::run(world, settings, attempt.log_bytes).await;
+            *self = HostCheck { attempt: attempt.id, obstacle: checked.err().map(|error| error.to_string()) };
+        }
+        attempt.obstacle = attempt.obstacle.take().or(self.obstacle.clone());
+    }
+
+    async fn run(world: &World, settings: &Settings, log_bytes: u64) -> Result<(), StartError> {
+        directories_of(settings).require_space_for_copy(&*world.disk, log_bytes)?;
+        validate(world, settings)?;
+        // The relay holds the client ports.
+        Ports::open(&Settings { zookeeper: None, ..settings.clone() }).await.map(drop)
+    }
 }
 
 /// Finds the errors that would otherwise stop the node after the old servers have stopped.
@@ -179,6 +257,25 @@ fn voter_ids(settings: &Settings) -> Vec<i32> {
 }
 
 impl OldEnsemble {
+    fn of(recorded: &Following) -> OldEnsemble {
+        let parse = |texts: &[String]| texts.iter().filter_map(|text| net::parse_address(text)).collect();
+        OldEnsemble {
+            quorum_ports: parse(&recorded.quorum_ports),
+            client_ports: parse(&recorded.client_ports),
+            secure_client_ports: parse(&recorded.secure_client_ports),
+        }
+    }
+
+    fn record(&self, instance: u64) -> Following {
+        let texts = |addresses: &[Address]| addresses.iter().map(ToString::to_string).collect();
+        Following {
+            instance,
+            quorum_ports: texts(&self.quorum_ports),
+            client_ports: texts(&self.client_ports),
+            secure_client_ports: texts(&self.secure_client_ports),
+        }
+    }
+
     fn targets(&self, config: &ZooKeeperConfig) -> RelayTargets {
         let or_default = |given: &[Address], port: Option<u16>| match port.filter(|_| given.is_empty()) {
             Some(port) => {
@@ -206,7 +303,13 @@ fn srvr_response(source: &SourceStatus, report: &RelayReport, is_relaying: bool)
     )
 }
 
-fn warn_about_source(source: &SourceStatus) {
+fn warn_about_source(source: &SourceStatus, config: &ZooKeeperConfig) {
+    if source.largest_znode_bytes > config.jute_max_buffer as usize {
+        tracing::warn!(
+            "a znode has {} bytes, more than clients could write after the promotion; set jute.maxbuffer as on the old servers",
+            source.largest_znode_bytes
+        );
+    }
     if source.has_ip_acls {
         tracing::warn!(
             "the tree has ACLs with the ip scheme; until the promotion, they apply to this node's address instead of the client's"

@@ -34,12 +34,17 @@ impl Followed {
         }
     }
 
-    /// What an earlier run has saved, or the tree of a server that has nothing.
+    /// The tree of a server that has nothing, to which a leader sends its whole tree.
+    pub(super) fn empty() -> Followed {
+        Followed::new(Znodes::new_tree(), Zxid(0))
+    }
+
+    /// What an earlier run has saved, or else the empty tree.
     pub(super) fn load(disk: &dyn Disk, file: &Path) -> Followed {
         let saved = files::reader(disk, file).ok().and_then(|stream| read_snapshot(stream).ok());
         match saved.and_then(|saved| Some((saved.last_zxid?, saved.znodes))) {
             Some((last, znodes)) => Followed::new(znodes, last),
-            None => Followed::new(Znodes::new_tree(), Zxid(0)),
+            None => Followed::empty(),
         }
     }
 

@@ -1,9 +1,9 @@
 //! The connection of an observer to the leader of Apache ZooKeeper.
 //!
-//! Invariant: it never votes and never raises an epoch.
+//! Invariants: it never votes, never raises an epoch and never acknowledges one. It sends its first packet as soon as it has
+//! connected, because a leader of 3.4 counts a silent connection as a follower.
 use super::connection::Connection;
 use super::followed::Followed;
-use history::znodes::Znodes;
 use net::Address;
 use std::collections::VecDeque;
 use std::io::{self, BufReader, Read, Write};
@@ -29,6 +29,8 @@ const LEADER_INFO: i32 = 17;
 const ACK_EPOCH: i32 = 18;
 const INFORM_AND_ACTIVATE: i32 = 19;
 const PROTOCOL_VERSION: i32 = 0x10000;
+/// In an `ACKEPOCH`, keeps the sender out of the leader's quorum. Before 3.4.13 and 3.5.4, a leader counts observers too.
+const NO_EPOCH: i32 = -1;
 /// How many proposals may wait for their commits; an observer gets those only while it catches up.
 const PROPOSALS_MAX: usize = 100_000;
 /// How many sessions fit into a packet of the default `jute.maxbuffer`.
@@ -36,6 +38,8 @@ const ACTIVE_SESSIONS_MAX: usize = 80_000;
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The read timeout. A leader sends a ping twice per tick.
 pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout of each step of `srvr`. It is short, because a promotion may have to wait for it.
+const SRVR_TIMEOUT: Duration = Duration::from_secs(1);
 /// The maximum size of a response to `srvr`.
 const COMMAND_BYTES_MAX: u64 = 4 << 10;
 
@@ -75,13 +79,17 @@ fn connect(server: &Address, connect_timeout: Duration, time_limit: Duration) ->
     Err(failure)
 }
 
-/// The znode count that a server reports on its client port. The quorum protocol does not include it.
-pub(super) fn node_count(client_port: &Address) -> Option<usize> {
-    let (mut stream, mut response) =
-        (connect(client_port, CONNECT_TIMEOUT, CONNECT_TIMEOUT).ok()?, String::new());
+/// The response to `srvr` on a client port.
+pub(super) fn srvr(client_port: &Address) -> Option<String> {
+    let (mut stream, mut response) = (connect(client_port, SRVR_TIMEOUT, SRVR_TIMEOUT).ok()?, String::new());
     stream.write_all(b"srvr").ok()?;
     stream.take(COMMAND_BYTES_MAX).read_to_string(&mut response).ok()?;
-    response.lines().find_map(|line| line.strip_prefix("Node count: ")?.parse().ok())
+    Some(response)
+}
+
+/// The znode count that a server reports on its client port. The quorum protocol does not include it.
+pub(super) fn node_count(client_port: &Address) -> Option<usize> {
+    srvr(client_port)?.lines().find_map(|line| line.strip_prefix("Node count: ")?.parse().ok())
 }
 
 impl Link {
@@ -107,7 +115,7 @@ impl Link {
             (LEADER_INFO, zxid, _) => zxid.0 >> 32,
             (kind, ..) => return Err(unexpected(kind)),
         };
-        link.send(ACK_EPOCH, followed.last.0, Some(&[0; 4]))?;
+        link.send(ACK_EPOCH, followed.last.0, Some(&NO_EPOCH.to_be_bytes()))?;
         let sent = match link.receive()? {
             (DIFF, ..) => Sent::Transactions(followed.last),
             (SNAP, zxid, _) => {
@@ -118,7 +126,7 @@ impl Link {
             }
             // An observer receives only committed transactions, so a truncation means a different history.
             (TRUNC, ..) => {
-                *followed = Followed::new(Znodes::new_tree(), Zxid(0));
+                *followed = Followed::empty();
                 return Err(damaged("the leader lacks previously copied transactions; discarding them"));
             }
             (kind, ..) => return Err(unexpected(kind)),

@@ -1,21 +1,26 @@
 //! A running ensemble of Apache ZooKeeper, followed as one of its observers: its leader sends the tree, and then each transaction.
 //!
-//! `link` is the connection to the leader, and `followed` holds what it has sent. The result is an ordinary `version-2`, which a
-//! node then migrates. Invariant: it is written only at the end.
+//! `link` is the connection to the leader, `admission` decides when to open it, and `followed` holds what it has sent. The result is an
+//! ordinary `version-2`, which a node then migrates.
+//!
+//! Invariants: the result is written only at the end, and until then a file marks the import as unfinished. The operator is told to stop
+//! the source only after the copy has passed the checks of the end.
+mod admission;
 pub(crate) mod connection;
 mod followed;
 pub(crate) mod follower;
 mod link;
 
-use base::World;
+use admission::Admission;
+use base::{Disk, World};
 use followed::Followed;
 use link::{Link, Sent};
 use net::Address;
 use std::io::Write;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use takeover::zookeeper::{CURRENT_EPOCH, DIR, Parsed};
+use takeover::zookeeper::{CURRENT_EPOCH, DIR, Parsed, check_convertible, damaged};
 use takeover::{Directories, Report, Result, absolute, counted, failed, files, refused, write_snapshot};
 
 /// The file in `dataDir` from which the next run resumes.
@@ -29,13 +34,31 @@ const SAVE_MS: u64 = 60_000;
 /// After how many znodes of a tree the clock is looked at.
 const ZNODES_PER_CHECK: usize = 1_024;
 
+/// Rejects the directories of an import that has not written its result. A node would bootstrap an empty tree in them.
+///
+/// # Errors
+/// They are such directories.
+pub fn require_finished_import(disk: &dyn Disk, dirs: &Directories) -> Result<()> {
+    let saved = saved_file(dirs);
+    if !disk.exists(&saved) || dirs.require_new(disk, "").is_err() {
+        return Ok(());
+    }
+    let advice =
+        "Run that command until it reports the imported tree. To start without the tree, delete this file.";
+    Err(refused(&saved, "`zoolog import --from-zookeeper` has not finished", advice))
+}
+
+fn saved_file(dirs: &Directories) -> PathBuf {
+    dirs.data_dir.as_ref().unwrap_or(&dirs.znodes).join(SAVED)
+}
+
 /// An import under way.
 pub struct Observer<'a> {
     /// Clock and files.
     pub world: &'a World,
     /// The quorum addresses (first ports) of the ensemble's `server.N` entries.
     pub servers: &'a [Address],
-    /// Their client port, if known. It provides the size of the tree, from which the remaining time is estimated.
+    /// Their client port, if known. It provides their release and state, and the size of the tree.
     pub client_port: Option<u16>,
     /// Set to finish the import.
     pub is_ending: &'a AtomicBool,
@@ -52,14 +75,23 @@ impl Observer<'_> {
         let (disk, dir) = (&*self.world.disk, dirs.data_dir.as_ref().unwrap_or(&dirs.znodes));
         dirs.require_new(disk, "An import requires the empty directories of a node that has never run.")?;
         disk.create_dir_all(dir).map_err(failed("creating", dir))?;
-        let (saved, id) = (dir.join(SAVED), FIRST_ID + (self.world.random.u64() >> 32) as i64);
+        let (saved, id) = (saved_file(dirs), FIRST_ID + (self.world.random.u64() >> 32) as i64);
+        let is_first_run = !disk.exists(&saved);
+        if is_first_run {
+            disk.write_file_atomic(&saved, b"").map_err(failed("writing", &saved))?;
+        }
         let mut followed = Followed::load(disk, &saved);
+        let client_ports = self.servers.iter().filter_map(|server| self.client_address(server));
+        let mut admission = Admission::new(client_ports.collect());
         let (mut has_joined, mut is_following) = (false, false);
         while !self.is_ending.load(Ordering::Relaxed) {
-            match self.join(id, &mut followed) {
+            match admission.check().and_then(|()| self.join(id, &mut followed)) {
                 Ok(link) => (has_joined, is_following) = (true, self.follow(link, &mut followed, &saved)?),
                 Err(_) if has_joined => std::thread::sleep(PAUSE),
                 Err(reasons) => {
+                    if is_first_run {
+                        disk.remove_file(&saved).map_err(failed("removing", &saved))?;
+                    }
                     let advice = "Specify the quorum port (the first port) of each server.N entry. Standalone servers, sslQuorum and quorum SASL are not supported.";
                     return Err(refused(
                         dir,
@@ -72,13 +104,36 @@ impl Observer<'_> {
         if followed.epoch == 0 {
             return Err(refused(dir, "no tree was copied", "Run this again."));
         }
-        let written = self.write(&followed, &dir.join(DIR));
-        // A tree that does not match the leader's must not be kept for the next run either.
-        if disk.exists(&saved) {
-            disk.remove_file(&saved).map_err(failed("removing", &saved))?;
-        }
-        let left = is_following.then(|| "future writes: the source servers are still running".to_owned());
-        Ok(Report { taken: written?, left: left.into_iter().collect() })
+        self.verify(&followed, &saved)?;
+        let taken = self.write(&followed, &dir.join(DIR))?;
+        disk.remove_file(&saved).map_err(failed("removing", &saved))?;
+        let left = match is_following || admission.finds_serving_server() {
+            true => "future writes: the source servers are still running".to_owned(),
+            false => format!(
+                "any write after zxid {}: if `zoolog import --check` prints a higher zxid on the old leader, copy its directories instead",
+                followed.last
+            ),
+        };
+        Ok(Report { taken, left: vec![left] })
+    }
+
+    fn client_address(&self, server: &Address) -> Option<Address> {
+        Some(Address { host: server.host.clone(), port: self.client_port? })
+    }
+
+    /// Checks that the copy matches the leader's tree and can be converted. If not, the next run copies the whole tree.
+    fn verify(&self, followed: &Followed, saved: &Path) -> Result<()> {
+        let what = match check_convertible(followed.znodes(), followed.last) {
+            Err(reason) => reason,
+            Ok(_) if followed.matches_leader() => return Ok(()),
+            Ok(_) => format!("the copy at {} does not match the leader's tree", followed.last),
+        };
+        self.world.disk.write_file_atomic(saved, b"").map_err(failed("writing", saved))?;
+        Err(refused(
+            saved,
+            what,
+            "Run this again while the source servers run, or copy a stopped server's data directories.",
+        ))
     }
 
     /// Catches up with the leader. The error lists each server's response.
@@ -101,7 +156,7 @@ impl Observer<'_> {
     fn join_at(&self, server: &Address, id: i64, followed: &mut Followed) -> Parsed<Link> {
         let clock = &self.world.clock;
         let (begun_ms, mut total) = (clock.monotonic_ms(), None);
-        let mut reported_ms = begun_ms;
+        let (mut reported_ms, is_from_file) = (begun_ms, followed.epoch == 0);
         let (link, sent) = Link::join(
             connection::Connection::Plaintext(link::connect_to_leader(server, link::CONNECT_TIMEOUT)?),
             id,
@@ -110,8 +165,7 @@ impl Observer<'_> {
                 if count.is_multiple_of(ZNODES_PER_CHECK)
                     && clock.monotonic_ms() - reported_ms >= PROGRESS_INTERVAL_MS
                 {
-                    let request =
-                        || link::node_count(&Address { host: server.host.clone(), port: self.client_port? });
+                    let request = || link::node_count(&self.client_address(server)?);
                     let total = *total.get_or_insert_with(request);
                     reported_ms = clock.monotonic_ms();
                     (self.report)(&progress(count, total, reported_ms - begun_ms));
@@ -119,7 +173,14 @@ impl Observer<'_> {
             },
         )?;
         match sent {
-            Sent::Transactions(from) if from.0 > 0 => (self.report)(&format!("resumed from zxid {from}")),
+            Sent::Transactions(from) if from.0 > 0 => {
+                // A leader compares only zxids, which another or a restored ensemble can have too.
+                if (is_from_file && followed.digest.is_none()) || !followed.matches_leader() {
+                    *followed = Followed::empty();
+                    return Err(damaged("no digest proves that the earlier copy belongs to this ensemble"));
+                }
+                (self.report)(&format!("resumed from zxid {from}"))
+            }
             _ => (self.report)(&progress(
                 followed.znodes().node_count(),
                 None,
@@ -132,6 +193,7 @@ impl Observer<'_> {
     /// Applies transactions until the leader disconnects or `is_ending` is set. Returns whether the leader is still connected.
     fn follow(&self, mut link: Link, followed: &mut Followed, file: &Path) -> Result<bool> {
         let (disk, clock) = (&*self.world.disk, &self.world.clock);
+        self.verify(followed, file)?;
         followed.save(disk, file)?;
         (self.report)(&format!(
             "caught up at zxid {}; stop the source servers, then press Ctrl-C",
@@ -163,18 +225,10 @@ impl Observer<'_> {
         }
     }
 
-    /// Compares the tree with the leader's digest, and makes a `version-2` of it.
+    /// Makes a `version-2` of the tree.
     fn write(&self, followed: &Followed, target: &Path) -> Result<Vec<String>> {
         let (disk, znodes, &Followed { epoch, last, digest, .. }) =
             (&*self.world.disk, followed.znodes(), followed);
-        if !followed.matches_leader() {
-            let advice = "Run this again, or copy a stopped server's data directories.";
-            return Err(refused(
-                target,
-                format!("the copy at {last} does not match the leader's tree"),
-                advice,
-            ));
-        }
         files::create_directory(disk, target, |dir| {
             files::write(disk, &dir.join(CURRENT_EPOCH), |out| write!(out, "{epoch}"))?;
             files::write(disk, &dir.join(format!("snapshot.{:x}", last.0)), |out| {
