@@ -76,7 +76,7 @@ impl Fetchers {
     fn start(&self, (leader, number): Place) -> Fetcher {
         Fetcher::start(leader, &self.peer_brokers, &|is_throttled| {
             let first_lane = 4 * number + 2 * u16::from(is_throttled);
-            Box::new(PeerEndpoint::new(leader, first_lane, self.peer_brokers.clone(), self.peers.clone()))
+            PeerEndpoint::new(leader, first_lane, self.peer_brokers.clone(), self.peers.clone())
         })
     }
 

@@ -3,8 +3,7 @@
 //! `peer_brokers` has the state that a leader needs about other brokers. `isr` sends ISR proposals to their store. `fetchers`
 //! assigns partitions to fetchers, and `fetcher` is the fetch loop for one leader. `session` is the follower's side of its fetch
 //! session, and `fetch_timeout` its adaptive timeout.
-//! A fetcher reaches its leader through the trait in `endpoint`, which `peer_endpoint` implements for this cluster.
-mod endpoint;
+//! `peer_endpoint` has a fetcher's connections to its leader.
 mod fetch_timeout;
 mod fetcher;
 mod fetchers;
@@ -16,10 +15,6 @@ mod response;
 mod session;
 mod write_behind;
 
-#[cfg(test)]
-pub(crate) use endpoint::{FetchOptions, LeaderEndpoint, LeaderEvent};
-#[cfg(test)]
-pub(crate) use fetcher::Fetcher;
 pub(crate) use fetchers::Fetchers;
 pub use history_fields::{attach_samples, take_histories};
 pub use isr::{AlteredIsr, InSyncReplicas, UnreportedLogs};

@@ -1,11 +1,8 @@
-//! A broker of this cluster as the source of a replica fetcher.
-use super::endpoint::{FetchOptions, LeaderEndpoint, LeaderEvent};
+//! The connections of a replica fetcher to its leader.
 use super::peer_brokers::PeerBrokers;
-use super::session::Key;
 use controller::view::ClusterView;
-use futures_util::future::BoxFuture;
 use kafka_wire::messages::FetchRequest;
-use kafka_wire::messages::fetch::{EpochEndOffset, PartitionData, ReplicaState};
+use kafka_wire::messages::fetch::ReplicaState;
 use kafka_wire::{Request, Str};
 use net::{Address, CallError, Lane, Peers, PendingCall};
 use std::future::ready;
@@ -16,6 +13,16 @@ use std::time::Duration;
 const FETCH_VERSION: i16 = 17;
 /// How long the request that closes a session may occupy its connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How a fetch is sent.
+#[derive(Clone, Copy)]
+pub(super) struct FetchOptions {
+    pub(super) timeout: Duration,
+    /// Whether the previous fetch is still in flight. This one must not queue behind it.
+    pub(super) interrupts: bool,
+    /// Whether the request continues a fetch session.
+    pub(super) has_session: bool,
+}
 
 /// Two connections to a leader, so that a fetch can interrupt a long poll.
 pub(super) struct PeerEndpoint {
@@ -58,10 +65,14 @@ impl PeerEndpoint {
         request.replica_state = ReplicaState { replica_id, replica_epoch };
         Request::Fetch(request)
     }
-}
 
-impl LeaderEndpoint for PeerEndpoint {
-    fn fetch(&mut self, request: FetchRequest, options: FetchOptions, view: &ClusterView) -> PendingCall {
+    /// Adds this node's identity to a request and sends it.
+    pub(super) fn fetch(
+        &mut self,
+        request: FetchRequest,
+        options: FetchOptions,
+        view: &ClusterView,
+    ) -> PendingCall {
         let addresses = self.peer_brokers.addresses_of(self.leader);
         let Some(address) = addresses.get(self.failed_addresses % addresses.len().max(1)) else {
             if options.has_session {
@@ -78,18 +89,9 @@ impl LeaderEndpoint for PeerEndpoint {
         self.peers.call(address, lane, FETCH_VERSION, self.as_replica(request, view), options.timeout)
     }
 
-    /// A broker of this cluster includes its range in the error response to a replica.
-    fn epoch_end(&self, _: Key, response: &PartitionData) -> BoxFuture<'_, Option<EpochEndOffset>> {
-        Box::pin(ready(Some(response.diverging_epoch.clone())))
-    }
-
-    fn earliest_offset(&self, _: Key, response: &PartitionData) -> BoxFuture<'_, Option<i64>> {
-        Box::pin(ready(Some(response.log_start_offset)))
-    }
-
     /// Closing the session stops it from confirming a leader that this broker no longer follows. If the request is lost,
     /// the session stops counting when its last request is too old.
-    fn close_session(&self, session_id: i32, view: &ClusterView) {
+    pub(super) fn close_session(&self, session_id: i32, view: &ClusterView) {
         let Some(address) = &self.last_address else { return };
         // This replaces the session with an empty one, which the leader does not keep.
         let request =
@@ -98,19 +100,13 @@ impl LeaderEndpoint for PeerEndpoint {
         drop(base::spawn(self.peers.call(address, lane, FETCH_VERSION, request, CLOSE_TIMEOUT)));
     }
 
-    fn has_other_address(&self) -> bool {
+    /// Whether the leader may be at another address than the current one.
+    pub(super) fn has_other_address(&self) -> bool {
         self.peer_brokers.addresses_of(self.leader).len() > 1
     }
 
-    fn try_next_address(&mut self) {
+    /// Sends the following requests to the leader's next possible address.
+    pub(super) fn try_next_address(&mut self) {
         self.failed_addresses += 1;
-    }
-
-    fn observe(&self, event: LeaderEvent) {
-        match event {
-            LeaderEvent::Responded { sent_ms } => self.peer_brokers.note_contact(sent_ms),
-            LeaderEvent::Disconnected => self.peer_brokers.note_gone(self.leader),
-            LeaderEvent::Recovered => self.peer_brokers.mark_reachable(self.leader),
-        }
     }
 }

@@ -6,7 +6,6 @@ mod corruption;
 #[cfg(test)]
 mod cursor;
 #[cfg(test)]
-mod endpoint;
 #[cfg(test)]
 mod evidence;
 #[cfg(test)]

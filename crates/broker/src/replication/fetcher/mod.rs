@@ -13,10 +13,10 @@
 //! so the leader receives its fetch offsets in order.
 mod pipeline;
 
-use super::endpoint::{FetchOptions, LeaderEndpoint, LeaderEvent};
 use super::fetch_timeout::FetchTimeout;
 use super::history_fields::{decode_histories, encode_samples};
 use super::peer_brokers::PeerBrokers;
+use super::peer_endpoint::{FetchOptions, PeerEndpoint};
 use super::response::take_data;
 use super::session::{FollowerSession, Key, Replaced, SessionPartition};
 use super::write_behind::WriteBehind;
@@ -191,10 +191,10 @@ fn move_fetch_bytes(view: &ClusterView) -> i32 {
 
 impl Fetcher {
     /// Starts a fetcher without partitions. `connect` creates the endpoint of the throttled or the unthrottled loop.
-    pub(crate) fn start(
+    pub(super) fn start(
         leader: i32,
         peer_brokers: &Arc<PeerBrokers>,
-        connect: &dyn Fn(bool) -> Box<dyn LeaderEndpoint>,
+        connect: &dyn Fn(bool) -> PeerEndpoint,
     ) -> Fetcher {
         let loops = Arc::new(Loops::default());
         let tasks = [false, true].map(|is_throttled| {
@@ -311,7 +311,7 @@ struct InFlightRequest {
 /// The state owned by the fetcher's task.
 struct FetchLoop {
     leader: i32,
-    endpoint: Box<dyn LeaderEndpoint>,
+    endpoint: PeerEndpoint,
     peer_brokers: Arc<PeerBrokers>,
     loops: Arc<Loops>,
     is_throttled: bool,
@@ -357,14 +357,9 @@ impl FetchLoop {
             while self.is_pipelined_fetch_due() {
                 self.send_fetch();
             }
-            if let Some(mut reply) = self.next_response().await {
+            if let Some(reply) = self.next_response().await {
                 let Some(ended) = self.in_flight.pop_front() else { continue };
                 self.note_time(&ended, &reply);
-                if let Ok(Response::Fetch(response)) = &mut reply
-                    && response.responses.iter().any(|topic| topic.partitions.iter().any(is_out_of_range))
-                {
-                    Box::pin(look_up_ranges(&*self.endpoint, response)).await;
-                }
                 if let Err(failure) = self.handle_response(reply, ended.is_pipelined) {
                     self.recover(&failure).await;
                 }
@@ -490,9 +485,7 @@ impl FetchLoop {
                 }
                 // A pipelined request may have been sent many waits ago.
                 let held_us = if ended.is_pipelined { timing.held_us.max(0).unsigned_abs() } else { 0 };
-                self.endpoint.observe(LeaderEvent::Responded {
-                    sent_ms: (ended.sent_us + held_us).min(now_us) / 1_000,
-                });
+                self.peer_brokers.note_contact((ended.sent_us + held_us).min(now_us) / 1_000);
             }
             Err(CallError::Lost { .. }) => {
                 self.time_limit.missed(socket_timeout_ms(&self.peer_brokers.view()))
@@ -562,7 +555,7 @@ impl FetchLoop {
         }
         if self.failures > 0 {
             self.failures = 0;
-            self.endpoint.observe(LeaderEvent::Recovered);
+            self.peer_brokers.mark_reachable(self.leader);
         }
         let take = || self.take_partitions(&response, is_pipelined);
         let is_taken = if self.is_throttled && record_bytes(&response) >= BLOCKING_BYTES_MIN {
@@ -742,31 +735,13 @@ impl FetchLoop {
             _ => tracing::debug!(leader = self.leader, %reason, "replication is still interrupted"),
         }
         if self.failures == 0 && reason.is_closed_or_refused() {
-            self.endpoint.observe(LeaderEvent::Disconnected);
+            self.peer_brokers.note_gone(self.leader);
         }
         self.failures = self.failures.saturating_add(1);
         tokio::time::sleep(Duration::from_millis(PAUSE_MIN_MS)).await;
         // A partition that is added meanwhile may mean that the leader is back.
         let rest = Duration::from_millis(pause.saturating_sub(PAUSE_MIN_MS));
         let _early = tokio::time::timeout(rest, self.shared().urgent.notified()).await;
-    }
-}
-
-fn is_out_of_range(data: &PartitionData) -> bool {
-    data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE
-}
-
-/// Adds the leader's range to the partitions that are out of range. If a lookup fails, the partition backs off.
-async fn look_up_ranges(endpoint: &dyn LeaderEndpoint, response: &mut FetchResponse) {
-    for topic in &mut response.responses {
-        for data in &mut topic.partitions {
-            if is_out_of_range(data) {
-                let key = (topic.topic_id, data.partition_index);
-                let start = endpoint.earliest_offset(key, data).await.unwrap_or(-1);
-                let end = endpoint.epoch_end(key, data).await.unwrap_or_default();
-                (data.log_start_offset, data.diverging_epoch) = (start, end);
-            }
-        }
     }
 }
 
