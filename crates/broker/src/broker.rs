@@ -557,9 +557,16 @@ impl Broker {
     /// Deletes records from the start of partitions, and waits up to `timeout_ms` until all live replicas have done so.
     pub async fn delete_records(
         self: &Arc<Self>,
-        wanted: Vec<DeleteRecords>,
+        mut wanted: Vec<DeleteRecords>,
         timeout_ms: i32,
     ) -> Vec<DeletedRecords> {
+        let timeout = Duration::from_millis(u64::from(timeout_ms.max(0).unsigned_abs()));
+        let deadline = tokio::time::Instant::now() + timeout;
+        for one in &mut wanted {
+            if let Ok(Source::Partition(partition)) = self.named_source(&one.topic, one.partition) {
+                one.offset = partition.wait_for_write_back(one.offset, deadline).await;
+            }
+        }
         let count = wanted.len();
         let broker = self.clone();
         let delete = move || wanted.iter().map(|one| broker.delete_records_of(one)).collect();
@@ -567,8 +574,6 @@ impl Broker {
             tracing::error!(%error, "deleting records failed");
             (0..count).map(|_| Err(ErrorCode::UNKNOWN_SERVER_ERROR)).collect()
         });
-        let timeout = Duration::from_millis(u64::from(timeout_ms.max(0).unsigned_abs()));
-        let deadline = tokio::time::Instant::now() + timeout;
         let mut replies = Vec::with_capacity(count);
         for deletion in deleted {
             let outcome = match deletion {

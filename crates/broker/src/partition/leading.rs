@@ -285,7 +285,7 @@ impl Partition {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
         if offset > self.retention_limit() {
-            // A cluster link has yet to write these records back. Clients retry.
+            // A cluster link has yet to write these records back, and the request has waited for its timeout.
             return Err(ErrorCode::REQUEST_TIMED_OUT);
         }
         if self.is_tiered() {

@@ -11,9 +11,13 @@ use controller::link::{LinkState, LinkView};
 use controller::view::{ClusterView, OFFSETS_TOPIC, is_coordinator_topic};
 use log::{Batch, LogError};
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The lag of a link above which the copies of the coordinators' topics are not compacted.
 const HISTORY_LAG_MS: i64 = 120_000;
+/// How often a DeleteRecords request checks the write-back for which it waits.
+const WRITE_BACK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How a cluster link affects a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -279,6 +283,21 @@ impl Partition {
     /// The last offset given to [`Partition::set_written_back`].
     pub fn written_back(&self) -> i64 {
         self.written_back.load(Ordering::Acquire)
+    }
+
+    /// Waits until the records below the offset of a DeleteRecords request are written back, or the request is bound to fail.
+    /// Returns that offset. During a write-back, -1 becomes the high watermark at the time of the call.
+    pub(crate) async fn wait_for_write_back(&self, offset: i64, deadline: Instant) -> i64 {
+        let is_leading = || self.link_mode() == LinkMode::WriteBack && self.check_leader(-1).is_ok();
+        let offset = if offset == -1 && is_leading() { self.high_watermark() } else { offset };
+        while is_leading()
+            && offset > self.retention_limit()
+            && offset <= self.high_watermark()
+            && Instant::now() < deadline
+        {
+            tokio::time::sleep(WRITE_BACK_POLL_INTERVAL).await;
+        }
+        offset
     }
 
     /// The offset from which `retention.*` must not remove records. A mirror follows the source's log start offset instead.
