@@ -25,6 +25,7 @@ mod kafka_znodes;
 mod lines;
 mod link;
 mod link_report;
+mod link_verify;
 mod lock;
 mod migration;
 mod node;

@@ -58,6 +58,8 @@ enum Action {
         #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "300")]
         wait: Option<u64>,
     },
+    /// Compares this cluster with the source, and exits with 1 if they differ
+    Verify(crate::link_verify::Verify),
     /// Stops copying
     Pause,
     /// Continues copying
@@ -192,7 +194,7 @@ struct Switch {
     confirmation: Confirmation,
 }
 
-fn parse_ms(text: &str) -> Result<i64, String> {
+pub(crate) fn parse_ms(text: &str) -> Result<i64, String> {
     let ms = if text == "0" { Some(0) } else { crate::time::parse_duration(text) };
     ms.ok_or_else(|| "expected a duration such as 30s".to_owned())
 }
@@ -229,6 +231,7 @@ impl Link {
         let kafka = &context.new_kafka(CHANGE_TIMEOUT)?;
         let (request, outcome) = match self.action {
             Action::Check(source) => return check(kafka, &source, out).await,
+            Action::Verify(verify) => return verify.run(kafka, out).await,
             Action::Status { partitions, wait } => {
                 return show_status(&context.kafka()?, partitions, wait, out).await;
             }
@@ -308,7 +311,7 @@ impl Link {
 }
 
 /// Sends a request. The server's reason for a refusal is a complete message.
-async fn send(kafka: &Kafka, request: &Value) -> Result<Value, Failure> {
+pub(crate) async fn send(kafka: &Kafka, request: &Value) -> Result<Value, Failure> {
     kafka.alter_link(request).await.map_err(|error| match error {
         client::Error::Kafka { message: Some(reason), .. } if !error.is_cluster_authorization_error() => {
             Failure::Failed(reason)
@@ -317,7 +320,7 @@ async fn send(kafka: &Kafka, request: &Value) -> Result<Value, Failure> {
     })
 }
 
-async fn status(kafka: &Kafka) -> Result<Value, Failure> {
+pub(crate) async fn status(kafka: &Kafka) -> Result<Value, Failure> {
     let missing = || Failure::Missing("this cluster has no link; `zoolog link start` creates one".to_owned());
     Some(kafka.link_status().await?).filter(Value::is_object).ok_or_else(missing)
 }

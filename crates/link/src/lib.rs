@@ -5,6 +5,7 @@
 //!   before a promotion. `advice` names the commands that lead out of each state.
 //! - `data` copies records, `sync` copies metadata, and `tree` copies znodes.
 //! - `groups` collects the evidence about offsets for a failover, and `local_groups` moves this cluster's own groups.
+//! - `follower` compares a log with the source's, also for imports. `verify` compares the two clusters.
 //! - `schemas` forwards changes of the schema registry, and `compaction` limits the followers' compaction during a write-back.
 mod advice;
 pub mod check;
@@ -14,6 +15,7 @@ pub mod data;
 pub mod direct;
 mod driver;
 pub mod error_code;
+pub mod follower;
 mod groups;
 mod local_groups;
 mod problems;

@@ -3,6 +3,7 @@ use super::LinkContext;
 use super::data::DataLink;
 use super::driver::{Command, Driver, DriverError, Outcome, Result, leader_epoch_sum};
 use super::tree::TreeLink;
+use super::verify::Verifications;
 use super::{compaction, status};
 use base::Mutex;
 use bytes::Bytes;
@@ -28,6 +29,7 @@ pub struct LinkRuntime {
     /// The errors and warnings of the driver.
     pub(super) driver_status: Mutex<NodeStatus>,
     data: Mutex<Option<Arc<DataLink>>>,
+    verifications: Verifications,
     front_end: Arc<dyn LinkComponent>,
     commands: mpsc::Sender<Command>,
 }
@@ -40,6 +42,7 @@ impl LinkRuntime {
             tree: TreeLink::new(context.ensemble.clone()),
             data: Mutex::default(),
             driver_status: Mutex::default(),
+            verifications: Verifications::default(),
             context,
             front_end,
             commands,
@@ -64,8 +67,7 @@ impl LinkRuntime {
     async fn copy_records(self: Arc<Self>) {
         let LinkRuntime { context, data: slot, .. } = &*self;
         let copy = |link: Arc<LinkView>| async move {
-            let data =
-                DataLink::new(context.broker.clone(), context.coordinators.clone(), context.source(&link));
+            let data = DataLink::new(context, context.source(&link));
             *slot.lock() = Some(data.clone());
             let _clear = ClearOnDrop(slot);
             data.run().await;
@@ -126,6 +128,9 @@ impl LinkRuntime {
     async fn dispatch(&self, request: LinkRequest) -> Result<Bytes, AdminError> {
         let outcome = match request {
             LinkRequest::Status => return Ok(self.status_json(Vec::new()).await),
+            LinkRequest::Verify(options) => {
+                return Ok(encode(&self.verifications.poll(&self.context, options).await?));
+            }
             LinkRequest::Check(options) => Ok(encode(&self.check(&options).await)),
             LinkRequest::Failover { dry_run: true } => self.preview_failover().await.map(|it| encode(&it)),
             LinkRequest::Node { generation, request } => {
@@ -191,6 +196,9 @@ impl LinkRuntime {
             }
             NodeRequest::Confirm => {
                 self.front_end.confirm(&link).await;
+                if let (LinkState::Detaching, Ok(data)) = (link.state, self.data()) {
+                    data.finish_rewrite().await;
+                }
                 if matches!(link.state, LinkState::Switching | LinkState::Detaching) {
                     let ids = self.context.broker.partitions().highest_copied_producer_ids();
                     self.context.controller.skip_source_producer_ids(&ids).await?;

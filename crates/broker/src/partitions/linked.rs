@@ -5,6 +5,7 @@ use crate::{Cursor, Fence, tiering};
 use controller::view::ClusterView;
 use log::Notice;
 use remote::CHUNK_BYTES;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Whether the link mode of any topic may differ between two views.
@@ -26,24 +27,25 @@ impl Partitions {
         if offset >= uploaded_end.max(partition.log_start_offset()) {
             return self.change_mirror(partition, at, offset, None, reason).await;
         }
-        self.set_aside_uploaded(partition, at, offset.max(partition.log_start_offset())).await?;
+        let only_uploaded = offset.max(partition.log_start_offset())..partition.log().log_start_offset();
+        self.copy_aside(partition, at, only_uploaded).await?;
         self.restart_mirror(partition, at, 0, reason).await
     }
 
-    /// Downloads the records from `offset` on that are only in the bucket into `.set-aside` files.
-    async fn set_aside_uploaded(
+    /// Copies a mirror's committed records from either tier into `.set-aside` files. The log is unchanged.
+    pub async fn copy_aside(
         &self,
         partition: &Partition,
         at: MirrorPosition,
-        offset: i64,
+        offsets: Range<i64>,
     ) -> Result<(), ImportError> {
         let (log, workers, time_ms) = (partition.log(), self.world.workers, self.world.clock.wall_ms());
-        let offsets = offset..log.log_start_offset();
         if offsets.is_empty() {
             return Ok(());
         }
         let text = format!(
-            "the uploaded offsets {offset} to {} of {partition} were set aside by the cluster link",
+            "offsets {} to {} of {partition} were set aside by the cluster link",
+            offsets.start,
             offsets.end - 1
         );
         Notice::RecordsSetAside.report(&self.world, log.dir(), &text);

@@ -1,6 +1,6 @@
 //! The requests about a cluster link. They are JSON in a tagged field of AlterPartitionReassignments, or of
 //! ListPartitionReassignments for [`LinkRequest::Status`].
-use super::{LinkView, NodeStatus};
+use super::{LinkView, NodeStatus, VerifyOptions};
 use crate::admin::AdminError;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,8 @@ pub enum LinkRequest {
     Status,
     /// Changes nothing. The response is a list of `Finding`s.
     Check(StartOptions),
+    /// Changes nothing. The response is a `VerifyReport`; the client repeats the request until that is done.
+    Verify(VerifyOptions),
     /// Creates the link.
     Start(StartOptions),
     /// Changes the link's settings.

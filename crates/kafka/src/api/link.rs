@@ -5,7 +5,7 @@
 use super::Call;
 use crate::errors::Failure;
 use bytes::Bytes;
-use controller::link::{LinkRequest, LinkStatus};
+use controller::link::{LinkRequest, LinkStatus, ZnodePaths};
 use controller::{ClusterLevel, layout};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
@@ -31,9 +31,11 @@ pub(super) async fn alter(
             authorize_source(call)?;
         }
         LinkRequest::Update(_) => authorize_source(call)?,
+        LinkRequest::Verify(options) if call.peer.subject.is_super() => options.znode_paths = ZnodePaths::All,
+        LinkRequest::Verify(options) if is_unsecured(call) => options.znode_paths = ZnodePaths::Open,
         _ => {}
     }
-    if !call.peer.is_link {
+    if !call.peer.is_link && !matches!(request, LinkRequest::Verify(_)) {
         tracing::info!(principal = %call.peer.subject.principal(), ?request, "received a cluster link request");
     }
     Ok(call.frontend.node.link.handle(request).await?)
@@ -67,11 +69,14 @@ pub(super) async fn status(call: &Call<'_>) -> Result<Bytes, Failure> {
     Ok(layout::encode(&status))
 }
 
-fn authorize_source(call: &Call<'_>) -> Result<(), Failure> {
-    let is_unsecured = call.peer.can_be_node
+fn is_unsecured(call: &Call<'_>) -> bool {
+    call.peer.can_be_node
         && !call.permissions().are_limited()
-        && call.frontend.ensemble.config().client_policy.check(&call.peer.identities).is_ok();
-    if !is_unsecured && !call.peer.subject.is_super() {
+        && call.frontend.ensemble.config().client_policy.check(&call.peer.identities).is_ok()
+}
+
+fn authorize_source(call: &Call<'_>) -> Result<(), Failure> {
+    if !is_unsecured(call) && !call.peer.subject.is_super() {
         let reason = "On a secured cluster, only a user in super.users can start, check or update a link.";
         return Err(Failure::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, reason.to_owned()));
     }

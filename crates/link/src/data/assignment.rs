@@ -161,6 +161,17 @@ fn locate(
     let topic =
         &metadata.topics[metadata.topics.binary_search_by_key(&Some(name), |it| it.name.as_deref()).ok()?];
     let transient = |reason: &str| Some(Err(Problem::Transient(reason.to_owned())));
+    // Neither the cut nor the source's topic belongs to a topic that was created again here.
+    let is_bound =
+        linked.local_id.as_deref().and_then(log::id::parse_id) == Some(replica.partition.topic_id());
+    if Direction::of(view).is_to_source && (!is_bound || linked.hold.is_some()) {
+        base::mark!("link.write_back_of_recreated_topic");
+        let mut progress = replica.progress.lock();
+        (progress.source_end, progress.stray_write) = (None, None);
+        return transient(
+            linked.hold.as_deref().unwrap_or("the topic was deleted and created again in this cluster"),
+        );
+    }
     if topic.error_code.is_error() {
         return Some(Err(topic.error_code.into()));
     }

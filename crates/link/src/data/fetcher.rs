@@ -5,8 +5,9 @@
 use super::DataLink;
 use super::assignment::Assignment;
 use super::comparison::delete_delay_ms;
-use super::leader::{Connection, FETCH_BYTES_MAX, FETCH_WAIT_MS, OFFSET_MAX, SourceLeader};
+use super::leader::SourceLeader;
 use super::replica::{Assigned, Key, Problem};
+use crate::follower::{Connection, FETCH_BYTES_MAX, FETCH_WAIT_MS, REQUEST_TIMEOUT, new_batches};
 use broker::{FollowerSession, MirrorPosition, SessionPartition};
 use client::Error;
 use client::kafka::{Resource, check};
@@ -14,7 +15,7 @@ use controller::link::{LinkState, LinkView};
 use kafka_wire::messages::fetch::PartitionData;
 use kafka_wire::messages::{FetchRequest, FetchResponse};
 use kafka_wire::{ErrorCode, Str};
-use log::{Batch, BatchBuilder, CheckedBatches};
+use log::{Batch, BatchBuilder};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +37,7 @@ const IDLE_PAUSE: Duration = Duration::from_millis(50);
 /// The shortest duration of a fetch without records, so that a source that does not wait causes no busy loop.
 const EMPTY_FETCH_MIN: Duration = Duration::from_millis(5);
 /// The part of a second whose bytes a throttled fetch requests.
-const THROTTLE_BURST_MS: u64 = 250;
+pub(super) const THROTTLE_BURST_MS: u64 = 250;
 
 /// New fetch parameters; `None` removes a partition from the session.
 type Changes = BTreeMap<Key, Option<SessionPartition>>;
@@ -128,7 +129,7 @@ impl Fetcher {
             }
             let (sent_ms, earliest_end) = (self.link.now_ms(), tokio::time::Instant::now() + EMPTY_FETCH_MIN);
             let version = FETCH_BY_ID - i16::from(index.by_source_id.contains_key(&Uuid::nil()));
-            let response = connection.send_up_to(version, request).await?;
+            let response = connection.send_with(version, REQUEST_TIMEOUT, request).await?;
             if matches!(
                 response.error_code,
                 ErrorCode::FETCH_SESSION_ID_NOT_FOUND | ErrorCode::INVALID_FETCH_SESSION_EPOCH
@@ -172,7 +173,9 @@ impl Fetcher {
             {
                 let mut progress = assigned.progress.lock();
                 if progress.compared != Some(assigned.conditions) {
-                    due.extend((progress.retry_ms <= now_ms).then(|| assigned.clone()));
+                    due.extend(
+                        (progress.retry_ms <= now_ms && !progress.is_rewritten).then(|| assigned.clone()),
+                    );
                     continue;
                 }
                 if let Some((end, at_ms)) = progress.source_end.zip(confirmed_ms) {
@@ -217,11 +220,13 @@ impl Fetcher {
         }
         // Most are only waiting for their turn in a large copy, so one partition is checked at a time.
         let (assigned, at, end) = stalled[self.link.broker.world().random.u64() as usize % stalled.len()];
-        let sent_ms = self.link.now_ms();
-        if connection.next_headers(&[(assigned.clone(), at.end_offset, 1)]).await? == [Ok(None)]
+        let (sent_ms, target) = (self.link.now_ms(), assigned.target());
+        let last_epoch = assigned.partition.last_record_epoch().unwrap_or(0);
+        if connection.next_headers(&[(target.clone(), at.end_offset, 1)]).await? == [Ok(None)]
             && self.is_compacted_at_source(assigned.partition.topic()).await
-            && let Some(epoch) = connection.epoch_at(assigned, end - 1).await?
+            && let Some(epoch) = connection.epoch_at(&target, last_epoch, end - 1).await?
         {
+            base::mark!("link.final_gap_skipped");
             let batch =
                 BatchBuilder::new(end - 1).leader_epoch(epoch).build().expect("an empty batch is small");
             let data = PartitionData {
@@ -244,12 +249,9 @@ impl Fetcher {
             && value("remote.storage.enable") != Some("true")
     }
 
-    /// The size limit of the next fetch, or `None` after a pause. A promotion is not throttled, because clients wait for it.
+    /// The size limit of the next fetch, or `None` after a pause.
     async fn throttle(&self, link: &LinkView) -> Option<i32> {
-        let limit = link
-            .throttle_bytes_per_second
-            .filter(|_| !matches!(link.state, LinkState::Draining | LinkState::Switching));
-        let rate = limit.and_then(|it| i64::try_from(it).ok()).unwrap_or(i64::MAX);
+        let rate = throttle_rate(link);
         let wait_ms = self.link.throttle.wait_ms(rate, THROTTLE_BURST_MS, self.link.now_ms().cast_unsigned());
         if wait_ms > 0 {
             tokio::time::sleep(IDLE_PAUSE.min(Duration::from_millis(wait_ms))).await;
@@ -333,9 +335,10 @@ impl Fetcher {
             Problem::Stopped(format!("the source sent invalid data at offset {}: {reason}", at.end_offset))
         };
         let (mut batches, has_gap) = new_batches(data, at.end_offset).map_err(invalid)?;
-        if has_gap && self.may_miss_tombstones(assigned, sent_ms) {
-            let reason = "the copy was behind for longer than delete.retention.ms and may lack tombstones, so it is copied again";
-            return Box::pin(self.link.restart(assigned, at, 0, reason)).await.map(|()| 0);
+        if assigned.partition.log_start_offset() >= at.end_offset {
+            assigned.progress.lock().empty_ms = Some(sent_ms);
+        } else if has_gap && may_miss_tombstones(assigned, self.link.now_ms()) {
+            Box::pin(self.link.note_unchecked_gap(assigned, link, sent_ms)).await?;
         }
         let bytes = batches.iter().map(Batch::size).sum();
         let records = batches.iter().map(|it| u64::from(it.header().record_count.unsigned_abs())).sum();
@@ -364,15 +367,22 @@ impl Fetcher {
         progress.clear_problem();
         Ok(bytes)
     }
+}
 
-    /// Whether the source can have removed a tombstone that was never copied, for a key that the copy has.
-    fn may_miss_tombstones(&self, assigned: &Assigned, now_ms: i64) -> bool {
-        let (config, progress) = (assigned.partition.log().config(), assigned.progress.lock());
-        config.cleanup.compact
-            && !progress.is_first_copy
-            && assigned.partition.log_start_offset() < assigned.position().end_offset
-            && progress.complete_ms.is_some_and(|at_ms| now_ms - at_ms > config.delete_retention_ms)
-    }
+/// The limit in bytes per second. A promotion is not throttled, because clients wait for it.
+pub(super) fn throttle_rate(link: &LinkView) -> i64 {
+    let limit = link
+        .throttle_bytes_per_second
+        .filter(|_| !matches!(link.state, LinkState::Draining | LinkState::Switching));
+    limit.and_then(|it| i64::try_from(it).ok()).unwrap_or(i64::MAX)
+}
+
+/// Whether the source can have removed a tombstone that was never copied, for a key that the copy has. It keeps a tombstone for
+/// `delete.retention.ms` after it has removed the value, and a copy that was complete or empty at some time needs no earlier one.
+fn may_miss_tombstones(assigned: &Assigned, now_ms: i64) -> bool {
+    let (config, progress) = (assigned.partition.log().config(), assigned.progress.lock());
+    let since_ms = progress.complete_ms.max(progress.empty_ms);
+    config.cleanup.compact && since_ms.is_none_or(|at_ms| now_ms - at_ms > config.delete_retention_ms)
 }
 
 fn parameters(assigned: &Assigned) -> Option<SessionPartition> {
@@ -384,61 +394,4 @@ fn parameters(assigned: &Assigned) -> Option<SessionPartition> {
         max_bytes: PARTITION_BYTES_MAX,
         is_sampled: false,
     })
-}
-
-/// The whole batches that end after `offset`, and whether compaction has removed records among them. The append verifies the CRCs.
-fn new_batches(data: &PartitionData, mut offset: i64) -> Result<(Vec<Batch>, bool), String> {
-    if !(0..OFFSET_MAX).contains(&data.high_watermark) {
-        return Err(format!("the high watermark is {}", data.high_watermark));
-    }
-    let (mut batches, mut has_gap) = (Vec::new(), false);
-    for batch in
-        CheckedBatches::without_crc(data.records.as_ref().map(|it| it.to_bytes()).unwrap_or_default())
-    {
-        // No CRC covers the base offset. A compaction gap ends at or below the high watermark.
-        let checked =
-            batch.map_err(|fault| fault.to_string()).and_then(|batch| match batch.header().base_offset {
-                base if (0..=offset.max(data.high_watermark)).contains(&base) => Ok(batch),
-                base => Err(format!("a batch has base offset {base}")),
-            });
-        match checked {
-            Ok(batch) if batches.is_empty() && batch.header().next_offset() <= offset => {}
-            Ok(batch) => {
-                has_gap |= i64::from(batch.header().record_count) < batch.header().next_offset() - offset;
-                offset = batch.header().next_offset();
-                batches.push(batch);
-            }
-            Err(reason) if batches.is_empty() => return Err(reason),
-            Err(_) => break,
-        }
-    }
-    Ok((batches, has_gap))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn parse(offsets: &[i64], from: i64, high_watermark: i64) -> Result<(usize, bool), String> {
-        let batch = |offset: &i64| {
-            let mut builder = BatchBuilder::new(0);
-            builder.append(0, None, Some(b"value"), &[]).unwrap();
-            let mut batch = builder.build().unwrap();
-            batch.set_base_offset(*offset);
-            batch.to_bytes()
-        };
-        let bytes: bytes::Bytes = offsets.iter().flat_map(batch).collect();
-        let data = PartitionData { high_watermark, records: Some(bytes.into()), ..Default::default() };
-        new_batches(&data, from).map(|(batches, has_gap)| (batches.len(), has_gap))
-    }
-
-    #[test]
-    fn gaps_are_accepted_only_below_the_high_watermark() {
-        assert_eq!(parse(&[4, 5, 6], 5, 6), Ok((2, false)));
-        assert_eq!(parse(&[5, 8], 5, 9), Ok((2, true)));
-        assert_eq!(parse(&[5, 80], 5, 9), Ok((1, false)));
-        assert!(parse(&[i64::MAX], 5, 9).is_err());
-        assert!(parse(&[-1], 5, 9).is_err());
-        assert!(parse(&[5], 5, i64::MAX).is_err());
-    }
 }

@@ -2,14 +2,16 @@
 //!
 //! `assignment` runs one worker per source broker. While the source orders the writes, a worker uses `comparison` to check that
 //! each log is a prefix of the source's, and `fetcher` to extend it. After a promotion it runs `write_back`, and
-//! `producer_epochs` prepares the source's coordinators for a demotion. `replica` has each partition's progress, and `leader`
-//! the requests to a source broker.
+//! `producer_epochs` prepares the source's coordinators for a demotion. `pipeline` orders its requests. `deleted_keys`
+//! removes the keys whose tombstones a copy has missed. `replica` has each partition's progress, and `leader` a worker's broker.
 //!
-//! Invariant: no progress is stored. A new leader derives it from the two logs.
+//! Invariant: no offset is stored. A new leader derives its progress from the two logs.
 mod assignment;
 mod comparison;
+mod deleted_keys;
 mod fetcher;
 mod leader;
+mod pipeline;
 mod producer_epochs;
 mod replica;
 mod write_back;
@@ -19,9 +21,9 @@ pub(super) use replica::CONFIRMED_MS;
 use crate::LinkContext;
 use base::{Counter, Mutex};
 use broker::{Broker, Throttle};
-use client::kafka::SourceCluster;
-use controller::ClusterView;
+use client::kafka::{Kafka, SourceCluster};
 use controller::link::{FailoverReport, GroupOffset, LinkView, NodeStatus, ResolvedTransaction};
+use controller::{ClusterView, Controller};
 use coordinators::{Coordinators, FailoverOptions};
 use replica::Replicas;
 use std::collections::BTreeMap;
@@ -36,6 +38,8 @@ const TORN_MARGIN_MS: i64 = 300_000;
 pub struct DataLink {
     broker: Arc<Broker>,
     coordinators: Arc<Coordinators>,
+    controller: Controller,
+    local: Kafka,
     source: SourceCluster,
     replicas: Mutex<Replicas>,
     /// Signals that the source's leaders may have changed.
@@ -49,14 +53,20 @@ pub struct DataLink {
     failover: tokio::sync::Mutex<FailoverReport>,
     /// Held while producer epochs are raised at the source.
     producer_epochs: tokio::sync::Mutex<producer_epochs::RaisedEpochs>,
+    /// Held while the list of the partitions with unchecked gaps changes.
+    unchecked_list: tokio::sync::Mutex<()>,
+    /// Held while a log is rewritten.
+    rewrite: tokio::sync::Mutex<()>,
 }
 
 impl DataLink {
     /// Creates the data path, which does nothing until it is run.
-    pub fn new(broker: Arc<Broker>, coordinators: Arc<Coordinators>, source: SourceCluster) -> Arc<DataLink> {
+    pub fn new(context: &LinkContext, source: SourceCluster) -> Arc<DataLink> {
         Arc::new(DataLink {
-            broker,
-            coordinators,
+            broker: context.broker.clone(),
+            coordinators: context.coordinators.clone(),
+            controller: context.controller.clone(),
+            local: context.local.clone(),
             source,
             replicas: Mutex::default(),
             stale_metadata: Notify::new(),
@@ -66,12 +76,15 @@ impl DataLink {
             copied_bytes: Counter::default(),
             failover: Default::default(),
             producer_epochs: Default::default(),
+            unchecked_list: Default::default(),
+            rewrite: Default::default(),
         })
     }
 
     /// Follows the link's state until the future is dropped.
     pub async fn run(self: Arc<Self>) {
-        futures_util::future::join(self.run_workers(), self.run_producer_epochs()).await;
+        futures_util::future::join3(self.run_workers(), self.run_producer_epochs(), self.run_key_checks())
+            .await;
     }
 
     /// The status of the linked partitions that this node leads. It performs no I/O.
@@ -87,6 +100,7 @@ impl DataLink {
                 .iter()
                 .map(|(activity, error)| format!("{activity}: {error}"))
                 .collect(),
+            warnings: Vec::from_iter(deleted_keys::warning(link, &replicas)),
             copied_records: self.copied_records.count(),
             copied_bytes: self.copied_bytes.count(),
             ..NodeStatus::default()

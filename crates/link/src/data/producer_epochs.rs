@@ -4,7 +4,7 @@
 //! then grant an epoch that the partitions reject. Each InitProducerId raises it by one. That is done continuously, so that
 //! little remains for the pause of a demotion.
 use super::DataLink;
-use super::leader::Connection;
+use crate::follower::Connection;
 use client::Error;
 use client::kafka::{Kafka, check};
 use controller::link::LinkState;
@@ -85,7 +85,7 @@ impl DataLink {
     }
 
     async fn raise_epoch(&self, kafka: &Kafka, id: &str, local: Producer) -> Result<(), Error> {
-        let connection = Connection::open(self, &kafka.transaction_coordinator(id).await?).await?;
+        let connection = Connection::open(&self.source, &kafka.transaction_coordinator(id).await?).await?;
         let subject = format!("transactional ID {id}");
         let response =
             connection.send(DescribeTransactionsRequest { transactional_ids: vec![id.into()] }).await?;

@@ -1,5 +1,7 @@
 //! The progress and the status of the linked partitions that this node leads.
 use super::DataLink;
+use super::pipeline::Accepted;
+use crate::follower::Target;
 use base::Mutex;
 use broker::{Cursor, CursorError, Fence, MirrorPosition, Partition};
 use controller::ClusterView;
@@ -94,6 +96,15 @@ impl Assigned {
         }
     }
 
+    pub(super) fn target(&self) -> Target {
+        Target {
+            topic: self.partition.topic().clone(),
+            index: self.partition.index(),
+            leader_epoch: self.conditions.source_epoch,
+            is_compacted: self.partition.log().config().cleanup.compact,
+        }
+    }
+
     pub(super) fn is_compared(&self) -> bool {
         self.progress.lock().compared == Some(self.conditions)
     }
@@ -153,14 +164,22 @@ pub(super) struct Progress {
     pub(super) retry_ms: i64,
     /// Rising log start offsets of the source, and since when they are known.
     deletions: VecDeque<(i64, i64)>,
-    /// Until it first catches up, a copy that began empty needs no tombstone that the source removed earlier.
-    pub(super) is_first_copy: bool,
+    /// When the copy was last known to be empty.
+    pub(super) empty_ms: Option<i64>,
+    /// When the copy last passed a gap that may have had a tombstone, until it is checked for deleted keys.
+    pub(super) unchecked_gap_ms: Option<i64>,
+    /// Set while the log is rewritten without deleted keys. It is not compared meanwhile.
+    pub(super) is_rewritten: bool,
+    /// A fail-back has saved the records below this offset.
+    pub(super) saved_end: i64,
     /// Whether followers may still have records that the leader has removed.
     pub(super) is_truncated: bool,
     pub(super) set_aside: Option<String>,
     pub(super) set_aside_offsets: std::ops::Range<i64>,
     /// During a write-back, the offset below which both logs have the same records.
     pub(super) written_end: i64,
+    /// The kinds of batches that the source has accepted since the last failure of the write-back.
+    pub(super) accepted: Accepted,
     /// How the source's log differs after a promotion. This ends the write-back.
     pub(super) stray_write: Option<String>,
 }
@@ -170,10 +189,9 @@ impl Progress {
     pub(super) fn note_ends(&mut self, end: i64, at_ms: i64, copied_end: i64) {
         if let Some((_, reached_ms)) = self.next_end.take_if(|(next, _)| *next <= copied_end) {
             self.complete_ms = self.complete_ms.max(Some(reached_ms));
-            self.is_first_copy = false;
         }
         if copied_end >= end {
-            (self.complete_ms, self.next_end, self.is_first_copy) = (Some(at_ms), None, false);
+            (self.complete_ms, self.next_end) = (Some(at_ms), None);
         } else {
             self.next_end.get_or_insert((end, at_ms));
         }
@@ -226,7 +244,7 @@ impl Replica {
             }
         };
         (progress.compared, progress.retry_ms) = (None, now_ms + backoff_ms);
-        progress.problem = Some((problem, since_ms));
+        (progress.problem, progress.accepted) = (Some((problem, since_ms)), Accepted::default());
     }
 
     pub(super) fn status(&self, link: &LinkView, now_ms: i64) -> PartitionStatus {
@@ -258,6 +276,8 @@ impl Replica {
             }
             state if state.is_mirror() || state == LinkState::FailingOver => {
                 status.lag_records = progress.source_end.map(|end| (end - end_offset).max(0));
+                // A copy that may still have deleted keys is not complete.
+                status.lag_records.take_if(|lag| *lag == 0 && progress.unchecked_gap_ms.is_some());
                 status.stopped = link.topics.get(topic).and_then(|it| it.hold.clone()).or(problem);
             }
             _ => return status,

@@ -2,17 +2,21 @@
 //! to it at the same offsets.
 //!
 //! Each round starts from the source's log end offsets, so a write with an unknown outcome is never simply repeated. Batches
-//! are pipelined with `acks=1`, and count as written when the source's high watermark has passed them.
+//! and markers are sent in the order of `pipeline`, and count as written when the source's high watermark has passed them.
 //!
 //! Invariant: nothing is sent to a partition whose last batch at the source differs from the local one.
 use super::DataLink;
 use super::assignment::Assignment;
-use super::comparison::may_be_written_back;
-use super::leader::{Connection, Found, SourceLeader, by_topic};
+use super::leader::SourceLeader;
+use super::pipeline::{self, Accepted, Item, Request};
 use super::replica::{Assigned, Problem};
+use crate::follower::{Connection, Found, REQUEST_TIMEOUT, by_topic, may_be_written_back};
 use broker::{Cursor, Fence};
 use client::Error;
+use client::kafka::Call as _;
 use controller::link::LinkView;
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
 use kafka_wire::messages::describe_producers::TopicRequest;
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use kafka_wire::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -33,8 +37,9 @@ const IN_FLIGHT_WAIT_MS: i64 = 1_000;
 /// How much one round reads in total, and from one partition.
 const ROUND_BYTES_MAX: usize = 16 << 20;
 const PARTITION_BYTES_MAX: usize = 1 << 20;
-/// The maximum number of pipelined requests.
-const PIPELINE_MAX: usize = 256;
+/// The timeout of a pipeline with markers, each of which waits for the source's ISR. It outlasts the removal of a failed follower,
+/// because the source would still execute the requests of an abandoned pipeline.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(120);
 /// The size of a batch with a transaction marker.
 const MARKER_BYTES: usize = 78;
 /// The source authorizes transactional batches by the request's transactional ID.
@@ -55,16 +60,23 @@ struct Queue {
 }
 
 impl Queue {
-    /// How many batches can be pipelined. If the source rejected one and accepted the next, that would get a wrong offset, so
-    /// they must need the same permissions.
-    fn pipeline_length(&self) -> usize {
-        let is_transactional = self.batches.front().map(|it| it.header().is_transactional());
-        let joins = |it: &&Batch| {
-            !it.header().is_control() && Some(it.header().is_transactional()) == is_transactional
+    /// The batches as the pipeline sees them. They end before a control batch that is not a marker.
+    fn items(&self) -> Vec<Item> {
+        let item = |batch: &Batch| {
+            let (id, epoch) = (batch.header().producer_id, batch.header().producer_epoch);
+            if !batch.header().is_control() {
+                return Some(Item::Batch(batch.header().is_transactional().then_some((id, epoch))));
+            }
+            let coordinator_epoch = self.coordinator_epochs.get(&id).map_or(0, |it| 0.max(*it));
+            let commits = MarkerOutcome::of(batch)?.commits;
+            Some(Item::Marker(pipeline::Marker { id, epoch, commits, coordinator_epoch }))
         };
-        self.batches.iter().take(PIPELINE_MAX).take_while(joins).count()
+        self.batches.iter().take(pipeline::REQUESTS_MAX).map_while(item).collect()
     }
 }
+
+/// The result for each queue of a request: the offset of a batch, or none for a marker.
+type Outcomes = Vec<(usize, Result<Option<i64>, ErrorCode>)>;
 
 impl WriteBack {
     pub(super) fn new(link: Arc<DataLink>, leader: SourceLeader) -> WriteBack {
@@ -77,7 +89,9 @@ impl WriteBack {
             let (assignment, now_ms) = (assignments.borrow().clone(), self.link.now_ms());
             if !Arc::ptr_eq(&assignment, &previous) {
                 for assigned in assignment.iter().filter(|it| !it.is_compared()) {
-                    assigned.progress.lock().retry_ms = now_ms + IN_FLIGHT_WAIT_MS;
+                    let mut progress = assigned.progress.lock();
+                    (progress.retry_ms, progress.accepted) =
+                        (now_ms + IN_FLIGHT_WAIT_MS, Accepted::default());
                 }
                 previous = assignment.clone();
             }
@@ -123,15 +137,15 @@ impl WriteBack {
                 self.leader.note_success();
                 return Ok(sends);
             }
-            self.produce(&connection, &mut queues).await?;
-            self.write_markers(&connection, &mut queues).await?;
+            self.send(&connection, &mut queues).await?;
         }
     }
 
     /// Finds where each partition ends at the source. Unless that is the expected offset, the last batches are compared.
     async fn locate(&self, connection: &Connection, link: &LinkView, due: &[Assigned]) -> Result<(), Error> {
         let (mut last_batches, mut their_ends, mut after_cut) = (Vec::new(), Vec::new(), Vec::new());
-        for (assigned, ends) in due.iter().zip(connection.ends(due).await?) {
+        let targets: Vec<_> = due.iter().map(Assigned::target).collect();
+        for (assigned, ends) in due.iter().zip(connection.ends(&targets).await?) {
             let outcome = async {
                 let ends @ (_, end) = ends?;
                 let cuts = link.topics.get(assigned.partition.topic()).map(|it| &it.cut);
@@ -142,7 +156,7 @@ impl WriteBack {
                     self.note_prefix(assigned, ends);
                 } else if let Some(&cut) = cut.filter(|cut| !link.writes_back && **cut < end) {
                     let next = assigned.progress.lock().written_end.max(cut);
-                    after_cut.extend((next < ends.0).then(|| (assigned.clone(), next, MARKER_BYTES)));
+                    after_cut.extend((next < ends.0).then(|| (assigned, next)));
                 } else if end > assigned.position().end_offset {
                     // A leader that was replaced lacks what its successor has written back.
                     if !assigned.partition.may_serve() {
@@ -154,7 +168,7 @@ impl WriteBack {
                         note_stray_write(assigned, end - 1);
                         return Ok(());
                     }
-                    last_batches.push((assigned.clone(), local));
+                    last_batches.push((assigned, local));
                     their_ends.push(ends);
                 } else {
                     self.note_prefix(assigned, ends);
@@ -164,15 +178,18 @@ impl WriteBack {
             outcome.await.unwrap_or_else(|problem| self.link.back_off(assigned, problem));
         }
         // Without a write-back, the source aborts the transactions that were open at the cut. Its markers are no stray writes.
-        let headers = connection.next_headers(&after_cut).await?;
-        for ((assigned, offset, _), header) in after_cut.iter().zip(headers) {
+        let queries: Vec<_> =
+            after_cut.iter().map(|(it, offset)| (it.target(), *offset, MARKER_BYTES)).collect();
+        let headers = connection.next_headers(&queries).await?;
+        for ((assigned, offset), header) in after_cut.iter().zip(headers) {
             match header {
                 Ok(Some(it)) if it.is_control() => self.note_prefix(assigned, (offset + 1, offset + 1)),
                 Ok(_) | Err(ErrorCode::OFFSET_OUT_OF_RANGE) => note_stray_write(assigned, *offset),
                 Err(code) => self.link.back_off(assigned, code.into()),
             }
         }
-        let headers = connection.headers(&last_batches).await?;
+        let queries: Vec<_> = last_batches.iter().map(|(it, local)| (it.target(), *local)).collect();
+        let headers = connection.headers(&queries).await?;
         for (((assigned, local), ends), header) in last_batches.iter().zip(their_ends).zip(headers) {
             match header {
                 Ok(Some(header)) if !may_be_written_back(local, &header) => {
@@ -245,6 +262,7 @@ impl WriteBack {
             }
         }
         if batches.is_empty() {
+            base::mark!("link.write_back_gap");
             partition.set_written_back(i64::MAX);
             return Err(Problem::Stopped(format!(
                 "offset {next} was deleted or compacted before it was written back"
@@ -259,8 +277,7 @@ impl WriteBack {
         queues: &mut [Queue],
     ) -> Result<(), Error> {
         let has_marker = |queue: &Queue| queue.batches.iter().any(|it| it.header().is_control());
-        let wanted =
-            queues.iter().filter(|it| has_marker(it)).map(|it| (&it.assigned, it.assigned.partition.index()));
+        let wanted = queues.iter().filter(|it| has_marker(it)).map(|it| name_and_index(&it.assigned));
         let topics = by_topic(wanted, |name, partition_indexes| TopicRequest { name, partition_indexes });
         if topics.is_empty() {
             return Ok(());
@@ -273,7 +290,7 @@ impl WriteBack {
             }
         }
         for Queue { assigned, batches, coordinator_epochs } in queues.iter_mut().filter(|it| has_marker(it)) {
-            match found.take(assigned) {
+            match found.take(assigned.partition.topic(), assigned.partition.index()) {
                 Ok(producers) => coordinator_epochs
                     .extend(producers.iter().map(|it| (it.producer_id, it.coordinator_epoch))),
                 Err(code) => self.note_result(assigned, batches, Err(code)),
@@ -282,109 +299,25 @@ impl WriteBack {
         Ok(())
     }
 
-    /// Sends each partition's batches up to its next marker.
-    async fn produce(&self, connection: &Connection, queues: &mut [Queue]) -> Result<(), Error> {
-        // A request has one batch per partition, and its transactional batches must have the same producer.
-        let mut requests: BTreeMap<_, Vec<usize>> = BTreeMap::new();
-        for (index, queue) in queues.iter().enumerate() {
-            for (depth, header) in
-                queue.batches.iter().take(queue.pipeline_length()).map(Batch::header).enumerate()
-            {
-                let producer =
-                    header.is_transactional().then_some((header.producer_id, header.producer_epoch));
-                requests.entry((depth, producer)).or_default().push(index);
-            }
+    /// Sends one pipeline. The next batch or round verifies the offsets of the markers.
+    async fn send(&self, connection: &Connection, queues: &mut [Queue]) -> Result<(), Error> {
+        let items: Vec<_> =
+            queues.iter().map(|it| (it.items(), it.assigned.progress.lock().accepted)).collect();
+        for (Queue { assigned, batches, .. }, _) in
+            queues.iter_mut().zip(&items).filter(|it| it.1.0.is_empty())
+        {
+            self.note_result(assigned, batches, Err(ErrorCode::INVALID_RECORD));
         }
-        let mut pending = Vec::new();
-        for ((depth, producer), indexes) in requests.into_iter().take(PIPELINE_MAX) {
-            let entries =
-                indexes.iter().map(|index| &queues[*index]).map(|Queue { assigned, batches, .. }| {
-                    (
-                        assigned,
-                        PartitionProduceData {
-                            index: assigned.partition.index(),
-                            records: Some(as_produced(&batches[depth])),
-                        },
-                    )
-                });
-            let topic_data = by_topic(entries, |name, partition_data| TopicProduceData {
-                name,
-                partition_data,
-                ..Default::default()
-            });
-            let transactional_id = producer.map(|_| Str::from_static(TRANSACTIONAL_ID));
-            pending.push((
-                indexes,
-                connection.send(ProduceRequest { transactional_id, acks: 1, timeout_ms: 0, topic_data }),
-            ));
-        }
-        for (indexes, response) in pending {
-            let (response, mut found) = (response.await?, Found::default());
-            for topic in &response.responses {
-                for it in &topic.partition_responses {
-                    found.add(&topic.name, it.index, it.error_code, Some(it.base_offset));
-                }
-            }
-            let results: Vec<_> = indexes.iter().map(|index| found.take(&queues[*index].assigned)).collect();
-            for (index, result) in indexes.into_iter().zip(results) {
+        let requests = pipeline::plan(&items);
+        let has_markers = requests.iter().any(|it| matches!(it, Request::Markers(_)));
+        let timeout = if has_markers { MARKER_TIMEOUT } else { REQUEST_TIMEOUT };
+        let pending: Vec<_> =
+            requests.into_iter().map(|it| queue_request(connection, queues, it, timeout)).collect();
+        for outcomes in pending {
+            for (index, result) in outcomes.await? {
                 let Queue { assigned, batches, .. } = &mut queues[index];
                 self.note_result(assigned, batches, result);
             }
-        }
-        Ok(())
-    }
-
-    /// Sends the markers at the front of the queues. The next batch or round verifies their offsets.
-    async fn write_markers(&self, connection: &Connection, queues: &mut [Queue]) -> Result<(), Error> {
-        // A request can have only one marker per producer, and Kafka combines the results of a producer's markers.
-        let mut by_marker: BTreeMap<(i64, i16, bool, i32), Vec<usize>> = BTreeMap::new();
-        for (index, Queue { assigned, batches, coordinator_epochs }) in queues.iter_mut().enumerate() {
-            let Some(batch) = batches.front().filter(|it| it.header().is_control()) else { continue };
-            let (id, epoch) = (batch.header().producer_id, batch.header().producer_epoch);
-            let coordinator_epoch = coordinator_epochs.get(&id).map_or(0, |it| 0.max(*it));
-            match MarkerOutcome::of(batch) {
-                Some(it) => {
-                    by_marker.entry((id, epoch, it.commits, coordinator_epoch)).or_default().push(index)
-                }
-                None => self.note_result(assigned, batches, Err(ErrorCode::INVALID_RECORD)),
-            }
-        }
-        let (mut markers, mut sent) = (Vec::<WritableTxnMarker>::new(), vec![false; queues.len()]);
-        for ((producer_id, producer_epoch, transaction_result, coordinator_epoch), indexes) in by_marker {
-            if markers.last().is_none_or(|it| it.producer_id != producer_id) {
-                indexes.iter().for_each(|index| sent[*index] = true);
-                let entries =
-                    indexes.iter().map(|index| &queues[*index].assigned).map(|it| (it, it.partition.index()));
-                let topics = by_topic(entries, |name, partition_indexes| WritableTxnMarkerTopic {
-                    name,
-                    partition_indexes,
-                });
-                markers.push(WritableTxnMarker {
-                    producer_id,
-                    producer_epoch,
-                    transaction_result,
-                    topics,
-                    coordinator_epoch,
-                    ..Default::default()
-                });
-            }
-        }
-        if markers.is_empty() {
-            return Ok(());
-        }
-        let (response, mut found) = (
-            connection.send(WriteTxnMarkersRequest { markers, ..Default::default() }).await?,
-            Found::default(),
-        );
-        for topic in response.markers.iter().flat_map(|it| &it.topics) {
-            for it in &topic.partitions {
-                found.add(&topic.name, it.partition_index, it.error_code, None);
-            }
-        }
-        for (Queue { assigned, batches, .. }, _) in
-            queues.iter_mut().zip(sent).filter(|(_, is_sent)| *is_sent)
-        {
-            self.note_result(assigned, batches, found.take(assigned));
         }
         Ok(())
     }
@@ -405,6 +338,7 @@ impl WriteBack {
             Ok(_) => {
                 let mut progress = assigned.progress.lock();
                 progress.written_end = header.next_offset();
+                progress.accepted.add(header.is_transactional(), header.is_control());
                 return progress.clear_problem();
             }
             Err(code @ (ErrorCode::INVALID_TXN_STATE | ErrorCode::INVALID_PRODUCER_ID_MAPPING)) => {
@@ -413,10 +347,91 @@ impl WriteBack {
                 );
                 self.link.back_off(assigned, Problem::Stopped(reason));
             }
+            Err(code @ ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED) => {
+                let reason = format!(
+                    "the source returned {code}; allow the link's principal to write with the transactional ID {TRANSACTIONAL_ID}"
+                );
+                self.link.back_off(assigned, Problem::Stopped(reason));
+            }
             Err(code) => self.link.back_off(assigned, code.into()),
         }
         batches.clear();
     }
+}
+
+fn name_and_index(assigned: &Assigned) -> (&str, i32) {
+    (assigned.partition.topic(), assigned.partition.index())
+}
+
+/// Queues a request on the connection immediately.
+fn queue_request<'a>(
+    connection: &'a Connection,
+    queues: &[Queue],
+    request: Request,
+    timeout: Duration,
+) -> BoxFuture<'a, Result<Outcomes, Error>> {
+    let partitions: Vec<_> = request.queues().map(|index| (index, queues[index].assigned.clone())).collect();
+    match request {
+        Request::Produce { depth, is_transactional, follows_marker, queues: indexes } => {
+            let entries = indexes.iter().map(|index| {
+                let Queue { assigned, batches, .. } = &queues[*index];
+                let (name, index) = name_and_index(assigned);
+                (name, PartitionProduceData { index, records: Some(as_produced(&batches[depth])) })
+            });
+            let topic_data = by_topic(entries, |name, partition_data| TopicProduceData {
+                name,
+                partition_data,
+                ..Default::default()
+            });
+            let transactional_id = is_transactional.then(|| Str::from_static(TRANSACTIONAL_ID));
+            let (acks, timeout_ms) =
+                if follows_marker { (-1, REQUEST_TIMEOUT.as_millis() as i32) } else { (1, 0) };
+            let request = ProduceRequest { transactional_id, acks, timeout_ms, topic_data };
+            let response = connection.send_with(ProduceRequest::VERSION_MAX, timeout, request);
+            let results = async move {
+                let (response, mut found) = (response.await?, Found::default());
+                for topic in &response.responses {
+                    for it in &topic.partition_responses {
+                        found.add(&topic.name, it.index, it.error_code, Some(it.base_offset));
+                    }
+                }
+                Ok(outcomes(found, &partitions))
+            };
+            results.boxed()
+        }
+        Request::Markers(markers) => {
+            let marker = |(marker, indexes): (pipeline::Marker, Vec<usize>)| WritableTxnMarker {
+                producer_id: marker.id,
+                producer_epoch: marker.epoch,
+                transaction_result: marker.commits,
+                coordinator_epoch: marker.coordinator_epoch,
+                topics: by_topic(
+                    indexes.iter().map(|index| name_and_index(&queues[*index].assigned)),
+                    |name, partition_indexes| WritableTxnMarkerTopic { name, partition_indexes },
+                ),
+                ..Default::default()
+            };
+            let markers = markers.into_iter().map(marker).collect();
+            let request = WriteTxnMarkersRequest { markers, ..Default::default() };
+            let response = connection.send_with(WriteTxnMarkersRequest::VERSION_MAX, timeout, request);
+            let results = async move {
+                let (response, mut found) = (response.await?, Found::default());
+                for topic in response.markers.iter().flat_map(|it| &it.topics) {
+                    for it in &topic.partitions {
+                        found.add(&topic.name, it.partition_index, it.error_code, None);
+                    }
+                }
+                Ok(outcomes(found, &partitions))
+            };
+            results.boxed()
+        }
+    }
+}
+
+fn outcomes<'a>(mut found: Found<'a, Option<i64>>, partitions: &'a [(usize, Assigned)]) -> Outcomes {
+    let outcome =
+        |(queue, it): &'a (usize, Assigned)| (*queue, found.take(it.partition.topic(), it.partition.index()));
+    partitions.iter().map(outcome).collect()
 }
 
 /// A stored batch in the form in which a producer sends it.
@@ -431,6 +446,7 @@ fn as_produced(batch: &Batch) -> bytes::Bytes {
 }
 
 fn note_stray_write(assigned: &Assigned, offset: i64) {
+    base::mark!("link.stray_write");
     let reason = format!(
         "the source has another record at offset {offset} than this cluster; a client may still write to it"
     );

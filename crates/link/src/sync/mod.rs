@@ -3,11 +3,12 @@
 //! `reverse_resources` copy in the other direction. `translation` allows for different defaults, `fence_record` distinguishes the
 //! fence from the source's own entries, and `uncopied` and `differences` report what differs.
 //!
-//! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`] and `recreated` delete records.
-//! Whatever is not copied is reported.
+//! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`], `recreated` and `log_starts` delete
+//! records. Whatever is not copied is reported.
 mod configs;
 mod differences;
 pub(crate) mod fence_record;
+mod log_starts;
 mod offsets;
 mod recreated;
 mod resources;
@@ -22,6 +23,7 @@ pub use differences::{MetadataComparison, MetadataDifference, MetadataKind, comp
 pub(crate) use resources::{ACLS, PROBE_TOPIC, acl_name, local_acls};
 pub(crate) use reverse::defaults_of;
 pub(super) use topics::is_deselected;
+pub(crate) use topics::selects_name;
 
 use super::LinkContext;
 use client::kafka::Kafka;
@@ -155,7 +157,10 @@ impl MetadataSync {
                 round.report_users_and_groups(&broker, &mut report).await?;
                 self.before_pause = report.warnings();
             }
-            Ok([report.warnings(), self.before_pause.clone()].concat())
+            // This deletes records, so it waits until the demotion has verified the source.
+            let kept =
+                if link.state == LinkState::Demoting { round.write_back_log_starts().await? } else { None };
+            Ok([report.warnings(), self.before_pause.clone(), Vec::from_iter(kept)].concat())
         };
         written.await.map_err(|error: SyncError| format!("cannot repeat a change at the source: {error}"))
     }

@@ -8,7 +8,7 @@ use crate::error_code::check;
 use client::kafka::{Isolation, OffsetSpec};
 use controller::admin::NewTopic;
 use controller::config::ConfigMap;
-use controller::link::{HOLD_CONFLICT as CONFLICT, HOLD_RECREATED as RECREATED, LinkedTopic};
+use controller::link::{HOLD_CONFLICT as CONFLICT, HOLD_RECREATED as RECREATED, LinkView, LinkedTopic};
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicView, is_internal_topic};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
@@ -121,12 +121,7 @@ impl Round<'_> {
     }
 
     pub(super) fn selects_name(&self, name: &str) -> bool {
-        match name {
-            OFFSETS_TOPIC | TRANSACTIONS_TOPIC => self.link.copies_coordinators,
-            SCHEMAS_TOPIC => true,
-            REMOTE_LOG_METADATA_TOPIC => false,
-            _ => !is_internal_topic(name) && self.link.matches(name),
-        }
+        selects_name(self.link, name)
     }
 
     async fn create(
@@ -218,6 +213,16 @@ impl Round<'_> {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Ok(None),
             code => Ok(check(code, format!("topic {name} at the source")).map(|()| topic)?),
         }
+    }
+}
+
+/// Whether the link copies a topic with this name.
+pub(crate) fn selects_name(link: &LinkView, name: &str) -> bool {
+    match name {
+        OFFSETS_TOPIC | TRANSACTIONS_TOPIC => link.copies_coordinators,
+        SCHEMAS_TOPIC => true,
+        REMOTE_LOG_METADATA_TOPIC => false,
+        _ => !is_internal_topic(name) && link.matches(name),
     }
 }
 

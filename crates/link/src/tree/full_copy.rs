@@ -51,7 +51,7 @@ pub(super) async fn run(follower: &mut Follower<'_>, source: &mut Source<'_>) ->
 }
 
 /// Builds the source's tree as of the first response or later. Also returns the last response.
-async fn download(
+pub(super) async fn download(
     ensemble: &Ensemble,
     source: &mut Source<'_>,
 ) -> Result<(TreeReplay, Position, Chunk), Rejection> {

@@ -7,6 +7,7 @@ mod changes;
 mod follower;
 mod full_copy;
 mod source;
+pub(crate) mod verification;
 
 use base::Mutex;
 use client::kafka::Kafka;
