@@ -9,7 +9,7 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 
-from harness import ports
+from harness import ports, topics
 from harness.node import Node
 from harness.paths import server_binary
 from harness.peers import SINGLE_NODE
@@ -133,6 +133,29 @@ def test_a_running_kafka_is_copied_with_its_offsets(owned, tmp_path, source):
     newcomer.progress(10)
     newcomer.end()
     assert records_of(new, "orders") == sorted(before + newcomer.acknowledged)
+
+
+def test_records_that_a_restored_source_has_replaced_are_set_aside(owned, tmp_path):
+    old = owned(Node(SINGLE_NODE)).start()
+    topics.create(old.kafka, "orders")
+    topics.produce(old.kafka, "orders", [("k", "common")])
+    old.kill()
+    shutil.copytree(old.data, tmp_path / "backup")
+    old.start()
+    topics.produce(old.kafka, "orders", [("k", "reverted")])
+    file = tmp_path / "new.properties"
+    file.write_text(f"log.dirs={tmp_path}/new\n")
+    first = owned(Import(tmp_path, file, "--from-kafka", old.kafka))
+    first.says("caught up")
+    first.interrupt()
+    old.kill()
+    shutil.rmtree(old.data)
+    shutil.copytree(tmp_path / "backup", old.data)
+    old.start()
+    topics.produce(old.kafka, "orders", [("k", "other"), ("k", "more")], batch_num_messages=1)
+    succeeded("import", file, "--from-kafka", old.kafka, "--finish")
+    assert any(b"reverted" in it.read_bytes() for it in (tmp_path / "new" / "orders-0").glob("*.set-aside"))
+    assert records_of(owned(node_on(tmp_path, file)).start().kafka, "orders") == records_of(old.kafka, "orders")
 
 
 @pytest.mark.long

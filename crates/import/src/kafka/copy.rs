@@ -1,27 +1,31 @@
-//! The copy of one partition: a log that follows the source as a consumer that sees every batch.
+//! The copy of one partition: the log in a directory that `link::follower` compares with the source's and extends.
 use super::progress::Progress;
-use crate::error::{ImportError, Result, refused};
+use crate::error::{Result, refused};
 use base::World;
-use client::kafka::{Isolation, Kafka, OffsetSpec};
 use kafka_wire::ErrorCode;
-use kafka_wire::messages::fetch::{FetchPartition, PartitionData};
+use kafka_wire::messages::fetch::PartitionData;
 use link::error_code::check;
+use link::follower::{Action, CopyLog, Evidence, Release, Target, new_batches};
 use log::checkpoint::Offsets;
 use log::id::random_id;
-use log::{Batch, CheckedBatches, Log, LogDir, TopicPartition};
+use log::{BatchHeader, Log, LogDir, ReadLimits, TopicPartition};
 use net::Address;
 use takeover::kafka::open_log;
 use uuid::Uuid;
 
-const PARTITION_BYTES_MAX: i32 = 8 << 20;
+const PARTITION_BYTES_MAX: usize = 8 << 20;
 const RESTART_ADVICE: &str = "Delete this topic's local directories and run the import again.";
 
 /// A partition's log here, with what is known of the source's.
 pub(super) struct Copy {
     pub(super) log: Log,
     pub(super) topic_id: Uuid,
-    leader: Option<Address>,
+    /// The source's leader and its epoch.
+    leader: Option<(Address, i32)>,
+    /// The highest of those epochs.
     leader_epoch: i32,
+    /// Whether the log is known to be a prefix of that leader's.
+    pub(super) is_compared: bool,
     /// The source's high watermark and last stable offset, if the last fetch returned them.
     ends: Option<(i64, i64)>,
 }
@@ -54,11 +58,14 @@ impl Copy {
             topic_id,
             leader: None,
             leader_epoch: 0,
+            is_compared: false,
             ends: None,
         })
     }
 
     pub(super) fn follow(&mut self, leader: Option<Address>, leader_epoch: i32) {
+        let leader = leader.map(|address| (address, leader_epoch));
+        self.is_compared &= leader == self.leader;
         (self.leader, self.leader_epoch) = (leader, leader_epoch.max(self.leader_epoch));
     }
 
@@ -76,21 +83,67 @@ impl Copy {
         self.ends.is_some_and(|(end, stable)| (0..end).contains(&stable))
     }
 
-    /// The leader's address and the next fetch; none while there is no leader.
-    pub(super) fn next_fetch(&mut self, with_epoch: bool) -> Option<(Address, FetchPartition)> {
-        self.ends = None;
-        let requested = FetchPartition {
-            partition: self.log.partition().partition,
-            fetch_offset: self.log.log_end_offset(),
-            last_fetched_epoch: self
-                .log
-                .latest_epoch()
-                .filter(|_| with_epoch && !self.is_empty())
-                .unwrap_or(-1),
-            partition_max_bytes: PARTITION_BYTES_MAX,
-            ..FetchPartition::default()
+    pub(super) fn leader(&self) -> Option<&Address> {
+        self.leader.as_ref().map(|(address, _)| address)
+    }
+
+    fn target(&self) -> Target {
+        let TopicPartition { topic, partition } = self.log.partition();
+        let leader_epoch = self.leader.as_ref().map_or(-1, |(_, epoch)| *epoch);
+        // The topic's configuration is read only at the end.
+        Target { topic: topic.as_str().into(), index: *partition, leader_epoch, is_compacted: true }
+    }
+
+    /// The log's side of a comparison.
+    pub(super) fn describe(&self) -> Result<CopyLog<'_>> {
+        let (offsets, limits) = (
+            self.log.log_start_offset()..self.log.log_end_offset(),
+            ReadLimits { max_bytes: 1, at_least_one: true, until: i64::MAX },
+        );
+        let last = (!offsets.is_empty()).then(|| self.log.read(offsets.end - 1, limits)).transpose()?;
+        Ok(CopyLog {
+            target: self.target(),
+            log: &self.log,
+            last_epoch: self.log.latest_epoch().filter(|_| !offsets.is_empty()),
+            last_batch: last.and_then(|it| BatchHeader::parse(it.chunks.first()?).ok()),
+            is_written_back: false,
+            offsets,
+        })
+    }
+
+    /// Executes the result of a comparison. An import has no clients, so it follows the source without waiting for a release.
+    pub(super) fn reconcile(&mut self, evidence: std::result::Result<Evidence, ErrorCode>) -> Result<()> {
+        let evidence = match evidence {
+            Ok(evidence) => evidence,
+            Err(code) => return self.fail(code),
         };
-        Some((self.leader.clone()?, requested))
+        match evidence.decide(Release::Operator) {
+            Action::Fetch { .. } => self.is_compared = true,
+            Action::Stop { from } | Action::SetAside { from } => {
+                self.log.set_aside_diverging(from, "the source of the import no longer has these records")?;
+            }
+            Action::AwaitDeletion | Action::Restart => {
+                self.log.truncate_fully_and_start_at(evidence.source.start)?
+            }
+        }
+        Ok(())
+    }
+
+    /// After a retriable error, the logs are compared again.
+    fn fail(&mut self, code: ErrorCode) -> Result<()> {
+        self.is_compared = false;
+        match code {
+            ErrorCode::OFFSET_OUT_OF_RANGE => Ok(()),
+            code if code.is_retriable() && code != ErrorCode::CORRUPT_MESSAGE => Ok(()),
+            code => Ok(check(code, format_args!("partition {}", self.log.partition()))?),
+        }
+    }
+
+    /// The leader's address and the next fetch; none until the log is compared.
+    pub(super) fn next_fetch(&mut self) -> Option<(Address, (Target, i64, usize))> {
+        self.ends = None;
+        let leader = self.leader().filter(|_| self.is_compared)?;
+        Some((leader.clone(), (self.target(), self.log.log_end_offset(), PARTITION_BYTES_MAX)))
     }
 
     fn is_empty(&self) -> bool {
@@ -98,29 +151,18 @@ impl Copy {
     }
 
     /// Applies a fetch response.
-    pub(super) async fn take(
-        &mut self,
-        kafka: &Kafka,
-        data: PartitionData,
-        copied: &mut Progress,
-    ) -> Result<()> {
+    pub(super) fn take(&mut self, data: &PartitionData, copied: &mut Progress) -> Result<()> {
         let end = self.log.log_end_offset();
-        match data.error_code {
-            ErrorCode::OFFSET_OUT_OF_RANGE => return self.start_over(kafka).await,
-            code if code.is_retriable() && code != ErrorCode::CORRUPT_MESSAGE => return Ok(()),
-            code => check(code, format_args!("partition {}", self.log.partition()))?,
+        if data.error_code.is_error() {
+            return self.fail(data.error_code);
         }
-        if data.diverging_epoch.end_offset >= 0 {
-            // After an unclean election the source has dropped records that were copied.
-            let (_, own) = self.log.end_offset_for_epoch(data.diverging_epoch.epoch);
-            let common = data.diverging_epoch.end_offset.min(own.max(self.log.log_start_offset()));
-            return if common < end {
-                Ok(self.log.truncate_to(common).map(drop)?)
-            } else {
-                Err(self.diverged())
-            };
-        }
-        let batches = self.whole_batches(&data)?;
+        let (batches, _) = new_batches(data, end).map_err(|fault| {
+            refused(
+                self.log.dir(),
+                format!("the source returned invalid data after offset {end}: {fault}"),
+                "In the source cluster, delete these records or copy the topic to a new one.",
+            )
+        })?;
         if let Some(first) = batches.first().map(|batch| batch.header().base_offset) {
             // The source may begin in the middle of a batch.
             if first < end && self.is_empty() {
@@ -137,50 +179,5 @@ impl Copy {
         }
         self.ends = Some((data.high_watermark, data.last_stable_offset));
         Ok(())
-    }
-
-    /// The complete batches of a response, whose last batch may be truncated.
-    fn whole_batches(&self, data: &PartitionData) -> Result<Vec<Batch>> {
-        let mut batches = Vec::new();
-        let bytes = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
-        for batch in CheckedBatches::without_crc(bytes) {
-            match batch {
-                Ok(batch) if batch.header().next_offset() <= self.log.log_end_offset() => {}
-                Ok(batch) => batches.push(batch),
-                Err(fault) => {
-                    let what = format!(
-                        "the source returned invalid data after offset {}: {fault}",
-                        self.log.log_end_offset()
-                    );
-                    return Err(refused(
-                        self.log.dir(),
-                        what,
-                        "In the source cluster, delete these records or copy the topic to a new one.",
-                    ));
-                }
-            }
-        }
-        Ok(batches)
-    }
-
-    /// Restarts the copy, because the source has deleted the next records to copy.
-    async fn start_over(&mut self, kafka: &Kafka) -> Result<()> {
-        let TopicPartition { topic, partition } = self.log.partition();
-        let starts = kafka.offsets(topic, &[*partition], OffsetSpec::Start, Isolation::Uncommitted).await?;
-        match starts.get(partition).filter(|start| **start > self.log.log_end_offset()) {
-            Some(start) => Ok(self.log.truncate_fully_and_start_at(*start)?),
-            None => Err(self.diverged()),
-        }
-    }
-
-    fn diverged(&self) -> ImportError {
-        refused(
-            self.log.dir(),
-            format!(
-                "the source no longer has the records that were copied up to offset {}",
-                self.log.log_end_offset()
-            ),
-            RESTART_ADVICE,
-        )
     }
 }

@@ -6,14 +6,11 @@ use super::resources::ResourceImport;
 use crate::error::{ImportError, Result};
 use base::CollectBTree as _;
 use client::Error;
-use client::kafka::{Kafka, Resource, Setting, Source};
+use client::kafka::{BrokerClient, Kafka, Resource, Setting, Source};
 use controller::config::{BrokerConfig, ConfigMap, validate_topic_config};
-use kafka_wire::ErrorCode;
-use kafka_wire::messages::{DescribeAclsRequest, DescribeClientQuotasRequest};
-use link::error_code::check;
 use std::collections::BTreeSet;
 use takeover::examples;
-use takeover::kafka::{Cluster, acl_binding, quota_entity};
+use takeover::kafka::{Cluster, quota_entity};
 
 /// These are copied even if they are the source's defaults, which may differ from ours.
 const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
@@ -23,8 +20,6 @@ const OF_REPLICAS: [&str; 3] = [
     "leader.replication.throttled.replicas",
     "follower.replication.throttled.replicas",
 ];
-/// What matches everything in a filter of ACLs.
-const ANY: i8 = 1;
 
 /// Adds the settings, ACLs and quotas to a cluster that already has its topics.
 pub(super) async fn fetch(
@@ -55,8 +50,10 @@ pub(super) async fn fetch(
     left.extend(
         (!unfit.is_empty()).then(|| format!("these topic settings: {}", Vec::from_iter(unfit).join(", "))),
     );
+    let first = kafka.cluster_with(&[]).await?.brokers.into_iter().next();
+    let source = kafka.at(first.ok_or_else(|| Error::Missing("a broker of the source".to_owned()))?.address);
     for (what, requested) in
-        [("ACLs", acls(kafka, cluster, left).await), ("quotas", quotas(kafka, cluster).await)]
+        [("ACLs", acls(&source, cluster, left).await), ("quotas", quotas(&source, cluster).await)]
     {
         match requested {
             Err(error) if error.is_retriable() => return Err(error.into()),
@@ -77,48 +74,26 @@ pub(super) async fn fetch(
 
 /// Copies all ACLs or none, because an omitted one may be a Deny.
 async fn acls(
-    kafka: &Kafka,
+    source: &BrokerClient<'_>,
     cluster: &mut Cluster,
     left: &mut Vec<String>,
 ) -> std::result::Result<(), Error> {
-    let request = DescribeAclsRequest {
-        resource_type_filter: ANY,
-        resource_name_filter: None,
-        pattern_type_filter: ANY,
-        principal_filter: None,
-        host_filter: None,
-        operation: ANY,
-        permission_type: ANY,
-    };
-    let response = kafka.call_any(&request).await?;
-    if response.error_code != ErrorCode::SECURITY_DISABLED {
+    let acls = source.acls().await;
+    if !acls.as_ref().is_err_and(Error::is_security_disabled) {
         left.push(
             "any topics and groups that the source's authorizer hides from this user; a super user sees all"
                 .to_owned(),
         );
-        check(response.error_code, "the source")?;
+        cluster.acls = acls?.into_iter().collect();
     }
-    let bindings = response.resources.iter().flat_map(|of| {
-        of.acls.iter().map(move |acl| {
-            let codes = [of.resource_type, of.pattern_type, acl.operation, acl.permission_type];
-            acl_binding(&of.resource_name, &acl.principal, &acl.host, codes).map_err(Error::Settings)
-        })
-    });
-    cluster.acls = bindings.collect::<std::result::Result<_, _>>()?;
     Ok(())
 }
 
-async fn quotas(kafka: &Kafka, cluster: &mut Cluster) -> std::result::Result<(), Error> {
-    let response = kafka.call_any(&DescribeClientQuotasRequest::default()).await?;
-    check(response.error_code, "the source")?;
-    for entry in response.entries.unwrap_or_default() {
-        let parts = entry
-            .entity
-            .into_iter()
-            .map(|part| (part.entity_type.into(), part.entity_name.map(String::from)));
-        let entity = quota_entity(parts.collect()).map_err(Error::Settings)?.path();
-        for quota in entry.values {
-            cluster.set(entity.clone(), quota.key.into(), Some(quota.value.to_string()));
+async fn quotas(source: &BrokerClient<'_>, cluster: &mut Cluster) -> std::result::Result<(), Error> {
+    for (entity, values) in source.quotas().await? {
+        let entity = quota_entity(entity.into_iter().collect()).map_err(Error::Settings)?.path();
+        for (key, value) in values {
+            cluster.set(entity.clone(), key, Some(value.to_string()));
         }
     }
     Ok(())

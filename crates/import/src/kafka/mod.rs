@@ -1,6 +1,6 @@
 //! Copies a running Kafka cluster into the directories of a new node, using only the client protocol.
 //!
-//! `copy` handles one partition, `metadata` and `resources` fetch everything else, and `groups` writes committed offsets.
+//! `link::follower` sends the requests and compares the logs. `copy` is its sink for one partition, `metadata` and `resources` fetch everything else, and `groups` writes committed offsets.
 //!
 //! Invariants: batches keep their offsets and their bytes. Only directories in which an import was started are written to. The
 //! znode log is created last, once the copy has caught up and the source is idle. Until then, no node starts on the directories,
@@ -20,10 +20,8 @@ use controller::config::BrokerConfig;
 use copy::Copy;
 use ensemble::ZNODES_TOPIC;
 use futures_util::future::join_all;
-use kafka_wire::ApiKey;
-use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
-use kafka_wire::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest, MetadataResponse};
-use link::error_code::check;
+use kafka_wire::messages::{MetadataRequest, MetadataResponse};
+use link::follower::{Connection, FETCH_WAIT_MS};
 use log::id::random_id;
 use log::{Checkpoint, Log, LogDir, MetaProperties, TopicPartition};
 use net::Address;
@@ -39,12 +37,10 @@ const MARK_BYTES_MAX: u64 = 256;
 /// Topics that a node creates itself. Not every source marks them as internal.
 const INTERNAL_TOPICS: [&str; 4] =
     [ZNODES_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
-/// How long a leader may wait for new records, and how long the source must have been quiet at the end.
-const WAIT_MS: i32 = 500;
+/// How long the source must have been quiet at the end.
 const QUIET_MS: i32 = 2_000;
-const FETCH_BYTES_MAX: i32 = 32 << 20;
-/// The first Fetch version that reports truncation at the source.
-const FETCH_WITH_EPOCHS: i16 = 12;
+/// How often a log is changed and compared again in one round.
+const COMPARISONS_MAX: usize = 3;
 /// The interval at which the source's metadata is refreshed and the copies are flushed.
 const POLL_INTERVAL_MS: u64 = 5_000;
 /// The gap between the highest producer id in the records and new ones, because the source has allocated ids that wrote nothing.
@@ -59,12 +55,13 @@ pub struct Mirror {
     /// The directory that will hold `__znodes-0`.
     znodes: PathBuf,
     cluster_id: String,
-    has_epochs: bool,
     copies: BTreeMap<TopicPartition, Copy>,
     /// The number of topics that the source lists but cannot currently describe.
     unclear: usize,
     /// When the source's metadata was last fetched; none if a refresh is due.
     looked_ms: Option<u64>,
+    /// Whether the last round failed or was cancelled.
+    is_interrupted: bool,
     rounds: usize,
     copied: Progress,
 }
@@ -87,10 +84,6 @@ impl Mirror {
             .first()
             .ok_or_else(|| refused(&dirs.znodes, "this node is not a broker", advice))?;
         dirs.require_new(disk, advice)?;
-        let versions = kafka.call_any(&ApiVersionsRequest::default()).await?.api_keys;
-        let has_epochs = versions
-            .iter()
-            .any(|api| api.api_key == ApiKey::Fetch.key() && api.max_version >= FETCH_WITH_EPOCHS);
         let id = kafka.cluster_with(&[]).await?.id;
         let cluster_id = id.ok_or_else(|| {
             refused(path, "the source has no cluster ID", "Kafka 0.10.1 or later is required.")
@@ -118,10 +111,10 @@ impl Mirror {
             dir,
             znodes,
             cluster_id,
-            has_epochs,
             copies,
             unclear: 0,
             looked_ms: None,
+            is_interrupted: false,
             rounds: 0,
             copied,
         })
@@ -132,43 +125,48 @@ impl Mirror {
     /// # Errors
     /// The source rejects a request, or the disk fails. Call it again after a [retriable](crate::ImportError::is_retriable) error.
     pub async fn copy(&mut self) -> Result<Progress> {
-        self.round(WAIT_MS).await
+        self.round(FETCH_WAIT_MS).await
     }
 
     async fn round(&mut self, max_wait_ms: i32) -> Result<Progress> {
         let now_ms = self.world.clock.monotonic_ms();
+        if self.is_interrupted {
+            // A broker may have returned with another log.
+            self.copies.values_mut().for_each(|copy| copy.is_compared = false);
+        }
+        self.is_interrupted = true;
         if self.looked_ms.is_none_or(|looked_ms| now_ms - looked_ms >= POLL_INTERVAL_MS) {
             self.save()?;
             self.refresh_metadata().await?;
         }
         // Restored only on success. After an error, leaders may have changed.
         let looked_ms = self.looked_ms.take();
-        let mut shares: BTreeMap<Address, Vec<(String, FetchPartition)>> = BTreeMap::new();
-        for (partition, copy) in &mut self.copies {
-            if let Some((leader, requested)) = copy.next_fetch(self.has_epochs) {
-                shares.entry(leader).or_default().push((partition.topic.clone(), requested));
-            }
+        for _ in 0..COMPARISONS_MAX {
+            self.compare().await?;
+        }
+        let mut shares: BTreeMap<Address, Vec<_>> = BTreeMap::new();
+        for (leader, query) in self.copies.values_mut().filter_map(Copy::next_fetch) {
+            shares.entry(leader).or_default().push(query);
         }
         self.rounds += 1;
-        let requests: Vec<_> = shares
-            .into_iter()
-            .map(|(leader, requested)| (leader, request(requested, self.rounds, max_wait_ms)))
-            .collect();
-        for response in
-            join_all(requests.iter().map(|(leader, request)| self.kafka.call(leader, request))).await
-        {
-            let response = response?;
-            check(response.error_code, "a fetch")?;
-            for topic in response.responses {
-                for data in topic.partitions {
+        let fetches = shares.into_iter().map(|(leader, mut queries)| {
+            // Partitions at the front are served first, so the order rotates with each round.
+            let (connection, first) = (Connection::of(&self.kafka, leader), self.rounds % queries.len());
+            queries.rotate_left(first);
+            async move { connection.fetch(&queries, max_wait_ms).await }
+        });
+        for response in join_all(fetches.collect::<Vec<_>>()).await {
+            for topic in response?.responses {
+                for data in &topic.partitions {
                     if let Some(copy) =
                         self.copies.get_mut(&TopicPartition::new(&*topic.topic, data.partition_index))
                     {
-                        copy.take(&self.kafka, data, &mut self.copied).await?;
+                        copy.take(data, &mut self.copied)?;
                     }
                 }
             }
         }
+        self.is_interrupted = false;
         let lags = || self.copies.values().map(Copy::behind);
         let unknown = self.unclear + lags().filter(Option::is_none).count();
         let progress = Progress {
@@ -179,6 +177,22 @@ impl Mirror {
         };
         self.looked_ms = looked_ms.filter(|_| unknown == 0);
         Ok(progress)
+    }
+
+    /// Compares the logs that are new, have another leader or had an error.
+    async fn compare(&mut self) -> Result<()> {
+        let mut shares: BTreeMap<Address, Vec<&mut Copy>> = BTreeMap::new();
+        for copy in self.copies.values_mut().filter(|copy| !copy.is_compared) {
+            if let Some(leader) = copy.leader().cloned() {
+                shares.entry(leader).or_default().push(copy);
+            }
+        }
+        for (leader, copies) in shares {
+            let logs = copies.iter().map(|copy| copy.describe()).collect::<Result<Vec<_>>>()?;
+            let evidence = Connection::of(&self.kafka, leader).examine(&logs).await?;
+            copies.into_iter().zip(evidence).try_for_each(|(copy, evidence)| copy.reconcile(evidence))?;
+        }
+        Ok(())
     }
 
     /// Refreshes the source's partitions and leaders. The directories of deleted topics stay until a node sets them aside.
@@ -348,17 +362,4 @@ impl Mirror {
         let mark = self.dir.path().join(MARK);
         Ok(disk.remove_file(&mark).map_err(failed("removing", &mark))?)
     }
-}
-
-/// Builds a fetch. Partitions at the front are served first, so the order rotates with each round.
-fn request(mut requested: Vec<(String, FetchPartition)>, round: usize, max_wait_ms: i32) -> FetchRequest {
-    let first = round % requested.len().max(1);
-    requested.rotate_left(first);
-    let of_topic = |same: &[(String, FetchPartition)]| FetchTopic {
-        topic: (&same[0].0).into(),
-        partitions: same.iter().map(|(_, partition)| partition.clone()).collect(),
-        ..FetchTopic::default()
-    };
-    let topics = requested.chunk_by(|one, next| one.0 == next.0).map(of_topic).collect();
-    FetchRequest { max_wait_ms, min_bytes: 1, max_bytes: FETCH_BYTES_MAX, topics, ..FetchRequest::default() }
 }

@@ -105,7 +105,7 @@ pub fn quota_entity(mut parts: Vec<(String, Option<String>)>) -> Decoded<QuotaEn
 }
 
 /// An ACL, by the numbers of its type of resource, its type of pattern, its operation and its permission.
-pub fn acl_binding(name: &str, principal: &str, host: &str, codes: [i8; 4]) -> Decoded<AclBinding> {
+pub(crate) fn acl_binding(name: &str, principal: &str, host: &str, codes: [i8; 4]) -> Decoded<AclBinding> {
     let text = |unknown: UnknownCode| unknown.to_string();
     let pattern = ResourcePattern {
         resource_type: ResourceType::from_code(codes[0]).map_err(text)?,

@@ -14,7 +14,7 @@ mod records;
 #[cfg(test)]
 mod tests;
 
-pub use cluster::{Cluster, Partition, Topic, acl_binding, quota_entity};
+pub use cluster::{Cluster, Partition, Topic, quota_entity};
 pub use layout::TreeWriter;
 pub use offline_log::open_log;
 pub use partitions::Partitions;
