@@ -56,7 +56,7 @@ impl Job {
     async fn verify(&self) -> Result<(), String> {
         let context = &self.context;
         let link = context.controller.synced_link().await.map_err(|error| error.to_string())?;
-        let link = link.ok_or(crate::driver::NO_LINK)?;
+        let link = link.ok_or("this cluster has no link")?;
         let source = context.source(&link).kafka().with_timeout(SOURCE_TIMEOUT);
         let scope = Scope::new(context, &source, &link);
         scope.verify(self).await?;

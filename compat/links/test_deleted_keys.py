@@ -1,0 +1,88 @@
+"""A compacted copy that has missed a tombstone loses that key, and keeps serving all others."""
+
+import pytest
+
+from harness import topics
+from links import logs
+from links.steps import eventually, write
+
+pytestmark = pytest.mark.timeout(900)
+KEYS = [f"key-{it:03}" for it in range(100)]
+
+
+def compacted_source(cluster):
+    source = cluster(settings={"log.cleaner.backoff.ms": 50})
+    topics.create(
+        source.kafka, "state", cleanup_policy="compact", min_cleanable_dirty_ratio=0, delete_retention_ms=1, segment_ms=1
+    )
+    return source
+
+
+def stored(one):
+    return b"".join(logs.read(one.kafka, "state")[0].values())
+
+
+def write_large(source, key):
+    """A record after which a copy with a throttle of 1 kB/s stalls for minutes."""
+    topics.produce(source.kafka, "state", [(key, "x" * 500_000)])
+
+
+def delete_and_clean(source, key):
+    topics.produce(source.kafka, "state", [(key, None)])
+    eventually(lambda: write(source, "state", "filler") and key.encode() in stored(source), False)
+
+
+def test_a_slow_first_copy_keeps_no_deleted_key(cluster):
+    source, standby = compacted_source(cluster), cluster()
+    write(source, "state", "deleted", "kept")
+    write_large(source, "large")
+    standby.link("start", "--from", source.kafka, "--no-tree", "--throttle", "1kB")
+    write_large(source, "larger")
+    eventually(lambda: b"large" in stored(standby), True)
+    delete_and_clean(source, "deleted")
+    standby.link("throttle", "none")
+    standby.link("status", "--wait")
+    assert b"deleted" not in stored(standby) and b"kept" in stored(standby)
+    standby.link("verify", "--full")
+
+
+def fall_behind(cluster, count):
+    """Returns a standby that has passed the gap of a tombstone, and has not caught up."""
+    source, standby = compacted_source(cluster), cluster(count=count)
+    write(source, "state", "deleted", *KEYS)
+    standby.link("start", "--from", source.kafka, "--no-tree")
+    logs.wait_equal(source.kafka, standby.kafka, "state")
+    standby.link("pause")
+    delete_and_clean(source, "deleted")
+    for key in ("large", "larger", "largest"):
+        write_large(source, key)
+    standby.link("throttle", "1kB")
+    standby.link("resume")
+    eventually(lambda: b"large" in stored(standby), True)
+    return source, standby
+
+
+def test_the_old_copy_serves_until_the_new_one_is_complete(cluster):
+    source, standby = fall_behind(cluster, 1)
+    source.kill_all()
+    report = standby.cli.json("link", "failover", "--yes")
+    data = stored(standby)
+    assert [key for key in KEYS if key.encode() not in data] == []
+    assert "state" in {it["topic"] for it in report["incomplete_partitions"]}
+
+
+@pytest.mark.long
+def test_a_new_leader_completes_the_check_and_every_replica_loses_the_key(cluster):
+    _, standby = fall_behind(cluster, 3)
+    standby.wait_status("may have keys that the source has deleted")
+    assert "the latest value of 1 key is only in this cluster" in standby.cli.run(
+        "link", "verify", "--full", "--catch-up-timeout", "0", code=1
+    ).stdout.decode()
+    standby.kill_all()
+    standby.start()
+    standby.link("throttle", "none")
+    standby.link("status", "--wait")
+    standby.link("verify", "--full")
+    for node in standby.nodes.values():
+        data = b"".join(it.read_bytes() for it in (node.data / "state-0").glob("*.log"))
+        assert b"deleted" not in data and all(key.encode() in data for key in KEYS)

@@ -1,0 +1,97 @@
+"""Logs that start at different offsets: no fail-back, promotion or demotion loses the records that only one cluster has."""
+
+from concurrent.futures import wait
+
+import pytest
+from confluent_kafka import TopicPartition
+from confluent_kafka.admin import AdminClient
+
+from harness import topics
+from links import logs
+from links.clusters import SECONDS
+from links.steps import eventually, write
+from moving.clients import results
+from transactions import clients as transactions
+
+pytestmark = pytest.mark.timeout(900)
+PROMOTE = ("promote", "--quiet-period", "0s", "--pause-timeout", "60s", "--yes")
+
+
+def delete_records(one, topic, offset):
+    admin = AdminClient({"bootstrap.servers": one.kafka})
+    results(admin.delete_records([TopicPartition(topic, 0, offset)]))
+
+
+def values(one, topic):
+    return transactions.committed(one.kafka, topic)
+
+
+def set_aside(one, topic):
+    return b"".join(it.read_bytes() for it in (one.data / f"{topic}-0").glob("*.set-aside"))
+
+
+def linked(cluster, *names):
+    """East and its standby west, which both have ten records in each topic."""
+    east, west = cluster(), cluster()
+    for name in names:
+        topics.create(east.kafka, name)
+        topics.produce(east.kafka, name, [("k", f"both-{it}") for it in range(10)], batch_num_messages=1)
+    west.link("start", "--from", east.kafka, "--no-tree")
+    logs.wait_equal(east.kafka, west.kafka, *names)
+    return east, west
+
+
+def test_a_round_trip_keeps_the_records_that_the_old_cluster_has_deleted(cluster):
+    names = ("expired", "rescued")
+    east, west = linked(cluster, *names)
+    west.link("pause")
+    write(east, "expired", *range(30))
+    # Retention leaves the same empty log after a long outage.
+    delete_records(east, "expired", 40)
+    delete_records(east, "rescued", 8)
+    west.link("failover", "--yes")
+    write(west, "expired", *(f"west-{it}" for it in range(50)))
+    expected = [values(west, name) for name in names]
+    assert list(map(len, expected)) == [60, 10]
+
+    east.link("start", "--from", west.kafka, "--no-tree", "--failback", "--yes")
+    east.link(*PROMOTE, "--no-write-back")
+    east.link("finalize", "--yes")
+    assert [values(east, name) for name in names] == expected
+    west.link("start", "--from", east.kafka, "--no-tree", "--failback", "--yes")
+    west.link("verify", "--full")
+    assert [values(west, name) for name in names] == expected
+
+
+def test_a_fail_back_delays_and_sets_aside_what_only_the_old_cluster_has(cluster):
+    east, west = linked(cluster, "trimmed", "overtaken")
+    west.link("failover", "--yes")
+    write(west, "overtaken", *range(5))
+    delete_records(west, "trimmed", 4)
+    delete_records(west, "overtaken", 12)
+    fail_back = ("link", "start", "--from", west.kafka, "--no-tree", "--failback", "--yes")
+    assert "trimmed-0: offsets 0 to 3 exist only in this cluster" in east.cli.fails(1, *fail_back)
+    east.cli(*fail_back, "--accept-data-loss")
+    east.link("verify")
+    assert values(east, "overtaken") == ["2", "3", "4"]
+    assert set_aside(east, "overtaken").count(b"both-") == 10
+    eventually(lambda: set_aside(east, "trimmed").count(b"both-"), 4)
+    assert len(values(east, "trimmed")) == 10
+
+
+@pytest.mark.parametrize("kind", ["zoolog", pytest.param("kafka-4.3.1", marks=pytest.mark.long)])
+def test_a_deletion_waits_for_the_write_back_and_reaches_the_source_at_the_demotion(cluster, kind):
+    source, target = cluster(kind), cluster()
+    topics.create(source.kafka, "orders")
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link(*PROMOTE)
+    source.freeze(1)
+    write(target, "orders", *range(10))
+    admin = AdminClient({"bootstrap.servers": target.kafka})
+    (deletion,) = admin.delete_records([TopicPartition("orders", 0, 8)], request_timeout=SECONDS, operation_timeout=60).values()
+    assert not wait([deletion], 1).done
+    source.thaw(1)
+    assert deletion.result(SECONDS).low_watermark == 8
+    assert len(values(source, "orders")) == 10
+    target.link("demote", "--yes")
+    assert values(source, "orders") == values(target, "orders") == ["8", "9"]
