@@ -31,19 +31,6 @@ pub enum MetadataKind {
     GroupConfig,
 }
 
-impl MetadataKind {
-    /// The name in JSON and messages.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            MetadataKind::TopicConfig => "topic-config",
-            MetadataKind::ReplicationFactor => "replication-factor",
-            MetadataKind::Acl => "acl",
-            MetadataKind::Quota => "quota",
-            MetadataKind::GroupConfig => "group-config",
-        }
-    }
-}
-
 /// One difference between the clusters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataDifference {
