@@ -2,21 +2,35 @@
 //!
 //! Invariant: it runs before writes pause. The cut repeats only the comparison of offsets and topic IDs.
 use super::run::Run;
-use super::{Driver, DriverError, Result};
+use super::{Driver, DriverError, Result, SOURCE_TIMEOUT};
 use crate::verify::{self, Step};
 use client::kafka::Kafka;
 use controller::link::LinkView;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How long a finalization waits for a source that may be shut down.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+
+/// Repeats a comparison that has failed, because a leader election in either cluster must not fail the command.
+async fn with_retries<T, E, F: Future<Output = Result<T, E>>>(attempt: impl Fn() -> F) -> Result<T, E> {
+    let deadline = Instant::now() + SOURCE_TIMEOUT;
+    loop {
+        match attempt().await {
+            Err(_) if Instant::now() < deadline => {}
+            outcome => return outcome,
+        }
+        tokio::time::sleep(RETRY_BACKOFF).await;
+    }
+}
 
 impl Driver {
     pub(super) async fn verify(&self, source: &Kafka, run: &mut Run, step: Step) -> Result<()> {
         let link = self.current(&run.link)?;
         if matches!(step, Step::Promote | Step::Demote) && !run.options.accept_data_loss {
             // First, so that the cut finds every difference that the comparison has not seen.
-            run.later_starts = self.later_starts(source, &link).await?;
+            run.later_starts = with_retries(|| self.later_starts(source, &link)).await?;
         }
         let accepted = self.refuse_losses(source, &link, step, run.options.accept_data_loss).await?;
         run.warnings.extend(accepted);
@@ -36,7 +50,8 @@ impl Driver {
                 let probe = tokio::time::timeout(PROBE_TIMEOUT, source.cluster_with(&[])).await;
                 probe.map_err(|_| "the source does not respond")?.map_err(|error| error.to_string())?;
             }
-            Box::pin(verify::losses(&self.context, source, link, step)).await
+            let compare = || Box::pin(verify::losses(&self.context, source, link, step));
+            if is_accepted { compare().await } else { with_retries(compare).await }
         };
         let warnings = match compared.await {
             Ok(losses) if losses.is_empty() || is_accepted => {
