@@ -10,14 +10,14 @@ use std::cell::Cell;
 use testkit::kafka::{Node, batch, produce_request};
 use testkit::{call, until};
 
-const SMALL: &[(&str, &str)] = &[
+pub(crate) const SMALL: &[(&str, &str)] = &[
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
     ("group.initial.rebalance.delay.ms", "0"),
 ];
 
 /// Sends a link request as a super user, and returns the JSON of the response or the error message.
-async fn alter(node: &Node, request: LinkRequest) -> Result<String, String> {
+pub(crate) async fn alter(node: &Node, request: LinkRequest) -> Result<String, String> {
     let request = AlterPartitionReassignmentsRequest {
         link_request_json: layout::encode(&request),
         ..Default::default()
@@ -33,15 +33,15 @@ async fn alter(node: &Node, request: LinkRequest) -> Result<String, String> {
     }
 }
 
-fn options(source: &Node) -> StartOptions {
+pub(crate) fn options(source: &Node) -> StartOptions {
     StartOptions { source: source.address.to_string(), no_tree: true, ..Default::default() }
 }
 
-async fn errors(node: &Node, api: ApiKey, version: i16) -> Vec<ErrorCode> {
+pub(crate) async fn errors(node: &Node, api: ApiKey, version: i16) -> Vec<ErrorCode> {
     TestUser::new(node, "admin").errors(version, requests::of(api, version, node)).await
 }
 
-fn end_offset(node: &Node, topic: &str) -> i64 {
+pub(crate) fn end_offset(node: &Node, topic: &str) -> i64 {
     node.broker.partition_for_test(topic, 0).high_watermark()
 }
 

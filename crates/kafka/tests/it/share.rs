@@ -1,14 +1,17 @@
 //! Share groups over sockets: record delivery, sessions, delayed fetches, restarts, leader changes and administration.
 use crate::cluster::Cluster;
+use crate::forwarding::{SMALL, alter, end_offset, options};
+use crate::linked_offsets::fail_over;
 use crate::power_loss::lose_power;
 use crate::stalling_disk::{Stall, Stalls};
 use controller::admin::{ConfigChanges, ConfigResource};
+use controller::link::{LinkRequest, OffsetReason};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_wire::messages::*;
 use kafka_wire::{ErrorCode, Str, Uuid};
 use std::time::Duration;
 use testkit::kafka::{Client, Node, batch, call};
-use testkit::{TIMEOUT, wait_until};
+use testkit::{TIMEOUT, until, wait_until};
 
 const SETTINGS: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.num.partitions", "3"),
@@ -485,4 +488,34 @@ async fn the_batch_size_splits_acquired_ranges_between_stored_batches() {
         assert_eq!(acquired(&call!(member.client, ShareFetch 2, request)), ranges);
         node.stop().await;
     }
+}
+
+/// Fails over after the group has finished this many of the ten records, and returns what it then receives.
+async fn waiting_after_failover(finished: Option<i64>) -> (Acquired, Vec<OffsetReason>) {
+    let ((source, topic_id), target) =
+        (prepared_node(SMALL).await, Node::with(&[SETTINGS, SMALL].concat()).await);
+    if let Some(count) = finished {
+        let mut session = Session::new(&source, "a", topic_id).await;
+        session.take(count as i32).await;
+        assert_eq!(session.acknowledge(&[(0, count - 1, &[ACCEPT])]).await, ErrorCode::NONE);
+    }
+    // A group without a start offset would now skip all records.
+    configure(&source, &[]).await;
+    alter(&target, LinkRequest::Start(options(&source))).await.unwrap();
+    let expected = Ok(vec![finished.map_or((-1, -1), |count| (count, 10 - count))]);
+    until(|| async { end_offset(&target, "t") == 10 && offsets(&target).await == expected }).await;
+    assert_eq!(beat(&target, 0).await.error_code, ErrorCode::UNSUPPORTED_VERSION);
+    source.stop().await;
+    let report = fail_over(&target).await;
+    join(&target).await;
+    let received = Session::new(&target, "a", topic_id).await.take(100).await;
+    target.stop().await;
+    (received, report.group_offsets.iter().map(|it| it.reason).collect())
+}
+
+#[tokio::test]
+async fn a_failover_delivers_the_records_that_were_waiting() {
+    let (polled, unknown) = tokio::join!(waiting_after_failover(Some(4)), waiting_after_failover(None));
+    assert_eq!(polled, (vec![(4, 9, 1)], vec![]));
+    assert_eq!(unknown, (vec![(0, 9, 1)], vec![OffsetReason::ShareGroup]));
 }
