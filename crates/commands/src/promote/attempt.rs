@@ -25,6 +25,8 @@ const SESSION_MARGIN: Duration = Duration::from_secs(2);
 /// How long the command waits for enough announcements of `zoolog fence`, and how long for those of all voters.
 const ENOUGH_ANNOUNCEMENTS_TIMEOUT: Duration = Duration::from_secs(10);
 const ALL_ANNOUNCEMENTS_TIMEOUT: Duration = Duration::from_secs(3);
+/// Replaces the announcements once the promotion znode has been created.
+const USED: &str = "used\n";
 /// ZooKeeper's permission bits.
 const CREATE: i32 = 4;
 const READ_WRITE: i32 = 3;
@@ -109,6 +111,7 @@ impl<'a> Session<'a> {
         reports: &[RelayReport],
         force: bool,
     ) -> Result<(i64, Instant), Failure> {
+        self.delete_leftovers().await.map_err(cannot_start)?;
         let key = self.write_key(reports).await.map_err(cannot_start)?;
         if !force {
             self.until_announced(reports, &key).await?;
@@ -117,7 +120,18 @@ impl<'a> Session<'a> {
         let id = create_znode(&mut self.session, self.servers.access.login.is_some())
             .await
             .map_err(cannot_start)?;
+        self.session.set(ANNOUNCEMENTS_ZNODE, USED.into(), None).await.map_err(cannot_start)?;
         Ok((id, started))
+    }
+
+    /// Deletes the other znodes of an attempt whose promotion znode an operator has deleted, instead of waiting for its session to expire.
+    async fn delete_leftovers(&mut self) -> Result<(), Error> {
+        let Ok((Some(data), _)) = self.session.get(ANNOUNCEMENTS_ZNODE).await else { return Ok(()) };
+        if data.starts_with(USED.as_bytes()) && self.session.get(ZNODE).await.is_err_and(|it| it.is_missing())
+        {
+            self.session.delete(&[KEY_ZNODE.to_owned(), ANNOUNCEMENTS_ZNODE.to_owned()], None).await?;
+        }
+        Ok(())
     }
 
     /// `zoolog fence` has no credentials, so any client can write announcements. No client can read the key that signs them.

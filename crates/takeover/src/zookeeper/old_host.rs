@@ -5,6 +5,7 @@
 use super::data_dir::{Directory, unreadable};
 use super::fence::ServerFiles;
 use super::new_host::require_writable;
+use super::ownership::copy_ownership;
 use super::rolling::Stage;
 use super::txn::{Change, Txn};
 use super::txn_log::TxnLog;
@@ -92,14 +93,15 @@ impl Directories {
         self.old_files(disk).map(drop)
     }
 
-    /// Checks that this process could write the fence.
+    /// Checks that this process could write the fence. If root has created the lock file, it gives that file to the server's user.
     ///
     /// # Errors
     /// It lacks the permission, or the disk is full.
     pub fn require_writable_old_host(&self, disk: &dyn Disk) -> Result<()> {
         let server = ServerFiles::of(disk, self);
         let advice = "Run this command as the user that owns the directories, and check their free space.";
-        server.existing().chain([&self.znodes]).try_for_each(|dir| require_writable(disk, dir, advice))
+        server.existing().chain([&self.znodes]).try_for_each(|dir| require_writable(disk, dir, advice))?;
+        copy_ownership(&self.znodes.join(".lock"), &server.logs)
     }
 
     /// Checks that the process in the server's PID file has exited, which it does after it has closed its ports.
@@ -180,7 +182,14 @@ impl Directories {
     pub fn fence_old_host(&self, disk: &dyn Disk) -> Result<()> {
         self.old_files(disk)?;
         self.set_stage(disk, &Stage::Retired)?;
-        self.fence(disk)
+        self.fence(disk)?;
+        // The server has stopped, so the promotion must continue. A fence that it cannot read stops it too.
+        for dir in ServerFiles::of(disk, self).existing() {
+            if let Err(error) = copy_ownership(dir, dir) {
+                tracing::warn!(%error, "the fence does not have the owner of the server's files");
+            }
+        }
+        Ok(())
     }
 
     /// Undoes [`Directories::fence_old_host`]. The caller has checked that the new nodes were not promoted.

@@ -20,7 +20,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use takeover::zookeeper::{CURRENT_EPOCH, DIR, Parsed, check_convertible, damaged};
+use takeover::zookeeper::{CURRENT_EPOCH, DIR, Parsed, check_convertible, copy_ownership, damaged};
 use takeover::{Directories, Report, Result, absolute, counted, failed, files, refused, write_snapshot};
 
 /// The file in `dataDir` from which the next run resumes.
@@ -107,6 +107,7 @@ impl Observer<'_> {
         self.verify(&followed, &saved)?;
         let taken = self.write(&followed, &dir.join(DIR))?;
         disk.remove_file(&saved).map_err(failed("removing", &saved))?;
+        copy_ownership(&dir.join(DIR), dir)?;
         let left = match is_following || admission.finds_serving_server() {
             true => "future writes: the source servers are still running".to_owned(),
             false => format!(
