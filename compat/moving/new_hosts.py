@@ -1,20 +1,25 @@
 """Nodes that start while Apache ZooKeeper still runs: beside a server with `--prepare`, or on new hosts with `--follow`."""
 
+import socket
 import subprocess
 from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from kazoo.client import KazooClient
 
 from harness.node import Node
 from harness.paths import server_binary
 from harness.waiting import wait_until
 from moving.rolling import WAIT_SECONDS, Ensemble, srvr
-from moving.servers import node_on, zoolog
+from moving.servers import START_SECONDS, node_on, zoolog
 
 
-def launch(ensemble: Ensemble, number: int, *flags: str) -> Node:
+def launch(ensemble: Ensemble, number: int, *flags: str, binary: Path | None = None) -> Node:
     """Starts a node with more options for `serve`, without waiting."""
     place = ensemble.places[number]
     place.node = node_on(place.folder, place.file, settings=ensemble.overrides)
     place.node.files += flags
+    place.node.binary = binary
     return place.node.launch()
 
 
@@ -40,12 +45,13 @@ class NewHosts(Ensemble):
         self.old = old
         self.fences: list[subprocess.Popen[bytes]] = []
 
-    def fence(self, *numbers: int) -> "NewHosts":
+    def fence(self, *numbers: int, binary: Path | None = None, flags: Sequence[str] = ()) -> "NewHosts":
         """Starts `zoolog fence` for these old servers, or all of them, and waits until each waits or has fenced."""
         overrides = [f"--override={key}={value}" for key, value in self.old.overrides.items() if value is not None]
         for number in numbers or self.old.places:
             place = self.old.places[number]
-            log, line = place.folder / "fence.txt", [str(server_binary()), "fence", str(place.file), *overrides]
+            log = place.folder / "fence.txt"
+            line = [str(binary or server_binary()), "fence", str(place.file), *overrides, *flags]
             with open(log, "wb") as output:
                 self.fences.append(subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=output, stderr=output))
             wait_until(lambda it=log: "next_step" in it.read_text() or self.fences[-1].poll(), WAIT_SECONDS, "zoolog fence")
@@ -67,28 +73,47 @@ class NewHosts(Ensemble):
         self.kill_fences()
         super().close()
 
-    def follow(self, *numbers: int, flags: Sequence[str] = ()) -> "NewHosts":
-        """Starts these nodes, or all of them, without waiting."""
+    def quorum_ports(self) -> list[str]:
+        """The addresses for `--follow`."""
         entries = [str(place.settings[f"server.{number}"]) for number, place in self.old.places.items()]
-        quorum_ports = ",".join(":".join(entry.split(":")[:2]) for entry in entries)
+        return [":".join(entry.split(":")[:2]) for entry in entries]
+
+    def follow(self, *numbers: int, flags: Sequence[str] = (), binary: Path | None = None) -> "NewHosts":
+        """Starts these nodes, or all of them, without waiting."""
         for number in numbers or self.places:
-            launch(self, number, "--follow", quorum_ports, "--relay-to", self.old.hosts, *flags)
+            launch(self, number, "--follow", ",".join(self.quorum_ports()), "--relay-to", self.old.hosts, *flags, binary=binary)
         return self
 
-    def wait_state(self, state: str, *numbers: int) -> None:
-        """Waits until these nodes, or all of them, report a relay state."""
+    def move(self, client: KazooClient) -> None:
+        """Changes a client's connect string. Kazoo tries the rest of its old list first, so it is disconnected repeatedly."""
+        client.set_hosts(",".join([self.hosts] * 4))
+        while True:
+            wait_until(lambda: client.connected, WAIT_SECONDS, "a connection")
+            connection = client._connection._socket
+            if connection.getpeername()[1] in {place.port for place in self.places.values()}:
+                return
+            connection.shutdown(socket.SHUT_RDWR)
+            wait_until(lambda it=connection: client._connection._socket is not it, WAIT_SECONDS, "a new connection")
+
+    def wait_report(self, text: str, *numbers: int) -> None:
+        """Waits until the response to `srvr` of these nodes, or of all of them, contains a text."""
         for number in numbers or self.places:
             place = self.places[number]
             try:
-                wait_until(lambda port=place.port: f" state={state} " in srvr(port), WAIT_SECONDS, state, every=0.1)
+                wait_until(lambda port=place.port: text in srvr(port), WAIT_SECONDS, text, every=0.1)
             except AssertionError as error:
                 raise AssertionError(f"{error}\n{place.node.said() if place.node else ''}") from None
+
+    def wait_state(self, state: str, *numbers: int) -> None:
+        """Waits until these nodes, or all of them, report a relay state."""
+        self.wait_report(f" state={state} ", *numbers)
 
     def stop_command(self, *numbers: int) -> str:
         """A shell command that kills these old servers, or all of them."""
         processes = [self.old.places[number].process for number in numbers or self.old.places]
         return " ".join(["kill", "-9", *(str(process.pid) for process in processes if process)])
 
-    def promote(self, *options: object) -> subprocess.CompletedProcess[str]:
+    def promote(self, *options: object, binary: Path | None = None) -> subprocess.CompletedProcess[str]:
         """Runs `zoolog migration promote`."""
-        return zoolog("migration", "promote", "--zk", self.hosts, *options)
+        line = [str(binary or server_binary()), "migration", "promote", "--zk", self.hosts, *map(str, options)]
+        return subprocess.run(line, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS, check=False)

@@ -3,7 +3,9 @@
 import contextlib
 import signal
 import socket
+import socketserver
 import subprocess
+import threading
 
 import pytest
 from kazoo.client import KazooClient
@@ -15,8 +17,9 @@ from harness.command import Zoolog
 from harness.paths import server_binary
 from harness.waiting import wait_until
 from moving.clients import Creator
-from moving.new_hosts import NewHosts, log_of
+from moving.new_hosts import NewHosts, launch, log_of
 from moving.rolling import FENCE, WAIT_SECONDS, Ensemble, Workload, connect, secure_quorum, srvr
+from moving.servers import zoolog
 from security.authority import PASSWORD, Authority
 
 pytestmark = pytest.mark.timeout(900)
@@ -41,18 +44,6 @@ def start_promotion(new, *options):
     return command
 
 
-def move(client, new):
-    """Changes the connect string. Kazoo tries the rest of its old list first, so it is disconnected repeatedly."""
-    client.set_hosts(",".join([new.hosts] * 4))
-    while True:
-        wait_until(lambda: client.connected, WAIT_SECONDS, "a connection")
-        connection = client._connection._socket
-        if connection.getpeername()[1] in {place.port for place in new.places.values()}:
-            return
-        connection.shutdown(socket.SHUT_RDWR)
-        wait_until(lambda it=connection: client._connection._socket is not it, WAIT_SECONDS, "a new connection")
-
-
 def test_clients_move_one_at_a_time_and_one_command_promotes(owned, kazoo):
     old = owned(Ensemble(1, settings={"standaloneEnabled": "false"}).start())
     client = kazoo(old.hosts)
@@ -64,7 +55,12 @@ def test_clients_move_one_at_a_time_and_one_command_promotes(owned, kazoo):
     refused = new.promote("--stop-command", new.stop_command())
     assert refused.returncode == 1 and "1 direct connection" in refused.stderr and old.hosts in refused.stderr
 
-    move(client, new)
+    new.move(client)
+    creator.progress(20)
+    for number in new.places:
+        new.stop(number, "kill")
+        launch(new, number)
+    new.wait_state("relaying")
     creator.progress(20)
     # The job holds the command's stderr, so this call returns only when the job has ended.
     failed = new.promote("--stop-command", f"(sleep 30; {new.stop_command()}) & false", *LONG_PAUSE)
@@ -90,7 +86,7 @@ def test_a_direct_write_that_no_node_has_received_is_not_lost(owned, kazoo):
     old = owned(Ensemble(1, settings={"standaloneEnabled": "false"}).start())
     new = owned(NewHosts(old)).follow()
     new.wait_state("relaying")
-    with start_promotion(new, "--max-pause", 100) as command:
+    with start_promotion(new, "--force", "--max-pause", 100) as command:
         command.kill()
     # The nodes miss a whole term of the old leader.
     for place in new.places.values():
@@ -124,7 +120,7 @@ def test_an_ensemble_with_quorum_tls_and_sasl_moves_once_a_majority_is_fenced(ow
     new.follow().fence(1).wait_state("relaying")
     client = kazoo(new.hosts)
     client.create("/alive", bytes(200_000), ephemeral=True)
-    failed = new.promote("--stop-command", new.stop_command(), "--max-pause", 8)
+    failed = new.promote("--stop-command", new.stop_command(), "--force", "--max-pause", 8)
     assert failed.returncode == 1 and "run `zoolog fence` on each stopped old server" in failed.stderr
     new.wait_state("ready")
     new.kill_fences()
@@ -311,3 +307,132 @@ def test_tls_clients_are_relayed_and_keep_their_sessions(owned, tmp_path):
     finally:
         client.stop()
         client.close()
+
+
+class FalseFence(socketserver.ThreadingTCPServer):
+    """Claims on a quorum port that its server is fenced."""
+
+    allow_reuse_address = daemon_threads = True
+
+    def __init__(self, address, number):
+        host, port = address.split(":")
+        super().__init__((host, int(port)), None)
+        self.number, self.count = number, 0
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def finish_request(self, request, client_address):
+        request.sendall(f"Fenced: server={self.number} zxid=0x0\n".encode())
+        with contextlib.suppress(OSError):
+            request.recv(100)
+        self.count += 1
+
+    def close(self):
+        self.shutdown()
+        self.server_close()
+
+
+@long
+def test_a_false_fence_report_converts_no_node(owned, kazoo):
+    old = owned(Ensemble(3).start())
+    new = owned(NewHosts(old, 1)).follow()
+    new.wait_state("relaying")
+    leader, client = old.leader(), kazoo(old.hosts)
+    fences = [owned(FalseFence(new.quorum_ports()[number - 1], number)) for number in old.places if number != leader]
+    client.create("/zoolog-promotion", b"ready", ephemeral=True)
+    wait_until(lambda: min(it.count for it in fences) > 10 or "Relay:" not in srvr(new.places[1].port), WAIT_SECONDS, "probes")
+    assert " state=ready " in srvr(new.places[1].port)
+    for number in old.places:
+        old.stop(number, "kill")
+    new.wait_report("too few fence reports prove")
+    assert not (new.places[1].data / "__znodes-0").exists()
+
+
+@long
+def test_promote_stops_nothing_unless_it_can_finish(owned, kazoo):
+    old = owned(Ensemble(1, settings={"standaloneEnabled": "false"}).start())
+    new = owned(NewHosts(old, 2))
+    kafka_port, entry = ports.block(1), new.places[2].settings["server.1"]
+
+    def assert_refused(text):
+        new.wait_state("relaying")
+        refused = new.promote("--stop-command", new.stop_command(), *LONG_PAUSE)
+        assert refused.returncode == 1 and text in refused.stderr, refused.stderr
+        assert old.places[1].process.poll() is None
+
+    new.places[1].configure({"listeners": f"PLAINTEXT://127.0.0.1:{kafka_port}"})
+    new.places[2].configure({"server.1": f"127.0.0.1:{ports.block(1)}:{ports.block(1)}"})
+    new.follow()
+    assert_refused("node 2 cannot reach the quorum port")
+    new.places[2].configure({"server.1": entry})
+    new.stop(2)
+    new.follow(2)
+    client = kazoo(new.places[1].address)
+    new.fence().kill_fences()
+    states = []
+    client.add_listener(states.append)
+    assert_refused("`zoolog fence` has not responded on any old host")
+    assert not states, "no client was disconnected"
+    new.fence()
+    with socket.create_server(("127.0.0.1", kafka_port)):
+        assert_refused(str(kafka_port))
+    (new.places[2].data / ".zoolog_write_test").mkdir()
+    assert_refused("it is not writable")
+    (new.places[2].data / ".zoolog_write_test").rmdir()
+    new.wait_state("relaying")
+    promoted = new.promote("--stop-command", new.stop_command(), *LONG_PAUSE)
+    assert promoted.returncode == 0, promoted.stderr
+    wait_until(lambda: client.connected, WAIT_SECONDS, "a connection")
+    client.sync("/")
+    assert not [name for name in client.get_children("/") if name.startswith("zoolog-promotion")]
+
+
+@long
+def test_only_the_listed_nodes_are_promoted(owned):
+    old, new = following(owned, old_count=1, new_count=1)
+    other = owned(NewHosts(old, 1)).follow()
+    other.wait_state("relaying")
+    assert new.promote("--stop-command", new.stop_command(), *LONG_PAUSE).returncode == 0
+    other.wait_report("the promotion does not list this node")
+    assert not (other.places[1].data / "__znodes-0").exists()
+
+
+@long
+def test_a_relay_to_another_ensemble_is_not_safe(owned, kazoo):
+    old, other = (owned(Ensemble(1, settings={"standaloneEnabled": "false"}).start()) for _ in range(2))
+    kazoo(old.hosts).create("/app")
+    new = owned(NewHosts(old, 1))
+    launch(new, 1, "--follow", new.quorum_ports()[0], "--relay-to", other.hosts)
+    new.wait_report("have not reported the zxid of the copy")
+    refused = new.promote()
+    assert refused.returncode == 1 and "have not reported the zxid of the copy" in refused.stderr
+
+
+def test_an_ensemble_that_never_followed_is_not_taken_for_a_promoted_one(owned):
+    new = owned(NewHosts(owned(Ensemble(1)), 1))
+    launch(new, 1)
+    new.wait_serving(1)
+    refused = new.promote()
+    assert refused.returncode == 1 and "it does not follow an ensemble" in refused.stderr
+    new.stop(1)
+    refused = zoolog("serve", new.places[1].file, "--override=listeners=", "--follow", new.quorum_ports()[0])
+    assert refused.returncode == 1 and "started without --follow" in refused.stderr
+
+
+@long
+def test_a_fence_announces_itself_to_a_server_that_requires_sasl(owned, tmp_path):
+    jaas, properties = tmp_path / "jaas.conf", tmp_path / "client.properties"
+    module = "org.apache.zookeeper.server.auth.DigestLoginModule required"
+    jaas.write_text(f'Server {{ {module} user_zk="secret"; }};\nClient {{ {module} username="zk" password="secret"; }};\n')
+    properties.write_text(f"java.security.auth.login.config={jaas}\n")
+    sasl = {"authProvider.1": "org.apache.zookeeper.server.auth.SASLAuthenticationProvider"}
+    old = owned(Ensemble(1, settings=sasl | {"standaloneEnabled": "false", "sessionRequireClientSASLAuth": "true"}))
+    old.java_options = [f"-Djava.security.auth.login.config={jaas}", "-Dzookeeper.fips-mode=false"]
+    old.overrides["java.security.auth.login.config"] = jaas
+    new = owned(NewHosts(old.start(), 1)).follow().fence()
+    new.wait_state("relaying")
+    options = ("--command-config", properties, "--stop-command", new.stop_command(), *LONG_PAUSE)
+    assert "has not responded" in new.promote(*options).stderr
+    assert "pass --command-config" in (old.places[1].folder / "fence.txt").read_text()
+    new.kill_fences()
+    promoted = new.fence(flags=["--command-config", str(properties)]).promote(*options)
+    assert promoted.returncode == 0, promoted.stderr

@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 # Without a seed: each procedure on each release, and the slips that once lost data.
 FIXED = [
-    *(f"{version}/{procedure}/none" for version in RELEASES for procedure in ("rolling", "prepare", "offline")),
+    *(f"{version}/{procedure}/none" for version in RELEASES for procedure in ("rolling", "prepare", "offline", "new-hosts", "import")),
     "3.4.14/rolling/young",
     "3.4.6/rolling/old-service-restarts",
     "3.9.5/rolling/no-log-volume",
@@ -22,6 +22,12 @@ FIXED = [
     "3.8.4/rolling/as-root",
     "3.5.10/rolling/apache-without-volumes",
     "3.9.5/rolling/second-attempt",
+    "3.4.6/new-hosts/election",
+    "3.5.10/new-hosts/no-fence",
+    "3.6.4/new-hosts/no-follow-flag",
+    "3.8.4/new-hosts/no-log-volume",
+    "3.4.14/import/other-ensemble",
+    "3.9.5/import/not-finished",
 ]
 SEED = int(os.environ.get("SLIP_SEED", "0"))
 

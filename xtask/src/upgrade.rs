@@ -27,6 +27,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
         "released/test_upgrade.py",
         "released/test_level3.py",
         "released/test_level4.py",
+        "released/test_new_hosts.py",
         "clickhouse/test_upgrade.py",
         "tiered/test_cluster.py::test_tiering_is_refused_until_the_upgrade_ends",
         "tiered/test_released.py",
