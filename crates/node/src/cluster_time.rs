@@ -4,11 +4,14 @@
 //! wall clock while that is close to the cluster time, and ignores a jump of it at once.
 //!
 //! Invariants: data expires only by a time that a majority of the clocks has reached. While the reachable clocks disagree and
-//! no majority decides, timestamps use the latest possible cluster time and expiry uses the earliest, so nothing expires early.
+//! no majority decides, expiry uses the earliest possible cluster time, and timestamps use this node's own clock. Only if that clock
+//! is behind a cluster time that the node has recorded earlier do they use the latest, so that new data does not look old.
+use crate::data_dirs::ZNODES_DIR;
 use crate::node_query::{self, Reply};
-use base::{Clock, World};
+use base::{Clock, OpenMode, World};
 use ensemble::Ensemble;
 use net::Peers;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
@@ -24,6 +27,11 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const FIRST_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a start waits for the cluster time once the node has a quorum.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
+/// Holds a time that a majority of the clocks had reached. It is not fsynced, because an older or missing one only proves less.
+const RECORD_FILE: &str = ".zoolog_cluster_time";
+const RECORD_BYTES_MAX: u64 = 32;
+/// How far the cluster time moves before it is recorded again.
+const RECORD_INTERVAL_MS: u64 = 600_000;
 /// The kind of the problem.
 const PROBLEM: &str = "clock_skew";
 
@@ -44,6 +52,10 @@ pub(crate) struct ClusterClock {
     system: Arc<dyn Clock>,
     earliest: AtomicI64,
     latest: AtomicI64,
+    /// The offset for timestamps, between the earliest and the latest.
+    current: AtomicI64,
+    /// The content of [`RECORD_FILE`], or 0.
+    recorded_ms: AtomicI64,
     has_estimate: watch::Sender<bool>,
     is_awaited: Notify,
 }
@@ -55,6 +67,8 @@ impl ClusterClock {
             system: world.clock.clone(),
             earliest: AtomicI64::new(if has_peers { UNKNOWN } else { SYSTEM }),
             latest: AtomicI64::new(SYSTEM),
+            current: AtomicI64::new(SYSTEM),
+            recorded_ms: AtomicI64::new(0),
             has_estimate: watch::Sender::new(!has_peers),
             is_awaited: Notify::new(),
         });
@@ -78,9 +92,13 @@ impl ClusterClock {
 
     /// Keeps the cluster time up to date until the future is dropped.
     pub(crate) async fn synchronize(self: Arc<Self>, ensemble: Ensemble, peers: Peers) {
+        let (world, file) = (ensemble.world(), ensemble.config().dir.join(ZNODES_DIR).join(RECORD_FILE));
+        let recorded = world.disk.read_file(&file, RECORD_BYTES_MAX).unwrap_or_default();
+        self.recorded_ms.store(String::from_utf8_lossy(&recorded).trim().parse().unwrap_or(0), Relaxed);
         loop {
             self.read_clocks(&ensemble, &peers).await;
-            self.report_skew(ensemble.world());
+            self.report_skew(world);
+            self.record(world, &file).await;
             let pause = if *self.has_estimate.borrow() { INTERVAL } else { FIRST_INTERVAL };
             let _awaited = tokio::time::timeout(pause, self.is_awaited.notified()).await;
         }
@@ -122,7 +140,25 @@ impl ClusterClock {
         outcome.into_iter().for_each(|estimate| self.set(estimate));
     }
 
+    /// Records the cluster time if a majority has determined it and the record is outdated.
+    async fn record(&self, world: &World, file: &Path) {
+        let is_due = |time_ms: &i64| time_ms.abs_diff(self.recorded_ms.load(Relaxed)) >= RECORD_INTERVAL_MS;
+        let Some(time_ms) = self.readings().1.filter(is_due) else { return };
+        self.recorded_ms.store(time_ms, Relaxed);
+        let (disk, file) = (world.disk.clone(), file.to_owned());
+        let text = format!("{time_ms:020}\n");
+        let write = move || disk.open(&file, OpenMode::ReadWrite)?.write_all_at(text.as_bytes(), 0);
+        if let Ok(Err(error)) | Err(error) = world.workers.blocking(write).await {
+            tracing::debug!(%error, "cannot record the cluster time");
+        }
+    }
+
     fn set(&self, estimate: Estimate) {
+        let system_ms = self.system.wall_ms();
+        let is_behind = system_ms.saturating_add_unsigned(TOLERANCE_MS) < self.recorded_ms.load(Relaxed);
+        let own = if is_behind { estimate.latest } else { system_ms - self.elapsed_ms() };
+        debug_assert!(estimate.earliest <= estimate.latest, "{estimate:?}");
+        self.current.store(own.max(estimate.earliest).min(estimate.latest), Relaxed);
         self.latest.store(estimate.latest, Relaxed);
         self.earliest.store(estimate.earliest, Relaxed);
         self.has_estimate.send_replace(true);
@@ -151,7 +187,8 @@ impl ClusterClock {
         if !*self.has_estimate.borrow() {
             return;
         }
-        let (ahead_ms, spread_ms) = (-self.correction_ms(), self.expiry_ms().abs_diff(self.wall_ms()));
+        let spread_ms = self.expiry_ms().abs_diff(self.time_at(self.latest.load(Relaxed)));
+        let ahead_ms = -self.correction_ms();
         let message = if spread_ms > SKEW_REPORTED_MS {
             format!(
                 "the clocks of the running nodes differ by {} s, and no majority of the voters agrees; data expires by the \
@@ -178,7 +215,7 @@ impl ClusterClock {
 
 impl Clock for ClusterClock {
     fn wall_ms(&self) -> i64 {
-        self.time_at(self.latest.load(Relaxed))
+        self.time_at(self.current.load(Relaxed))
     }
 
     fn expiry_ms(&self) -> i64 {
@@ -259,6 +296,25 @@ mod tests {
         fn monotonic_us(&self) -> u64 {
             0
         }
+    }
+
+    #[test]
+    fn in_a_tie_a_node_uses_its_own_clock_unless_that_has_gone_back() {
+        let times = |own: i64, other: i64, recorded_ms: i64| {
+            let mut world = World { clock: Arc::new(Machine(AtomicI64::new(own))), ..World::system() };
+            let clock = ClusterClock::install(&mut world, true);
+            clock.recorded_ms.store(recorded_ms, Relaxed);
+            clock.set(estimate(&mut [own, other], 3, None).unwrap());
+            clock.report_skew(&world);
+            assert!(world.problems.list()[0].message.contains("no majority"));
+            (world.clock.wall_ms(), world.clock.expiry_ms())
+        };
+        for recorded_ms in [0, NOW - 60_000] {
+            assert_eq!(times(NOW, NOW + YEAR, recorded_ms), (NOW, NOW));
+            assert_eq!(times(NOW, NOW - YEAR, recorded_ms), (NOW, NOW - YEAR));
+            assert_eq!(times(NOW + YEAR, NOW, recorded_ms), (NOW + YEAR, NOW));
+        }
+        assert_eq!(times(NOW - YEAR, NOW, NOW - 60_000), (NOW, NOW - YEAR));
     }
 
     #[test]
