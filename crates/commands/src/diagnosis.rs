@@ -44,6 +44,19 @@ pub(crate) async fn client(context: &mut Context, shows_state: bool) -> Result<K
     if shows_state { Ok(announce(context).await?.0) } else { context.kafka() }
 }
 
+/// Warns, before a command gives up on nodes, of those that are not known to have stopped.
+pub(crate) async fn warn_of_unreachable_nodes(kafka: &Kafka, is_affected: impl Fn(i32) -> bool) {
+    let survey = kafka.clone().with_timeout(crate::status::TIMEOUT).survey().await.ok().flatten();
+    for member in survey.iter().flat_map(|it| &it.members).filter(|it| is_affected(it.id)) {
+        if matches!(member.state, Some(health::NodeState::Unresponsive | health::NodeState::Disconnected)) {
+            warn(format!(
+                "node {} is cut off, but may still run and acknowledge records; stop it first, or those records are lost",
+                member.id
+            ));
+        }
+    }
+}
+
 /// Prints why uploads to tiered storage are stalled.
 pub(crate) async fn announce_stalled_uploads(kafka: &Kafka, cluster: &client::kafka::Cluster) {
     let reports =

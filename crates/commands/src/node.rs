@@ -191,6 +191,7 @@ async fn remove(kafka: &Kafka, id: i32, confirmation: Confirmation) -> Result<bo
         voters::check_removal(kafka, &cluster, voter).await?;
     }
     if is_stopped {
+        crate::diagnosis::warn_of_unreachable_nodes(kafka, |node| node == id).await;
         confirmation.to(&voters::removal(kafka, id).await?)?;
     } else if voter.is_some() {
         confirmation.to(&format!("demote node {id} to an observer"))?;

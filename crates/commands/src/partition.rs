@@ -216,6 +216,7 @@ async fn elect(
     });
     let keys: Vec<_> = found.into_keys().collect();
     if is_unclean && !keys.is_empty() {
+        diagnosis::warn_of_unreachable_nodes(kafka, |_| true).await;
         let names = listed(keys.iter().map(|(topic, index)| format!("{topic}-{index}")));
         confirmation.to(&format!(
             "elect replicas outside the ISR for {names}, and permanently lose the records that they lack"

@@ -98,9 +98,10 @@ fn blocked_elections(view: &ClusterView) -> Vec<(String, String)> {
         let remedy = if are_down {
             let removals: Vec<String> = ids.iter().map(|id| format!("`zoolog node remove {id}`")).collect();
             format!(
-                "are down and may hold acknowledged records that the running replicas lack. Starting them loses nothing. If they are \
-                 gone permanently, run {}, which removes them from the cluster and loses the records that only they have. To keep them \
-                 in the cluster and stop waiting",
+                "are down and may hold acknowledged records that the running replicas lack. Starting them loses nothing. Unless \
+                 their hosts refuse connections, they may only be cut off and still acknowledge records, so stop them before you run \
+                 either of these commands. If they are gone permanently, run {}, which removes them from the cluster and loses the \
+                 records that only they have. To keep them in the cluster and stop waiting",
                 removals.join(" and ")
             )
         } else {

@@ -147,9 +147,13 @@ fn an_unclean_election_takes_the_longest_reported_log_and_the_warning_names_it()
     let partition = without_leader(&ALL, &[], &[(0, crashed(&[(3, 5)])), (1, crashed(&[(3, 9)]))]);
     let view = restarted(&[0, 1], partition.clone());
     let [warning] = &warnings(&view)[..] else { panic!("one warning is expected") };
-    for part in
-        ["t-0", "brokers [2] are down", "`zoolog node remove 2`", "`zoolog partition elect --unclean`"]
-    {
+    for part in [
+        "t-0",
+        "brokers [2] are down",
+        "stop them before",
+        "`zoolog node remove 2`",
+        "`zoolog partition elect --unclean`",
+    ] {
         assert!(warning.contains(part), "{warning}");
     }
     let electorate = ElectionContext { view: &view, leaving: &BTreeSet::new() };
