@@ -93,11 +93,6 @@ class Site:
         """The records of the topic."""
         return [it.value().decode() for it in topics.read_all(addresses(self.cluster, self.running()), TOPIC)]
 
-    def wait_high_watermark(self, number: int, offset: int) -> None:
-        """Waits until a node has checkpointed this high watermark of the topic."""
-        checkpoint = self.cluster.nodes[number].data / "replication-offset-checkpoint"
-        wait_until(lambda: checkpoint.exists() and f"\n{TOPIC} 0 {offset}\n" in checkpoint.read_text(), what="the checkpoint")
-
     def numbers(self) -> dict[str, int]:
         """The current values of the numbers that must never be issued twice."""
         with self.session() as client:

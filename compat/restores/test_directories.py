@@ -15,9 +15,6 @@ def back_up_in_turn(site):
     backups = {}
     for number in site.cluster.ids:
         site.write(f"before-{number}")
-        if number == 3:
-            # A follower learns of a commit with its next fetch. Before that, it would take the record for an uncommitted one.
-            site.wait_high_watermark(number, len(site.records()))
         backups[number] = site.back_up(number)
     site.write("lost")
     used = site.numbers()
@@ -51,9 +48,41 @@ def test_the_new_timeline_wins_if_other_nodes_start_first(site, order):
     site.acknowledge()
 
 
+def test_one_timeline_remains_if_every_node_is_recovered(site):
+    """The newest backup wins, unless another node has stopped waiting for it and serves."""
+    used = back_up_in_turn(site)
+    for number in site.cluster.ids:
+        site.recover(number, "--restored")
+    site.start(3, 2, 1)
+    site.converge()
+    losers = {number for number, *problem in site.problems() if tuple(problem) == SET_ASIDE}
+    (winner,) = set(site.cluster.ids) - losers
+    assert site.znodes() == {*BACKED_UP[:winner + 1], "last"}
+    assert all("were recovered separately" in site.errors(number) for number in losers)
+    assert_advanced(used, site.numbers())
+    site.zoolog()("loss", "acknowledge", "--yes")
+    site.zoolog()("status", "--wait")
+
+
+@pytest.mark.long
+def test_a_timeline_that_has_served_wins_over_newer_data(site):
+    back_up_in_turn(site)
+    for number in site.cluster.ids:
+        site.recover(number, "--restored")
+    site.start(1)
+    site.write_znode("after")
+    site.start(3, 2)
+    site.converge()
+    assert site.znodes() == {"first", "before-1", "after", "last"}
+    assert {(2, *SET_ASIDE), (3, *SET_ASIDE)} <= site.problems()
+    site.acknowledge()
+
+
 @pytest.mark.parametrize("order", orders(fast=(1, 2, 3)))
 def test_a_restore_without_a_new_timeline_converges_and_reports_what_it_loses(site, order):
     back_up_in_turn(site)
+    # A follower learns of a commit with its next fetch, so a backup may not know the high watermark.
+    (site.cluster.nodes[3].data / "replication-offset-checkpoint").unlink()
     site.start_in_order(order, majority, lambda: site.write_znode("after"))
     site.converge()
     assert site.records()[-1] == "last"

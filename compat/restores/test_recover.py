@@ -71,6 +71,26 @@ def test_a_quorum_is_forced_on_a_node_that_is_behind(site, others):
     site.acknowledge()
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("last", [1, 2])
+def test_the_later_recovery_wins_if_two_timelines_have_served(site, last):
+    site.stop(1, 2, 3)
+    site.recover(1)
+    site.recover(2)
+    for number in (last, 3 - last):
+        site.start(number)
+        site.write_znode(f"on-{number}", number)
+        if number == last:
+            site.stop(number)
+    site.start(last)
+    wait_until(lambda: (1, "records_set_aside", "__znodes-0") in site.problems(2), 60, "the report", every=0.5)
+    site.start(3)
+    site.converge()
+    assert site.znodes() == {"first", "on-2", "last"}
+    assert "on-1" in set_aside_znodes(site, 1)
+    site.acknowledge()
+
+
 def set_aside_znodes(site, number):
     """Reads a log that was set aside with a standalone node."""
     (directory,) = (site.cluster.nodes[number].data / "__znodes-0").glob("*.set-aside")

@@ -27,6 +27,10 @@ impl InSyncReplicas for Controller {
 }
 
 impl ZnodeFeed for ZnodeTopic {
+    fn ensemble(&self) -> Option<&ensemble::Ensemble> {
+        Some(ZnodeTopic::ensemble(self))
+    }
+
     fn check_access(&self, identities: &Identities) -> Result<(), ensemble::AccessDenied> {
         ZnodeTopic::check_access(self, identities)
     }

@@ -176,12 +176,14 @@ pub struct FetchPartition {
 }
 
 /// What a leader reports to a follower about the origin of its records.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// An offset at which the follower has other records in the same leader epoch.
     pub conflict_offset: Option<i64>,
     /// The writers of the records in the response that are new to the follower.
     pub writers: Vec<log::WriterSpan>,
+    /// With a diverging epoch: the leader's node went back to an older state, so it may lack acknowledged records.
+    pub is_leader_reverted: bool,
 }
 
 /// The reply to fetch.

@@ -21,6 +21,8 @@ use tokio::sync::watch;
 
 /// The topic's name.
 pub const ZNODES_TOPIC: &str = ensemble::ZNODES_TOPIC;
+/// The name of its directory.
+pub(crate) const ZNODES_DIR: &str = "__znodes-0";
 
 /// The maximum number of tracked idempotent producers. Beyond it, all are forgotten.
 const PRODUCERS_MAX: usize = 10_000;
@@ -89,6 +91,10 @@ pub trait ZnodeFeed: Send + Sync + 'static {
     /// # Errors
     /// `Refused` and `NotServing`.
     fn produce<'a>(&'a self, records: ZnodeRecords, identities: &'a Identities) -> ZnodeProduced<'a>;
+    /// The ensemble that owns the log. Without one, reverts of the znodes are not detected.
+    fn ensemble(&self) -> Option<&ensemble::Ensemble> {
+        None
+    }
 }
 
 /// The topic.
@@ -123,6 +129,10 @@ impl Znodes {
             config,
             producers: Mutex::default(),
         })
+    }
+
+    pub(crate) fn ensemble(&self) -> Option<&ensemble::Ensemble> {
+        self.feed.ensemble()
     }
 
     pub(crate) fn waiters(&self) -> &Waiters {

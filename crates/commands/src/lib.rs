@@ -27,6 +27,7 @@ mod link;
 mod link_report;
 mod link_verify;
 mod lock;
+mod loss;
 mod migration;
 mod node;
 mod node_state;

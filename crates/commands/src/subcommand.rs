@@ -86,6 +86,9 @@ pub(crate) enum Known {
     Lock(WithTarget<lock::Lock>),
     /// Saves and restores all znodes of a running cluster
     Snapshot(WithTarget<snapshot::Snapshots>),
+    /// Lists and acknowledges losses of data, and restores topics that the znodes have lost
+    #[command(alias = "losses")]
+    Loss(WithTarget<crate::loss::Losses>),
     /// Takes over the bucket of tiered storage and backups
     Bucket(WithTarget<crate::bucket::Bucket>),
     /// Follows another cluster, as a standby or for a migration without downtime
@@ -159,6 +162,7 @@ impl ClientCommand {
             Known::Quota(it) => it.common(),
             Known::Lock(it) => it.common(),
             Known::Snapshot(it) => it.common(),
+            Known::Loss(it) => it.common(),
             Known::Bucket(it) => it.common(),
             Known::Link(it) => it.common(),
             Known::Migration(it) => it.common(),
@@ -232,6 +236,7 @@ impl ClientCommand {
             Known::User(it) => it.what.run(context, out).await,
             Known::Quota(it) => it.what.run(context, out).await,
             Known::Snapshot(it) => it.what.run(context, out).await,
+            Known::Loss(it) => it.what.run(context, out).await,
             Known::Bucket(it) => it.what.run(context, out).await,
             Known::Link(it) => it.what.run(context, out).await,
             Known::Migration(it) => it.what.run(context, out).await,

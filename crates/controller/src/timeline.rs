@@ -88,7 +88,8 @@ impl Controller {
 
     /// Raises the producer ID counter above the IDs in partitions. Returns the highest ID that it had not reached.
     ///
-    /// Clients and mirrors can write any ID, so only those count that a broker can have allocated.
+    /// Clients and mirrors can write any ID, so only those count that a broker can have allocated. That broker may belong to another
+    /// cluster, so such an ID is no evidence of a revert.
     ///
     /// # Errors
     /// The counter could not be read or written; try again.

@@ -71,6 +71,11 @@ pub struct ZnodeProduced {
 }
 
 impl ZnodeTopic {
+    /// The node whose log this is.
+    pub fn ensemble(&self) -> &Ensemble {
+        &self.ensemble
+    }
+
     /// The topic of a node.
     pub fn new(ensemble: &Ensemble) -> ZnodeTopic {
         ZnodeTopic { ensemble: ensemble.clone() }

@@ -225,7 +225,10 @@ fn own_problems(id: i32, report: &NodeReport) -> Vec<Finding> {
         }));
         if let more @ 1.. = problems.len().saturating_sub(MESSAGES_MAX) {
             let summary = format!("node {id}: {more} more of the kind {kind}");
-            findings.push(finding(summary).advise("`zoolog status -o json` lists them"));
+            findings.push(finding(summary).advise(match kind.starts_with("records_") {
+                true => "`zoolog loss list` lists them, and `zoolog loss acknowledge` acknowledges them",
+                false => "`zoolog status -o json` lists them",
+            }));
         }
     }
     findings

@@ -1,7 +1,8 @@
 //! Notices: losses that an operator must acknowledge.
 //!
 //! A notice is a text file in a partition directory, with one line for each event. Invariant: the node reports a problem
-//! for as long as the file exists, also after a restart. The operator acknowledges the loss by deleting the file.
+//! for as long as the file exists, also after a restart. The operator acknowledges the loss with `zoolog loss acknowledge` or by
+//! deleting the file.
 use base::{OpenMode, World};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,16 +17,20 @@ pub enum Notice {
     RecordsSetAside,
     /// The log continues without acknowledged records that it once had.
     RecordsLost,
+    /// The znodes went back to a state without this replica, so its directory is not served.
+    RecordsStray,
 }
 
 impl Notice {
-    const ALL: [Notice; 2] = [Notice::RecordsSetAside, Notice::RecordsLost];
+    /// All kinds.
+    pub const ALL: [Notice; 3] = [Notice::RecordsSetAside, Notice::RecordsLost, Notice::RecordsStray];
 
     /// The kind of the problem.
     pub fn kind(self) -> &'static str {
         match self {
             Notice::RecordsSetAside => "records_set_aside",
             Notice::RecordsLost => "records_lost",
+            Notice::RecordsStray => "records_stray",
         }
     }
 
@@ -37,18 +42,51 @@ impl Notice {
     /// Adds a line to the notice in `dir`, durably, and raises the problem. `text` names the partition and the offsets.
     /// The caller logs the event and counts it.
     pub fn report(self, world: &World, dir: &Path, text: &str) {
+        self.record(world, dir, text);
+        self.raise(world, dir, text);
+    }
+
+    /// As [`Notice::report`], without raising the problem. It suits a directory that is about to be renamed.
+    pub fn record(self, world: &World, dir: &Path, text: &str) {
         if let Err(error) = self.append(world, dir, text) {
             tracing::error!(file = %self.path(dir).display(), %error, "cannot record a loss for `zoolog status`");
         }
-        self.raise(world, dir, text);
+    }
+
+    /// The lines of the notice in `dir`, if it exists.
+    pub fn events(self, world: &World, dir: &Path) -> Option<Vec<String>> {
+        world.disk.exists(&self.path(dir)).then(|| self.read(world, dir).lines().map(str::to_owned).collect())
+    }
+
+    /// Deletes the notice in `dir`, if it exists, and clears its problem.
+    ///
+    /// # Errors
+    /// The file cannot be deleted.
+    pub fn acknowledge(self, world: &World, dir: &Path) -> io::Result<()> {
+        match world.disk.remove_file(&self.path(dir)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => world.problems.clear(self.kind(), &dir.to_string_lossy()),
+        };
+        Ok(())
+    }
+
+    /// Raises the problems of the notices in a directory whose log is not opened.
+    pub fn restore_all(world: &World, dir: &Path) {
+        for notice in Notice::ALL.into_iter().filter(|notice| world.disk.exists(&notice.path(dir))) {
+            notice.raise_recorded(world, dir);
+        }
     }
 
     /// Raises the problem of a notice that an earlier process wrote, if `file_name` is one.
     pub(crate) fn restore(world: &World, dir: &Path, file_name: &str) {
         let kind = file_name.strip_suffix(".txt");
         let Some(notice) = Notice::ALL.into_iter().find(|notice| kind == Some(notice.kind())) else { return };
-        let content = notice.read(world, dir);
-        notice.raise(world, dir, content.lines().last().unwrap_or("a log lacks acknowledged records"));
+        notice.raise_recorded(world, dir);
+    }
+
+    fn raise_recorded(self, world: &World, dir: &Path) {
+        let content = self.read(world, dir);
+        self.raise(world, dir, content.lines().last().unwrap_or("a log lacks acknowledged records"));
     }
 
     /// Clears the problems whose files have been deleted. It blocks on the disk if there are such problems.
@@ -83,7 +121,8 @@ impl Notice {
     fn raise(self, world: &World, dir: &Path, text: &str) {
         let path = self.path(dir);
         let path = std::path::absolute(&path).unwrap_or(path);
-        let message = format!("{text}; to acknowledge this, delete {}", path.display());
+        let message =
+            format!("{text}; see `zoolog loss list`; to acknowledge this, delete {}", path.display());
         world.problems.raise(self.kind(), &dir.to_string_lossy(), message);
     }
 }

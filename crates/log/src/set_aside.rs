@@ -43,12 +43,17 @@ impl Log {
             );
         }
         // After a crash the checkpointed high watermark is lower than the one that the last process knew.
-        let keeps = first_removed < self.integrity.inherited_end.load(Ordering::Acquire);
+        let keeps = first_removed < self.inherited_end();
         let to = self.truncate(offset, keeps.then(|| self.world.clock.wall_ms()))?;
         if to < end {
             tracing::info!(partition = %self.partition, end, to, set_aside = keeps, "truncated records that the leader does not have");
         }
         Ok(to)
+    }
+
+    /// The end of the records that an earlier process wrote. The high watermark may not show that they were acknowledged.
+    pub fn inherited_end(&self) -> i64 {
+        self.integrity.inherited_end.load(Ordering::Acquire)
     }
 
     /// Truncates records that were acknowledged or belong to another history. They are set aside, logged, counted and reported

@@ -14,6 +14,7 @@ mod clone_check;
 mod cluster_id_check;
 mod cluster_time;
 mod controlled_shutdown;
+mod controller_start;
 mod data_dirs;
 mod directory_owner;
 mod disk_space;
@@ -35,6 +36,7 @@ mod rolling;
 mod runtime;
 mod scheduling;
 mod schema_registry;
+mod separate_timelines;
 mod settings;
 mod startup_warnings;
 

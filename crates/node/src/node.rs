@@ -12,6 +12,7 @@
 //! stopped.
 use crate::bind_retry::open_ports;
 use crate::cluster_time::ClusterClock;
+use crate::controller_start::start_controller;
 use crate::data_dirs::{DataDirectories, DirectoryError, ZNODES_DIR};
 use crate::hung_io::{Fence, Watchdog};
 use crate::levels::{self, LevelTasks};
@@ -19,6 +20,7 @@ use crate::peer_transports::{PeerTransports, broker_fallbacks};
 use crate::ports::{NodeEndpoints, Ports, fill_in};
 use crate::reverted_tree::RevertedTree;
 use crate::runtime::{DedicatedRuntime, within};
+use crate::separate_timelines::SeparateTimelines;
 use crate::settings::{Network, Settings};
 use crate::{
     clone_check, cluster_id_check, controlled_shutdown, directory_owner, disk_space, kafka_chroot, migration,
@@ -31,7 +33,7 @@ use client::kafka::SourceConnector;
 use controller::config::SecurityProtocol;
 use controller::{ClusterLevel, Controller, ControllerOptions, layout};
 use coordinators::Coordinators;
-use ensemble::{Chroot, ClusterConfig, Coordinator, EmbeddedClient, Ensemble, RunningEnsemble, ZnodeTopic};
+use ensemble::{Chroot, ClusterConfig, Ensemble, RunningEnsemble, ZnodeTopic};
 use link::{LinkContext, LinkRuntime};
 use log::TailBudget;
 use net::Address;
@@ -169,6 +171,7 @@ pub struct Node {
     /// Watch free space, the clocks and a rolling migration.
     _monitors: tokio::task::JoinSet<()>,
     clock: Arc<ClusterClock>,
+    timelines: Arc<SeparateTimelines>,
     listeners: Vec<(String, SocketAddr)>,
     ways: Option<PeerTransports>,
     /// Connects to the source of a cluster link.
@@ -300,7 +303,10 @@ impl Node {
             peers.clone(),
             preloaded,
         )?;
-        node_query::serve(ensemble.ensemble(), clock.clone(), ways.as_ref().map(|it| it.guard.clone()));
+        let (timelines, guard) =
+            (SeparateTimelines::new(&world, &settings), ways.as_ref().map(|it| it.guard.clone()));
+        node_query::serve(ensemble.ensemble(), clock.clone(), guard, timelines.clone());
+        monitors.spawn(base::boxed(timelines.clone().monitor(ensemble.ensemble().clone(), peers.clone())));
         if let Some((peers, ways)) = peers.clone().zip(ways.as_ref()) {
             if settings.ensemble.conversion.is_some() || !is_carried {
                 monitors.spawn(rolling::monitor(ensemble.ensemble(), &settings, ways));
@@ -354,6 +360,7 @@ impl Node {
             failed_dirs,
             _monitors: monitors,
             clock,
+            timelines,
             listeners,
             ways,
             source_connector,
@@ -382,6 +389,7 @@ impl Node {
 
     async fn join_and_serve(&mut self) -> Result<(), StartError> {
         self.until_serving().await?;
+        self.until_failure(self.timelines.until_compared()).await?;
         self.clock.until_known().await;
         self.join_cluster(cluster_id(self.ensemble()).as_deref())?;
         self.remove_initialize_files();
@@ -765,31 +773,4 @@ fn cluster_id(ensemble: &Ensemble) -> Option<String> {
     let decoded = layout::decode::<layout::ClusterId>("cluster id", layout::CLUSTER_ID, &data);
     // Invalid data is reported when the cluster view is built.
     decoded.ok().map(|cluster| cluster.id)
-}
-
-fn start_controller(
-    options: ControllerOptions,
-    ensemble: &Ensemble,
-    place: Chroot,
-    fence: Arc<Fence>,
-) -> (Controller, JoinHandle<()>) {
-    let (ensemble, timeout_ms) = (ensemble.clone(), options.config.zookeeper.session_timeout_ms);
-    let protects_znodes = options.config.access.protects_znodes;
-    let connect = move || -> controller::Connecting {
-        let (ensemble, place, fence) = (ensemble.clone(), place.clone(), fence.clone());
-        Box::pin(async move {
-            if fence.is_fenced() {
-                return None;
-            }
-            let mut client = EmbeddedClient::connect_below(&ensemble, timeout_ms, place).await.ok()?;
-            if protects_znodes {
-                client = client.creating_with(layout::protected_acl);
-                client.restrict_acls(&layout::PROTECTED_ROOTS).await.ok()?;
-            }
-            let client = Arc::new(client);
-            fence.guard(&client);
-            Some(client as Arc<dyn Coordinator>)
-        })
-    };
-    Controller::start(options, Arc::new(connect))
 }

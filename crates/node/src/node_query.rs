@@ -1,4 +1,4 @@
-//! Queries between nodes about their clocks and directories. Every running node responds, with or without a quorum.
+//! Queries between nodes about their clocks, directories and timelines. Every running node responds, with or without a quorum.
 use base::World;
 use controller::layout;
 use ensemble::Ensemble;
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use crate::cluster_time::ClusterClock;
 use crate::rolling::ApacheGuard;
+use crate::separate_timelines::SeparateTimelines;
 
 /// How long a node may take to respond. It also bounds the error of a clock reading.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -32,7 +33,12 @@ pub(crate) enum Reply {
 
 /// Queries a node's status. With `node_ids`, the report includes its directory, and which of these nodes are members.
 pub(crate) async fn query(peers: Peers, address: Address, node_ids: Vec<i32>) -> Reply {
-    let Ok(request_data) = kafka_wire::encode_prefixed(&NodeQuery { node_ids }, VERSION) else {
+    send(peers, address, NodeQuery { node_ids, ..NodeQuery::default() }).await
+}
+
+/// Sends any query.
+pub(crate) async fn send(peers: Peers, address: Address, query: NodeQuery) -> Reply {
+    let Ok(request_data) = kafka_wire::encode_prefixed(&query, VERSION) else {
         return Reply::Silent;
     };
     let request = EnvelopeRequest { request_data, ..EnvelopeRequest::default() };
@@ -50,7 +56,12 @@ pub(crate) async fn query(peers: Peers, address: Address, node_ids: Vec<i32>) ->
 }
 
 /// Makes the ensemble respond to the queries of other nodes.
-pub(crate) fn serve(ensemble: &Ensemble, clock: Arc<ClusterClock>, guard: Option<Arc<ApacheGuard>>) {
+pub(crate) fn serve(
+    ensemble: &Ensemble,
+    clock: Arc<ClusterClock>,
+    guard: Option<Arc<ApacheGuard>>,
+    timelines: Arc<SeparateTimelines>,
+) {
     ensemble.serve_node_queries(Box::new(move |ensemble, query| {
         // A node that has just replaced an Apache server names itself.
         guard.iter().for_each(|guard| guard.recheck(&query.node_ids));
@@ -61,6 +72,7 @@ pub(crate) fn serve(ensemble: &Ensemble, clock: Arc<ClusterClock>, guard: Option
             cluster_time_ms: cluster_time_ms.unwrap_or(-1),
             is_migrating: ensemble.is_migrating(),
             is_serving: ensemble.is_serving(),
+            timelines: timelines.respond(ensemble, &query).into_iter().collect(),
             ..NodeReport::default()
         };
         if query.node_ids.is_empty() { report } else { with_membership(ensemble, &query.node_ids, report) }

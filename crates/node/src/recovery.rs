@@ -1,6 +1,7 @@
 //! Recovers from the data of one stopped node after a majority has lost its data, by making that node the cluster's only voter.
 use crate::data_dirs::{DataDirectories, DirectoryError};
 use crate::node::StartError;
+use crate::separate_timelines;
 use crate::settings::Settings;
 use base::World;
 use ensemble::{DataSummary, ForcedQuorum, Timeline, TimelineCause};
@@ -8,6 +9,9 @@ use std::path::PathBuf;
 
 /// The data of a stopped node. Its directories are locked meanwhile.
 pub struct Recovery {
+    world: World,
+    /// The directory that contains the znode log.
+    dir: PathBuf,
     dirs: DataDirectories,
     survivor: ForcedQuorum,
 }
@@ -23,7 +27,8 @@ impl Recovery {
         let mut ensemble = settings.ensemble.clone();
         ensemble.directory_id = dirs.identity.directory_id();
         ensemble.timeline_changes = Some(takeover::timeline_changes);
-        Ok(Recovery { dirs, survivor: ForcedQuorum::open(world, ensemble)? })
+        let dir = ensemble.dir.clone();
+        Ok(Recovery { survivor: ForcedQuorum::open(world.clone(), ensemble)?, world, dir, dirs })
     }
 
     /// The cluster ID, if there is one.
@@ -49,6 +54,7 @@ impl Recovery {
     /// # Errors
     /// The disk fails. The change is atomic for the node, and can be retried.
     pub fn force_quorum(mut self, cause: TimelineCause) -> Result<Timeline, StartError> {
+        separate_timelines::record_recovery(&*self.world.disk, &self.dir, &self.remains()?)?;
         let timeline = self.survivor.force_quorum(cause)?;
         self.dirs.identity.settle(None).map_err(DirectoryError::from)?;
         Ok(timeline)

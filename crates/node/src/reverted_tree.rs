@@ -1,4 +1,7 @@
 //! Repairs and reports a tree that is older than this node's partitions, after a revert that began no timeline.
+//!
+//! Invariant: only evidence that this cluster wrote is reported. A client can bring a producer ID from another cluster, and a cluster link
+//! copies the leader epochs of its source, so those are repaired without a report.
 use crate::data_dirs::ZNODES_DIR;
 use base::World;
 use broker::Broker;
@@ -31,7 +34,11 @@ impl RevertedTree {
         loop {
             let (mut count, mut example) = (0, None);
             for ahead in broker.partitions().epochs_ahead().await {
-                if let Some(previous) = retry(|| self.controller.raise_leader_epoch(&ahead)).await {
+                let previous = retry(|| self.controller.raise_leader_epoch(&ahead)).await;
+                let is_linked =
+                    self.controller.view().link.as_ref().is_some_and(|link| link.links(&ahead.topic));
+                if let Some(previous) = previous.filter(|_| !is_linked) {
+                    base::mark!("node.leader_epoch_raised");
                     count += 1;
                     example.get_or_insert((ahead, previous));
                 }
@@ -53,7 +60,11 @@ impl RevertedTree {
             return;
         }
         if let Some(id) = retry(|| self.controller.raise_producer_ids(&ids)).await {
-            self.report(&format!("a partition has records of producer {id}, which the znodes did not know. The producer IDs were raised"));
+            base::mark!("node.producer_ids_raised");
+            tracing::info!(
+                id,
+                "raised the producer IDs above an ID in a partition that the counter had not reached"
+            );
         }
     }
 

@@ -20,7 +20,7 @@ const CONSEQUENCES: &str = "\
 Writes acknowledged without this node will be lost: znode changes after this offset, and records stored \
 only on other nodes.
 Keep the other nodes stopped until this node is ready. When they rejoin, they set their later znode \
-changes aside.";
+changes aside. If you recover several nodes, only one of their timelines remains.";
 
 /// Runs the command.
 pub(crate) fn run(recover: &Recover) -> ExitCode {

@@ -199,6 +199,7 @@ impl Partition {
         offset: i64,
         epoch: i32,
         end: i64,
+        is_leader_reverted: bool,
     ) -> Option<Result<i64, LogError>> {
         self.as_follower(leader_epoch, || {
             let own_end = self.log.log_end_offset();
@@ -214,7 +215,7 @@ impl Partition {
                 _ => own_epoch_end.min(own_end),
             };
             base::mark!("broker.follower_diverges");
-            self.truncate(leader_epoch, to)
+            self.truncate(leader_epoch, to, is_leader_reverted)
         })
     }
 
@@ -234,8 +235,8 @@ impl Partition {
             self.log.check_leader_epochs(leader_epoch);
             let end = self.log.log_end_offset();
             if end == offset && leader_end < end {
-                base::mark!("broker.follower_is_beyond_leader_end");
-                return self.truncate(leader_epoch, leader_end);
+base::mark!("broker.follower_is_beyond_leader_end");
+return self.truncate(leader_epoch, leader_end, false);
             }
             if end == offset && leader_start > end {
                 base::mark!("broker.follower_is_below_leader_start");

@@ -48,7 +48,7 @@ impl Partition {
         let Some(conflict) = blocking(|| self.log.find_conflict(samples))? else { return Ok(false) };
         read.diverging = Some((self.epoch_at(conflict.offset).unwrap_or(-1), conflict.start_offset));
         read.history =
-            Some(Box::new(History { conflict_offset: Some(conflict.offset), writers: Vec::new() }));
+            Some(Box::new(History { conflict_offset: Some(conflict.offset), ..History::default() }));
         Ok(true)
     }
 
@@ -58,8 +58,15 @@ impl Partition {
         let until = read.next_offset.unwrap_or(read.until);
         let writers = self.log.writers_for(request.fetch_offset, until, request.last_fetched_epoch);
         if !writers.is_empty() {
-            read.history = Some(Box::new(History { conflict_offset: None, writers }));
+            read.history = Some(Box::new(History { writers, ..History::default() }));
         }
+    }
+
+    /// What a follower with a diverging epoch must know if this node went back to an older state.
+    #[cold]
+    pub(super) fn revert_history(&self) -> Option<Box<History>> {
+        let history = || Box::new(History { is_leader_reverted: true, ..History::default() });
+        self.peer_brokers.has_lost_znodes().then(history)
     }
 
     /// Stops counting a follower whose log differs from the leader's.
@@ -98,7 +105,12 @@ impl Partition {
     }
 
     /// Truncates to follow the leader of `leader_epoch`. Returns the new log end offset.
-    pub(super) fn truncate(&self, leader_epoch: i32, to: i64) -> Result<i64, LogError> {
+    pub(super) fn truncate(
+        &self,
+        leader_epoch: i32,
+        to: i64,
+        is_leader_reverted: bool,
+    ) -> Result<i64, LogError> {
         let first_removed = to.max(self.log.log_start_offset());
         if first_removed < self.log.high_watermark() {
             return self
@@ -112,7 +124,16 @@ impl Partition {
         // The leader epochs of a linked topic are always far above those of the source's batches.
         let is_linked = || self.view().link.as_ref().is_some_and(|link| link.links(&self.topic));
         if follows_restore && !is_linked() && first_removed < self.log.log_end_offset() {
+            base::mark!("broker.truncated_after_restore");
             return self.set_aside(to, "the leader was restored to a state without these records");
+        }
+        // Without a new timeline the epochs do not jump. The evidence is then that one of the two nodes has lost znode changes.
+        if first_removed < self.log.inherited_end()
+            && (is_leader_reverted || self.peer_brokers.has_lost_znodes())
+        {
+            base::mark!("broker.truncated_after_revert");
+            return self
+                .set_aside(to, "the leader lacks them after a revert, and they may have been acknowledged");
         }
         self.cut(|| self.log.truncate_and_set_aside(to))
     }

@@ -13,6 +13,8 @@ pub(super) struct Integrity {
     former_end: AtomicI64,
     /// Whether a leader has compared the recent epochs of the log with its own since it was opened.
     pub(super) was_compared: AtomicBool,
+    /// Whether it has served clients without a lease, and the quorum has not had it in the ISR since.
+    served_without_lease: AtomicBool,
 }
 
 impl Default for Integrity {
@@ -22,6 +24,7 @@ impl Default for Integrity {
             flushed_zxid: AtomicI64::new(-1),
             former_end: AtomicI64::new(-1),
             was_compared: AtomicBool::new(false),
+            served_without_lease: AtomicBool::new(false),
         }
     }
 }
@@ -30,6 +33,15 @@ impl Partition {
     /// Whether the replica is known to lack records that it had, or never had any.
     pub(crate) fn is_damaged(&self) -> bool {
         self.integrity.is_damaged.load(Ordering::Acquire)
+    }
+
+    /// Whether the replica may have acknowledged records while the quorum considered its broker down.
+    pub(crate) fn has_served_without_lease(&self) -> bool {
+        self.integrity.served_without_lease.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_served_without_lease(&self, has_served: bool) {
+        self.integrity.served_without_lease.store(has_served, Ordering::Release);
     }
 
     /// Notes that the replica has lost records, so that it does not report itself as complete.

@@ -170,7 +170,9 @@ impl Partition {
         };
         let Reader::Replica(replica) = reader else { return Ok(read) };
         match read.diverging {
-            Some(_) if read.history.is_some() => self.exclude_follower(replica.id)?,
+            Some(_) if read.history.as_ref().is_some_and(|it| it.conflict_offset.is_some()) => {
+                self.exclude_follower(replica.id)?
+            }
             None if fresh => self.note_request(request, reader, leader_end)?,
             _ => {}
         }
@@ -261,6 +263,7 @@ impl Partition {
             }
             if epoch < request.last_fetched_epoch || end < request.fetch_offset {
                 read.diverging = Some((epoch, end));
+                read.history = self.revert_history();
                 return Ok((read, log_end));
             }
         }

@@ -73,6 +73,7 @@ impl Partitions {
             }
         } else if state.isr.contains(&node_id) && epoch < state.state_zxid {
             partition.mark_undamaged();
+            partition.set_served_without_lease(false);
             // An election waits for members of the ELR in any case.
             let has_former_member = evidence.former_isr.keys().any(|id| !evidence.elr.contains(id));
             if state.leader == node_id && has_former_member && partition.flushed_zxid() != state.state_zxid {

@@ -54,8 +54,12 @@ impl Partitions {
         let due = if first || self.has_absent.load(Ordering::Relaxed) { all() } else { changed.clone() };
         let has_dropped = self.drop_topics(view, &before, &mut changes);
         let unopened = self.dirs.unopened();
+        if first {
+            self.compare_tree_position(view);
+        }
         self.open_all(view, &due, first);
         self.dirs.made.note(self.dirs_created_through(view, &due));
+        self.note_created_partitions(&due);
         if first {
             self.dirs.set_strays_aside(view, |name| {
                 matches!(
@@ -149,7 +153,7 @@ impl Partitions {
 
     /// Whether this node has a replica. The stored leader and ISR members keep theirs, regardless of the assignment, until the
     /// stored state changes: they can be elected until then, and may have the only copy of some records.
-    fn is_ours(&self, partition: &PartitionView) -> bool {
+    pub(super) fn is_ours(&self, partition: &PartitionView) -> bool {
         partition.replicas.contains(&self.peer_brokers.node_id()) || self.is_leader_or_in_isr(partition)
     }
 
@@ -196,6 +200,9 @@ impl Partitions {
         partition.end();
         let log = partition.log();
         log.discard();
+        if self.keep_for_operator(replica) {
+            return;
+        }
         match replica.dir.dir.rename_for_deletion(log.dir(), log.partition()) {
             Ok(to_delete) => {
                 tracing::info!(%partition, "deleted");
@@ -294,7 +301,9 @@ impl Partitions {
                 }
                 let name = TopicPartition::new(&*topic.name, index);
                 let is_found = self.dirs.has_found(&name, topic.id);
-                let is_lost = !is_found && self.must_have_log_dir(view, partition, &name);
+                let is_lost = !is_found
+                    && self.must_have_log_dir(view, partition, &name)
+                    && !self.dirs.has_unknown(&name, topic.id);
                 let wanted = LogSpec {
                     partition: name,
                     topic_id: topic.id,
@@ -332,9 +341,10 @@ impl Partitions {
     fn open(&self, opening: Opening) {
         let Opening { topic, index, wanted, dir, is_lost: _ } = opening;
         let is_found = self.dirs.has_found(&wanted.partition, wanted.topic_id);
+        let has_directory = is_found || self.dirs.has_unknown(&wanted.partition, wanted.topic_id);
         let mut opened = self.dirs.open_log(&wanted, &dir);
         // This may have been the first write to the directory since it failed.
-        for other in self.dirs.all().iter().filter(|other| !is_found && !Arc::ptr_eq(other, &dir)) {
+        for other in self.dirs.all().iter().filter(|other| !has_directory && !Arc::ptr_eq(other, &dir)) {
             opened = opened.or_else(|_| self.dirs.open_log(&wanted, other));
         }
         let hosted = match opened {
@@ -349,7 +359,7 @@ impl Partitions {
             }
             Err(error) => {
                 tracing::error!(topic = &*topic, partition = index, %error, "a partition cannot be opened; it is offline");
-                Hosted::Offline(if is_found {
+                Hosted::Offline(if has_directory {
                     MissingLogReason::Unreadable
                 } else {
                     MissingLogReason::CreationFailed

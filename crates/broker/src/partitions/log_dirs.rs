@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use uuid::Uuid;
 
 /// The suffix of directories that belong to no partition of this node, as in Kafka.
-const STRAY_SUFFIX: &str = "-stray";
+pub(super) const STRAY_SUFFIX: &str = "-stray";
 /// The maximum length of a directory name.
 const DIR_NAME_MAX: usize = 255;
 
@@ -51,7 +51,9 @@ pub(crate) struct LogDirectory {
     pub(crate) dir: Arc<LogDir>,
     checkpoints: Checkpoints,
     /// The partition directories found at startup and not yet opened.
-    found: Mutex<HashMap<TopicPartition, FoundLog>>,
+    pub(super) found: Mutex<HashMap<TopicPartition, FoundLog>>,
+    /// The stray directories that a revert of the znodes left without a partition, with the names that they had.
+    pub(super) unknown: Mutex<Vec<FoundLog>>,
     /// Logs that were found but could not be opened. They still need recovery, and their checkpoint entries from startup are
     /// preserved.
     pub(super) unopened: Mutex<BTreeSet<TopicPartition>>,
@@ -85,7 +87,7 @@ pub(crate) struct LogSpec {
 
 /// All directories of `log.dirs`.
 pub(crate) struct LogDirectories {
-    world: World,
+    pub(super) world: World,
     all: Vec<Arc<LogDirectory>>,
     tail: Arc<TailBudget>,
     pub(super) made: CreatedDirectories,
@@ -123,6 +125,7 @@ impl LogDirectories {
                 (Checkpoint::FlushedState.file_name(), checkpoints.flushed_states.clone()),
             ]);
             all.push(Arc::new(LogDirectory {
+                unknown: Mutex::new(super::unknown::find(&world, &dir)),
                 dir,
                 checkpoints,
                 found,
@@ -168,6 +171,15 @@ impl LogDirectories {
             }
         }
         self.set_aside_leftovers(&wanted.partition)?;
+        if let Some((directory, dir)) = self.take_unknown(wanted)? {
+            // The checkpoints and the mark of a clean shutdown describe the logs that were open since.
+            let options = LogOptions { clean_shutdown: false, ..self.options(directory, dir, wanted, true) };
+            let log = Log::open_replica(options, directory.had_extents())?;
+            if log.log_end_offset() == 0 {
+                log.belongs_to(wanted.topic_id);
+            }
+            return Ok(Opened { dir: directory.clone(), log });
+        }
         let dir = fresh.dir.partition_dir(&wanted.partition);
         let log = Log::open_replica(self.options(fresh, dir, wanted, true), true);
         fresh.refuses.store(log.is_err(), Ordering::Relaxed);
@@ -354,16 +366,12 @@ impl LogDirectories {
 
     /// Renames a directory so that it is not loaded. An operator decides what to do with it.
     fn set_aside(&self, directory: &LogDirectory, found: &FoundLog, reason: &str) {
-        directory.forget_cleaned(&found.partition);
-        let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
-        let (prefix, suffix) = stray_affixes(&found.partition);
-        let aside = directory.dir.path().join(format!("{prefix}{}{suffix}", unique.simple()));
-        match self.world.disk.rename(&found.dir, &aside) {
-            Ok(()) => tracing::warn!(
+        match self.rename_to_stray(directory, found) {
+            Ok(aside) => tracing::warn!(
                 dir = %found.dir.display(),
                 aside = %aside.display(),
                 reason,
-                "renamed a stray partition directory; it may be the only copy of its records, so delete it only if no partition is offline"
+                "renamed a stray partition directory; it may be the only copy of its records, so delete it only if its topic was deleted or its partition is online on other nodes"
             ),
             Err(error) => tracing::warn!(
                 dir = %found.dir.display(),
@@ -372,6 +380,19 @@ impl LogDirectories {
                 "cannot rename a stray partition directory"
             ),
         }
+    }
+
+    /// Gives a directory the suffix `-stray`, and returns its new path.
+    pub(super) fn rename_to_stray(
+        &self,
+        directory: &LogDirectory,
+        found: &FoundLog,
+    ) -> std::io::Result<PathBuf> {
+        directory.forget_cleaned(&found.partition);
+        let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
+        let (prefix, suffix) = stray_affixes(&found.partition);
+        let aside = directory.dir.path().join(format!("{prefix}{}{suffix}", unique.simple()));
+        self.world.disk.rename(&found.dir, &aside).map(|()| aside)
     }
 
     /// The directories that were marked for deletion before the last shutdown, and incomplete future logs.
@@ -430,7 +451,7 @@ impl LogDirectory {
 
     /// Whether the last process that used the directory maintained the extent files. Every version writes the checkpoint
     /// when it starts with logs, so an empty one means that this was the process that created them.
-    fn had_extents(&self) -> bool {
+    pub(super) fn had_extents(&self) -> bool {
         self.checkpoints.recovery.is_empty() || self.checkpoints.recovery.contains_key(&extents_key())
     }
 

@@ -153,6 +153,12 @@ impl Partitions {
 
     pub(super) fn housekeeping(&self) {
         self.each(|replica| {
+            if replica.partition.has_served_without_lease()
+                && self.lease().holds()
+                && replica.partition.is_leader()
+            {
+                replica.partition.set_served_without_lease(false);
+            }
             replica.partition.log().expire_memory(CACHE_AGE_MS);
             replica.partition.log().remove_deleted_files()
         });
@@ -182,6 +188,7 @@ impl Partitions {
 
     pub(crate) fn checkpoint_high_watermarks(&self) {
         self.checkpoint(Checkpoint::HighWatermark, |replica| Some(replica.partition.high_watermark()));
+        self.record_tree_position(-1);
     }
 
     /// Writes all checkpoints for the current partitions.

@@ -11,6 +11,7 @@ mod disk_health;
 mod evidence;
 mod follow;
 mod hanging;
+mod kept;
 mod linked;
 mod log_dirs;
 mod maintenance;
@@ -22,6 +23,8 @@ mod settings;
 mod space;
 mod tiered;
 mod topic_id_files;
+mod tree_position;
+mod unknown;
 
 use crate::ErrorCode;
 use crate::cold_reads::ColdReads;
@@ -113,6 +116,8 @@ pub struct Partitions {
     due_reports: evidence::Queue<ReplicaLog>,
     epochs_ahead: evidence::Queue<controller::timeline::EpochAhead>,
     due_flushes: evidence::Queue<evidence::DueFlush>,
+    /// How far the log directories have seen the tree; `None` until the first view has been compared with them.
+    tree_position: Mutex<Option<tree_position::TreePosition>>,
     /// The directories of `log.dirs` that could not be used at startup.
     failed_dirs: Vec<PathBuf>,
     hanging: hanging::HangingReplicas,
@@ -157,6 +162,7 @@ impl Partitions {
             due_reports: evidence::Queue::default(),
             epochs_ahead: evidence::Queue::default(),
             due_flushes: evidence::Queue::default(),
+            tree_position: Mutex::default(),
             changing: Mutex::new(false),
             applied,
         })
@@ -200,7 +206,10 @@ impl Partitions {
     #[cold]
     fn confirmed(&self, topic: &TopicKey, index: i32) -> Option<Arc<Partition>> {
         match self.source(topic, index) {
-            Ok(Source::Partition(partition)) if partition.is_confirmed() => Some(partition),
+            Ok(Source::Partition(partition)) if partition.is_confirmed() => {
+                partition.set_served_without_lease(true);
+                Some(partition)
+            }
             _ => None,
         }
     }

@@ -53,13 +53,14 @@ pub fn take_histories(partitions: &mut [FetchedPartition]) -> Vec<PartitionHisto
         writer_id,
     };
     let take = |partition: &mut FetchedPartition| {
-        let History { conflict_offset, writers } = *partition.history.take()?;
+        let History { conflict_offset, writers, is_leader_reverted } = *partition.history.take()?;
         let TopicKey::Id(topic_id) = partition.topic else { return None };
         Some(PartitionHistory {
             topic_id,
             partition: partition.partition,
             conflict_offset: conflict_offset.unwrap_or(-1),
             writers: writers.into_iter().map(encode).collect(),
+            is_leader_reverted,
         })
     };
     partitions.iter_mut().filter_map(take).collect()
@@ -74,7 +75,8 @@ pub(super) fn decode_histories(fields: &[PartitionHistory]) -> BTreeMap<Key, His
     let mut histories = BTreeMap::new();
     for field in fields {
         let conflict_offset = Some(field.conflict_offset).filter(|offset| *offset >= 0);
-        let history = History { conflict_offset, writers: field.writers.iter().map(span).collect() };
+        let writers = field.writers.iter().map(span).collect();
+        let history = History { conflict_offset, writers, is_leader_reverted: field.is_leader_reverted };
         histories.insert((field.topic_id, field.partition), history);
     }
     histories

@@ -8,12 +8,15 @@ use crate::partition::FollowerState;
 use crate::partitions::Queue;
 use crate::requests::Replica;
 use crate::throttle::{BURST_MS, MOVE_BURST_MS, Throttle, ThrottleKind};
+use crate::znodes::ZNODES_DIR;
 use arc_swap::ArcSwap;
-use base::{Clock, Mutex, World};
+use base::{Clock, Mutex, Problems, World};
 use controller::config::ConfigValue;
 use controller::view::{BrokerView, ClusterView};
+use log::Notice;
 use net::Address;
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
@@ -40,6 +43,7 @@ pub struct PeerBrokers {
     /// Identifies this process as the leader that appended a record. Random, and never 0.
     pub(crate) writer_id: i64,
     clock: Arc<dyn Clock>,
+    problems: Problems,
     /// The addresses of other nodes in the local configuration.
     places: BTreeMap<i32, Address>,
     view: ArcSwap<ClusterView>,
@@ -75,6 +79,7 @@ impl PeerBrokers {
             lease: BrokerLease::new(world.clock.clone()),
             writer_id: world.random.u64().cast_signed() | 1,
             clock: world.clock.clone(),
+            problems: world.problems.clone(),
             places,
             view: ArcSwap::from_pointee(ClusterView::default()),
             selects_by_rack: AtomicBool::new(false),
@@ -90,6 +95,13 @@ impl PeerBrokers {
             has_storage_failure: AtomicBool::new(false),
             contact_ms: AtomicU64::new(0),
         })
+    }
+
+    /// Whether this node has lost committed znode changes, and the operator has not acknowledged that.
+    #[cold]
+    pub(crate) fn has_lost_znodes(&self) -> bool {
+        let is_loss = |kind: &str| Notice::ALL.iter().any(|notice| notice.kind() == kind);
+        self.problems.list().iter().any(|it| is_loss(it.kind) && Path::new(&it.subject).ends_with(ZNODES_DIR))
     }
 
     pub(crate) fn now_us(&self) -> u64 {

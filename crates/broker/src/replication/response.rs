@@ -27,7 +27,13 @@ pub(super) fn take_data(
                 partition.resolve_conflict(epoch, requested.offset, at, diverging_end).unwrap_or(Ok(()))
             }
             None => partition
-                .diverge(epoch, requested.offset, diverging_epoch, diverging_end)
+                .diverge(
+                    epoch,
+                    requested.offset,
+                    diverging_epoch,
+                    diverging_end,
+                    history.is_some_and(|it| it.is_leader_reverted),
+                )
                 .transpose()
                 .map(|_| ()),
         },

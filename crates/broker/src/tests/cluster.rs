@@ -300,6 +300,10 @@ impl TestCluster {
         self.problems[&id].list()
     }
 
+    pub fn raise_problem(&self, id: i32, kind: &'static str, subject: &str) {
+        self.problems[&id].raise(kind, subject, String::new());
+    }
+
     pub fn isr(&self) -> Vec<i32> {
         self.shared.partition("t").isr
     }

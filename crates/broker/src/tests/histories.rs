@@ -91,6 +91,27 @@ async fn truncating_an_unacknowledged_tail_is_no_problem() {
     assert_eq!((cluster.problems(1), cluster.problems(2)), (vec![], vec![]));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_tail_from_before_the_restart_is_reported_only_after_a_revert() {
+    for reverted in [None, Some(1), Some(2)] {
+        let mut cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "30000")]).await;
+        cluster.create(&[1, 2], &[]).await;
+        produce(&cluster, 1, &["a"]).await;
+        cluster.shared.cut(1, 2, true);
+        cluster.produce(1, Acks::Leader, record("tail")).await;
+        cluster.stop_node(1).await;
+        cluster.elect(2, &[2]).await;
+        produce(&cluster, 2, &["b"]).await;
+        cluster.start_node(1).await;
+        reverted.into_iter().for_each(|id| cluster.raise_problem(id, "records_lost", "/data/__znodes-0"));
+        cluster.shared.cut(1, 2, false);
+        cluster.until_same(1, 2).await;
+        let is_reported = problem_kinds(&cluster, 1).contains(&"records_set_aside".to_owned());
+        assert_eq!(is_reported, reverted.is_some(), "{reverted:?}");
+        assert!(!set_aside(&cluster, 1).is_empty());
+    }
+}
+
 /// Each replica has three segments with two records each.
 async fn with_segments(replicas: &[i32]) -> TestCluster {
     let cluster = TestCluster::start(2, &[]).await;

@@ -137,3 +137,24 @@ async fn without_a_lease_a_broker_is_not_a_leader() {
     cluster.until("the lease holds again", || broker.has_lease()).await;
     assert_eq!(cluster.produce(1, Acks::Leader, record("c")).await.error, ErrorCode::NONE);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_is_moved_away_keeps_what_may_be_lost() {
+    let (cluster, _leases) = without_quorum(&[]).await;
+    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
+    assert!(serves(&cluster));
+    std::fs::write(cluster.path(2).join("t-0/records_set_aside.txt"), "an earlier loss").unwrap();
+    cluster.shared.change_partition("t", 0, |state| {
+        (state.leader, state.leader_epoch, state.partition_epoch) = (-1, 1, 1);
+        (state.replicas, state.isr) = (vec![4], vec![4]);
+    });
+    for id in 1..=3 {
+        cluster.until("the replica is removed", || !cluster.path(id).join("t-0").exists()).await;
+    }
+    cluster.settle().await;
+    let kept = |id| {
+        let has_records = |dir: &str| std::fs::metadata(format!("{dir}/{:020}.log", 0)).unwrap().len() > 0;
+        cluster.problems(id).iter().any(|it| it.subject.ends_with("-stray") && has_records(&it.subject))
+    };
+    assert_eq!([1, 2, 3].map(kept), [true, true, false]);
+}

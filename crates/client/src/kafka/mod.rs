@@ -18,6 +18,7 @@ mod groups;
 mod health_facts;
 mod levels;
 pub mod list_offsets;
+mod losses;
 mod offsets;
 mod partitions;
 mod quorum;

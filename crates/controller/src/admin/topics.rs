@@ -25,7 +25,7 @@ pub(crate) const INTERNAL_REPLICATION_KEYS: [(&str, &str); 3] = [
     ("__share_group_state", "share.coordinator.state.topic.replication.factor"),
 ];
 /// The maximum number of partitions per topic. Each needs its own directory and znode.
-const PARTITIONS_MAX: i32 = 10_000;
+pub(super) const PARTITIONS_MAX: i32 = 10_000;
 
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -360,7 +360,7 @@ impl Controller {
 
 /// Appends partitions. Returns false if the existing ones have changed since the new ones were assigned, because replicas that
 /// hold records would then be replaced.
-fn grow(assignment: &mut TopicAssignment, added: BTreeMap<i32, Vec<i32>>) -> bool {
+pub(super) fn grow(assignment: &mut TopicAssignment, added: BTreeMap<i32, Vec<i32>>) -> bool {
     let present = assignment.partitions.len() as i32;
     let fits = added.keys().next() == Some(&present);
     if fits {
@@ -370,7 +370,7 @@ fn grow(assignment: &mut TopicAssignment, added: BTreeMap<i32, Vec<i32>>) -> boo
 }
 
 /// Checks a new topic's name and settings; gives the settings.
-fn check_new(view: &ClusterView, topic: &NewTopic) -> Result<ConfigMap, AdminError> {
+pub(super) fn check_new(view: &ClusterView, topic: &NewTopic) -> Result<ConfigMap, AdminError> {
     validate_topic_name(&topic.name)?;
     if view.topic(&topic.name).is_some() {
         return Err(AdminError::TopicExists(topic.name.clone()));

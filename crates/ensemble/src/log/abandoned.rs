@@ -41,6 +41,10 @@ pub(crate) struct Diverged {
     /// Whether the log is an unconfirmed conversion of Apache's files. Nothing is lost with it, and those files remain.
     #[serde(default)]
     pub(super) is_conversion: bool,
+    /// Whether the log lost against a timeline that was recovered separately. `offset` and `epoch` are then the start of that
+    /// timeline, so that this node votes only for its members.
+    #[serde(default)]
+    pub(super) is_separate_timeline: bool,
 }
 
 impl Diverged {
@@ -93,11 +97,18 @@ pub(super) fn set_aside_if_diverged(world: &World, dir: &Path) -> io::Result<boo
         return Diverged { is_set_aside: true, ..diverged }.write(disk, dir).map(|()| false);
     }
     let Diverged { offset, end, .. } = diverged;
-    let text = format!(
-        "__znodes had committed entries between offsets {offset} and {end} that the quorum's leader lacks, so a disk was \
-         reverted or lost, or the quorum was recovered. This node's log was set aside in {}",
-        target.display()
-    );
+    let cause = match diverged.is_separate_timeline {
+        true => format!(
+            "this node and {} were recovered separately, and the cluster continues with the timeline of that node. Znode \
+             changes that only this node had are lost",
+            diverged.leader.as_deref().unwrap_or("another node")
+        ),
+        false => format!(
+            "__znodes had committed entries between offsets {offset} and {end} that the quorum's leader lacks, so a disk was \
+             reverted or lost, or the quorum was recovered"
+        ),
+    };
+    let text = format!("{cause}. This node's log was set aside in {}", target.display());
     tracing::error!("{text}");
     Notice::RecordsSetAside.report(world, dir, &text);
     Diverged { is_set_aside: true, ..diverged }.write(disk, dir)?;

@@ -84,6 +84,11 @@ impl EpochHistory {
         last.map_or(LogOffset::default(), |start| LogOffset::new(offset, start.epoch))
     }
 
+    /// The epoch of the entry at `offset`, if the history reaches back to it.
+    pub(crate) fn epoch_of(&self, offset: i64) -> Option<EpochStart> {
+        self.0.iter().rfind(|start| start.offset <= offset).copied()
+    }
+
     /// Whether an epoch that starts at this offset would be listed.
     fn covers(&self, offset: i64) -> bool {
         self.0.first().is_some_and(|first| first.offset <= offset)

@@ -73,11 +73,36 @@ impl ZnodeLog {
 
     /// Durably records that the entries from `offset` on lose against the leader's. The next start sets the log aside.
     pub(crate) fn abandon(&self, offset: i64, leader: Option<String>, is_conversion: bool) -> io::Result<()> {
-        let disk = &*self.world.disk;
         let epoch = self.epochs.lock().position_at(offset).epoch;
-        let time_ms = self.world.clock.wall_ms();
-        Diverged { time_ms, offset, epoch, end: self.end(), leader, is_set_aside: false, is_conversion }
-            .write(disk, self.dir())?;
+        self.record_abandonment(&Diverged {
+            is_conversion,
+            ..self.diverged(LogOffset::new(offset, epoch), leader)
+        })
+    }
+
+    /// The same for a log that loses against the timeline that begins at `start`.
+    pub(crate) fn abandon_for_timeline(&self, start: LogOffset, leader: String) -> io::Result<()> {
+        self.record_abandonment(&Diverged {
+            is_separate_timeline: true,
+            ..self.diverged(start, Some(leader))
+        })
+    }
+
+    fn diverged(&self, at: LogOffset, leader: Option<String>) -> Diverged {
+        Diverged {
+            time_ms: self.world.clock.wall_ms(),
+            offset: at.offset,
+            epoch: at.epoch,
+            end: self.end(),
+            leader,
+            is_set_aside: false,
+            is_conversion: false,
+            is_separate_timeline: false,
+        }
+    }
+
+    fn record_abandonment(&self, diverged: &Diverged) -> io::Result<()> {
+        diverged.write(&*self.world.disk, self.dir())?;
         self.is_abandoned.store(true, Ordering::Release);
         Ok(())
     }

@@ -4,8 +4,10 @@
 //! second on average. `begin` starts a timeline in the log of a stopped node. See docs/internals/timelines.md.
 //!
 //! Invariant: for the same state, a later call of [`Timeline::next`] returns higher numbers.
+mod ancestry;
 mod begin;
 
+pub use ancestry::{EntryId, EntryStatus};
 pub(crate) use begin::begin;
 
 use crate::ensemble::Ensemble;

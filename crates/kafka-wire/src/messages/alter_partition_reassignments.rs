@@ -38,6 +38,7 @@ messages! {
         node_id: i32 [0+] tag 10001 [0+];
         bucket_take_over: i8 [0+] tag 10010 [0+];
         link_request_json: Bytes [0+] tag 10020 [0+];
+        loss_action_json: Bytes [0+] tag 10050 [0+];
     }
 
     ReassignableTopic {

@@ -104,6 +104,7 @@ messages! {
         partition: i32 [17+];
         conflict_offset: i64 [17+] = -1;
         writers: Vec<WriterSpan> [17+];
+        is_leader_reverted: bool [17+] tag 0 [17+], ignorable;
     }
 
     WriterSpan {

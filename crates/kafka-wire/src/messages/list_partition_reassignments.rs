@@ -20,6 +20,7 @@ messages! {
         balancer_query: i8 [0+] tag 10000 [0+];
         node_id: i32 [0+] tag 10001 [0+];
         include_link_status: bool [0+] tag 10020 [0+];
+        include_losses: bool [0+] tag 10050 [0+];
     }
 
     ListPartitionReassignmentsTopics {

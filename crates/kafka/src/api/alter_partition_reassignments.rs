@@ -14,6 +14,12 @@ pub(super) async fn handle(
     call: &Call<'_>,
     request: AlterPartitionReassignmentsRequest,
 ) -> AlterPartitionReassignmentsResponse {
+    if !request.loss_action_json.is_empty() {
+        return match Box::pin(super::losses::resolve(call, &request)).await {
+            Ok(report_json) => AlterPartitionReassignmentsResponse { report_json, ..Default::default() },
+            Err(failure) => refused(call, request, failure),
+        };
+    }
     if !request.link_request_json.is_empty() {
         return match super::link::alter(call, &request).await {
             Ok(report_json) => AlterPartitionReassignmentsResponse { report_json, ..Default::default() },

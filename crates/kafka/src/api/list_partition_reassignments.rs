@@ -13,6 +13,12 @@ pub(super) async fn handle(
     call: &Call<'_>,
     request: ListPartitionReassignmentsRequest,
 ) -> ListPartitionReassignmentsResponse {
+    if request.include_losses {
+        return match super::losses::list(call).await {
+            Ok(report_json) => ListPartitionReassignmentsResponse { report_json, ..Default::default() },
+            Err(failure) => refused(call, request, failure),
+        };
+    }
     if request.include_link_status {
         return match super::link::status(call).await {
             Ok(report_json) => ListPartitionReassignmentsResponse { report_json, ..Default::default() },

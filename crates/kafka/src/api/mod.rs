@@ -63,6 +63,7 @@ mod list_groups;
 mod list_offsets;
 mod list_partition_reassignments;
 mod list_transactions;
+mod losses;
 mod metadata;
 mod nodes;
 mod offset_commit;

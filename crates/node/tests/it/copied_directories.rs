@@ -41,7 +41,11 @@ async fn create_topic(server: &Running) {
 
 /// Writes a record and returns its offset; `None` if this server is not the partition's leader.
 async fn produce(server: &Running) -> Option<i64> {
-    let mut batch = BatchBuilder::new(0);
+    produce_with(server, BatchBuilder::new(0)).await
+}
+
+/// The same for a batch with other header fields.
+async fn produce_with(server: &Running, mut batch: BatchBuilder) -> Option<i64> {
     batch.append(1_700_000_000_000, None, Some(b"value"), &[]).expect("a small record");
     let partition = ProducePartition {
         topic: TopicKey::Name(TOPIC.into()),
@@ -183,4 +187,17 @@ async fn a_killed_broker_restarts_under_another_id_with_its_partitions() {
     let server = start_in(dir, 5, quickly).await;
     until(|| async { produce(&server).await == Some(2) }).await;
     server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_producer_id_and_a_leader_epoch_from_another_cluster_are_no_evidence_of_a_revert() {
+    let server = start(|_| {}).await;
+    create_topic(&server).await;
+    let id = server.node.ensemble().world().clock.wall_ms() * 1_000;
+    let foreign = || BatchBuilder::new(0).producer(id, 0, 0).leader_epoch(1_000);
+    until(|| async { produce_with(&server, foreign()).await.is_some() }).await;
+    let server = start_in(server.stop().await, 0, |_| {}).await;
+    until(|| async { produce(&server).await.is_some() }).await;
+    assert_eq!(server.node.ensemble().world().problems.list(), []);
+    assert!(server.node.controller().expect("a broker").producer_id_block().await.expect("IDs").start > id);
 }

@@ -1,0 +1,141 @@
+//! Detects that the tree is older than a log directory, by the file `.zoolog_tree_position`.
+//!
+//! The file names two entries of `__znodes`: the newest one that the broker has seen, and the one that created the newest partition. If
+//! the log has lost the first, znode changes are lost. If it has lost the second, a directory without a partition may belong to a topic
+//! that the tree never knew. Otherwise that topic was deleted.
+//!
+//! Invariant: the file is replaced only after what it proves has been reported durably. It is not fsynced, because an older, torn or
+//! missing file only proves less.
+use super::Partitions;
+use crate::znodes::ZNODES_DIR;
+use base::{OpenMode, World};
+use controller::view::{ClusterView, TopicView};
+use ensemble::{Ensemble, EntryId, EntryStatus};
+use log::Notice;
+use std::path::Path;
+
+const FILE: &str = ".zoolog_tree_position";
+const BYTES_MAX: u64 = 256;
+/// The position before the first entry.
+const NO_ENTRY: EntryId = EntryId { offset: -1, epoch: None };
+
+/// The content of the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct TreePosition {
+    applied: EntryId,
+    created: EntryId,
+}
+
+impl TreePosition {
+    /// The text has a fixed length, so that a full disk can overwrite it. It is written twice, so that corruption is detected.
+    fn encode(self) -> String {
+        let entry = |EntryId { offset, epoch }| {
+            let (epoch, id) = epoch.unwrap_or((-1, 0));
+            format!("{offset:020} {epoch:011} {id:010}")
+        };
+        format!("{} {}\n", entry(self.applied), entry(self.created)).repeat(2)
+    }
+
+    fn decode(content: &[u8]) -> Option<TreePosition> {
+        let (first, second) = content.split_at(content.len() / 2);
+        let mut numbers = std::str::from_utf8(first).ok().filter(|_| first == second)?.split_whitespace();
+        let mut entry = || {
+            let offset = numbers.next()?.parse().ok()?;
+            let (epoch, id) = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
+            Some(EntryId { offset, epoch: (epoch >= 0).then_some((epoch, id)) })
+        };
+        Some(TreePosition { applied: entry()?, created: entry()? })
+    }
+
+    fn read(world: &World, dir: &Path) -> Option<TreePosition> {
+        TreePosition::decode(&world.disk.read_file(&dir.join(FILE), BYTES_MAX).ok()?)
+    }
+}
+
+impl Partitions {
+    /// Reports what the tree has lost since the log directories were last used. It precedes the opening of any log.
+    pub(super) fn compare_tree_position(&self, view: &ClusterView) {
+        let Some(ensemble) = self.znodes.as_ref().and_then(|znodes| znodes.ensemble()) else { return };
+        let mut created = NO_ENTRY;
+        for directory in self.dirs.all() {
+            // Apache Kafka leaves the file in place, and its metadata is converted to an unrelated log.
+            let is_own = directory.had_extents() && !directory.found.lock().is_empty();
+            let path = directory.dir.path();
+            let Some(recorded) = TreePosition::read(&self.world, path).filter(|_| is_own) else { continue };
+            if ensemble.entry_status(recorded.applied) == EntryStatus::Reverted {
+                self.report_revert(ensemble, path, recorded.applied);
+            }
+            if ensemble.entry_status(recorded.created) != EntryStatus::Kept {
+                self.set_unknown_aside(directory, view);
+            } else if recorded.created.offset > created.offset {
+                created = recorded.created;
+            }
+        }
+        *self.tree_position.lock() = Some(TreePosition { applied: NO_ENTRY, created });
+    }
+
+    fn report_revert(&self, ensemble: &Ensemble, log_dir: &Path, seen: EntryId) {
+        // A node that has set its own log aside has reported that.
+        if self.peer_brokers.has_lost_znodes() {
+            return;
+        }
+        base::mark!("broker.tree_reverted");
+        let text = format!(
+            "the znodes were reverted to a state that is older than the partitions, and later znode changes are lost: {} was \
+             last used at offset {} of __znodes, which the log no longer has",
+            log_dir.display(),
+            seen.offset
+        );
+        tracing::error!("{text}");
+        Notice::RecordsLost.report(&self.world, &ensemble.config().dir.join(ZNODES_DIR), &text);
+    }
+
+    /// Records the position if these topics have a new partition.
+    pub(super) fn note_created_partitions(&self, topics: &[&TopicView]) {
+        let created = topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.created_zxid).max();
+        let recorded = self.tree_position.lock().map(|it| it.created.offset);
+        if let Some(created) = created.filter(|created| Some(*created) > recorded) {
+            self.record_tree_position(created);
+        }
+    }
+
+    /// Writes the file if the tree has changed. `created_zxid` is the transaction that created a partition, or -1.
+    pub(super) fn record_tree_position(&self, created_zxid: i64) {
+        let mut known = self.tree_position.lock();
+        let Some((znodes, before)) = self.znodes.as_ref().zip(*known) else { return };
+        let Some(ensemble) = znodes.ensemble() else { return };
+        let (applied, is_newer) = (znodes.high_watermark() - 1, created_zxid > before.created.offset);
+        if applied == before.applied.offset && !is_newer {
+            return;
+        }
+        let created = if is_newer { ensemble.entry_id(created_zxid) } else { before.created };
+        let text = known.insert(TreePosition { applied: ensemble.entry_id(applied), created }).encode();
+        for directory in self.dirs.all() {
+            let path = directory.dir.path().join(FILE);
+            let file = self.world.disk.open(&path, OpenMode::ReadWrite);
+            if let Err(error) = file.and_then(|file| file.write_all_at(text.as_bytes(), 0)) {
+                // The checkpoints in the same directory report a failing disk.
+                tracing::debug!(path = %path.display(), %error, "cannot record the position of the znodes");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_text_has_a_fixed_length_and_corruption_is_detected() {
+        let applied = EntryId { offset: i64::MAX, epoch: Some((i32::MAX, u32::MAX)) };
+        let position = TreePosition { applied, created: NO_ENTRY };
+        let text = position.encode().into_bytes();
+        assert_eq!(TreePosition::decode(&text), Some(position));
+        assert_eq!(text.len(), TreePosition { applied: NO_ENTRY, created: NO_ENTRY }.encode().len());
+        for at in 0..text.len() {
+            let mut flipped = text.clone();
+            flipped[at] ^= 1;
+            assert_eq!((TreePosition::decode(&flipped), TreePosition::decode(&text[..at])), (None, None));
+        }
+    }
+}
