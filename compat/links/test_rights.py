@@ -37,7 +37,8 @@ def with_sasl(owned):
         one, address = owned(ZoologCluster() if kind == "zoolog" else ApacheCluster(kind)), f"127.0.0.1:{ports.block(1)}"
         server = one.nodes[1] if kind == "zoolog" else one.places[1]
         plaintext = f"PLAINTEXT://{server.kafka if kind == 'zoolog' else one.kafka}"
-        listeners = {it: f"{server.settings.get(it, plaintext)},SASL_PLAINTEXT://{address}" for it in ("listeners", "advertised.listeners")}
+        keys = ("listeners", "advertised.listeners")
+        listeners = {it: f"{server.settings.get(it, plaintext)},SASL_PLAINTEXT://{address}" for it in keys}
         protocols = {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT"}
         if kind == "zoolog":
             server.settings |= listeners | protocols | settings
@@ -149,7 +150,8 @@ def test_a_demotion_writes_each_change_back_or_lists_it(cluster, kind):
     eventually(lambda: cli(source).json("quota", "list"), target.cli.json("quota", "list"))
 
 
-@pytest.mark.parametrize(("kind", "delay"), [("zoolog", "1h"), pytest.param("zoolog", "0s", marks=long), pytest.param("kafka-4.3.1", "1h", marks=long)])
+@pytest.mark.parametrize(("kind", "delay"), [
+    ("zoolog", "1h"), pytest.param("zoolog", "0s", marks=long), pytest.param("kafka-4.3.1", "1h", marks=long)])
 def test_a_topic_that_is_recreated_after_the_promotion_is_recreated_at_the_source(cluster, kind, delay):
     source, target = cluster(kind), cluster()
     topics.create(source.kafka, "orders")
@@ -233,14 +235,15 @@ def test_no_request_fails_when_the_sessions_at_the_source_expire(with_sasl, clus
 @long
 def test_the_link_logs_in_with_oauth_client_credentials_and_renews_its_token(with_sasl, cluster, tmp_path):
     with closing(Service(seconds=8)) as service:
-        (source, address), target = with_sasl("zoolog", {"sasl.enabled.mechanisms": "OAUTHBEARER"} | service.settings()), cluster()
-        file = tmp_path / "source.properties"
+        source, address = with_sasl("zoolog", {"sasl.enabled.mechanisms": "OAUTHBEARER"} | service.settings())
+        target, file = cluster(), tmp_path / "source.properties"
         options = ("--from", address, "--no-tree", "--source-config", file)
 
         def use_endpoint(path):
             file.write_text(
-                f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={service.url}/{path}\n"
-                f'sasl.jaas.config={MODULES}.oauthbearer.OAuthBearerLoginModule required clientId="ann" clientSecret="s3cret";\n{WIDER_ACCESS}')
+                f"security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n{WIDER_ACCESS}"
+                f"sasl.oauthbearer.token.endpoint.url={service.url}/{path}\n"
+                f'sasl.jaas.config={MODULES}.oauthbearer.OAuthBearerLoginModule required clientId="ann" clientSecret="s3cret";')
 
         topics.create(source.kafka, "orders")
         use_endpoint("forged")
