@@ -15,6 +15,7 @@ use base::reserve::Priority;
 use broker::{ImportError, MirrorPosition, Partition};
 use bytes::Bytes;
 use controller::link::LinkView;
+use controller::view::OFFSETS_TOPIC;
 use log::{Batch, BatchBuilder, BatchHeader, CheckedBatches, Codec, Compression, Scratch, SetAsideFile};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -145,7 +146,10 @@ impl DataLink {
 
     async fn check_keys(&self, assigned: &Assigned, gap_ms: i64) -> Result<(), Problem> {
         let (partition, end) = (&assigned.partition, assigned.position().end_offset);
-        if !self.is_copied(assigned) {
+        // A failover needs the offsets of a held topic, which the source has deleted.
+        let keeps_offsets = &**partition.topic() == OFFSETS_TOPIC
+            && self.link().is_some_and(|link| link.topics.values().any(|it| it.hold.is_some()));
+        if keeps_offsets || !self.is_copied(assigned) {
             return Ok(());
         }
         self.wait_for(assigned, || partition.high_watermark() >= end).await?;
