@@ -73,7 +73,7 @@ def test_a_fail_back_delays_and_sets_aside_what_only_the_old_cluster_has(cluster
     assert "trimmed-0: offsets 0 to 3 exist only in this cluster" in east.cli.fails(1, *fail_back)
     east.cli(*fail_back, "--accept-data-loss")
     east.link("verify")
-    assert values(east, "overtaken") == ["2", "3", "4"]
+    eventually(lambda: values(east, "overtaken"), ["2", "3", "4"])
     assert set_aside(east, "overtaken").count(b"both-") == 10
     eventually(lambda: set_aside(east, "trimmed").count(b"both-"), 4)
     assert len(values(east, "trimmed")) == 10

@@ -30,7 +30,8 @@ def differences(standby, *options):
 
 @pytest.mark.parametrize("kind", [pytest.param(it, marks=long) for it in ("zoolog", "kafka-4.3.1", "kafka-3.9.1")])
 def test_equal_clusters_have_no_difference_in_any_state_while_clients_write(cluster, kind):
-    source, target = cluster(kind, settings={"log.cleaner.backoff.ms": 50}), cluster(count=3)
+    source = cluster(kind, settings={"log.cleaner.backoff.ms": 50})
+    target = cluster(count=3, settings={"default.replication.factor": 1, "min.insync.replicas": 1})
     create(source.kafka, "orders")
     topics.create(source.kafka, "state", **EAGER_CLEANING)
     topics.create(source.kafka, "stamped", message_timestamp_type="LogAppendTime", compression_type="lz4")

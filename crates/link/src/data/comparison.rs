@@ -145,11 +145,14 @@ impl DataLink {
                 progress.source_end = None;
                 return Ok(());
             }
+            let (mut seen_ms, delay_ms) = (self.now_ms(), delete_delay_ms(assigned, link));
             if *action == Action::Restart {
+                // The first batch can start earlier, with records that the source deleted before the copy had them.
                 progress.cancel_deletions();
+                seen_ms = seen_ms.saturating_sub(delay_ms);
             }
             progress.source_end = Some(evidence.high_watermark);
-            progress.note_source_start(evidence.source.start, self.now_ms(), delete_delay_ms(assigned, link));
+            progress.note_source_start(evidence.source.start, seen_ms, delay_ms);
             progress.is_truncated || assigned.conditions.is_released
         };
         // A follower that missed a truncation could keep other records with the same offsets and epoch.

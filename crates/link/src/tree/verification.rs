@@ -53,8 +53,7 @@ pub(crate) async fn compare(
     if !differing.is_empty() {
         // The copy may have advanced while it was read, and beyond the node of the source that served the download.
         let until = end.offset.max(copied_position(ensemble).map_or(0, |it| it.offset));
-        match visit_changes(ensemble, &mut source, position, until, |path| drop(differing.remove(path))).await
-        {
+        match visit_changes(ensemble, &mut source, position, until, |path| _ = differing.remove(path)).await {
             Err(Rejection::OutOfRange) => return Ok(None),
             outcome => outcome?,
         }
