@@ -469,7 +469,7 @@ impl Quorum {
             self.shutdown_complete = true;
             step.push(Action::ShutdownComplete);
         }
-        let deadline = self.role_deadline().min(self.requests.next_deadline(step.now));
+        let deadline = self.role_deadline(step.log).min(self.requests.next_deadline(step.now));
         debug_assert!(deadline > step.now, "a deadline that has passed was not handled: {:?}", self.role);
         if deadline != self.timer {
             self.timer = deadline;
@@ -487,9 +487,11 @@ impl Quorum {
         }
     }
 
-    fn role_deadline(&self) -> Millis {
+    fn role_deadline(&self, log: &dyn LogView) -> Millis {
         match &self.role {
-            Role::Unattached(unattached) if self.may_campaign() => unattached.deadline,
+            Role::Unattached(unattached) if self.may_campaign() && !self.lacks_source_entries(log.end()) => {
+                unattached.deadline
+            }
             Role::Unattached(_) => Millis::NEVER,
             Role::Prospective(election) | Role::Candidate(election) => election.deadline,
             Role::Leader(leader) => self.leader_deadline(leader),
