@@ -10,7 +10,7 @@ use base::{CollectBTree as _, World};
 use broker::Partitions;
 use bytes::Bytes;
 use controller::admin::RestoredTopic;
-use controller::layout;
+use controller::{ClusterView, layout};
 use health::{Loss, LossAction, LossReport, StrayPartition, TopicRestore};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
@@ -19,6 +19,7 @@ use log::id::{format_id, parse_id};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Returns this broker's report as JSON.
 pub(super) async fn list(call: &Call<'_>) -> Result<Bytes, Failure> {
@@ -50,9 +51,24 @@ pub(super) async fn resolve(
             };
             let id = topic_id.map(parse).transpose()?;
             let topic = RestoredTopic { name: topic, id, replicas, configs, allows_missing: allow_missing };
-            call.frontend.node.controller.restore_topic(&topic, time_limit_ms(request.timeout_ms)).await?;
+            restore(call, &topic, time_limit_ms(request.timeout_ms)).await?;
             list(call).await
         }
+    }
+}
+
+/// Also waits until this broker has opened its logs, so that the client's next request finds the topic.
+async fn restore(call: &Call<'_>, topic: &RestoredTopic, timeout_ms: u64) -> Result<(), Failure> {
+    let node = &call.frontend.node;
+    node.controller.restore_topic(topic, timeout_ms).await?;
+    let newest_state = |view: &ClusterView| {
+        view.topic(&topic.name).and_then(|it| it.partitions.iter().map(|state| state.state_zxid).max())
+    };
+    let (elected, mut applied) = (newest_state(&node.controller.view()), node.broker.applied());
+    let is_applied = applied.wait_for(|view| newest_state(view) >= elected);
+    match tokio::time::timeout(Duration::from_millis(timeout_ms), is_applied).await.is_ok() {
+        true => Ok(()),
+        false => Err(ErrorCode::REQUEST_TIMED_OUT.into()),
     }
 }
 
