@@ -1,9 +1,9 @@
-"""Groups on a standby: local groups, the offsets of held topics, and the source's groups during an outage."""
+"""Groups on a standby: local groups, the offsets of held topics and pipelines, and the source's groups during an outage."""
 
 from contextlib import ExitStack, closing
 
 import pytest
-from confluent_kafka import Consumer, KafkaException
+from confluent_kafka import Consumer, KafkaException, TopicPartition
 
 from harness import topics
 from harness.waiting import wait_until
@@ -11,6 +11,7 @@ from links import logs
 from links.clusters import SECONDS
 from links.steps import cli, commit, committed, eventually, write
 from moving.clients import QUICK
+from transactions import clients as transactions
 
 pytestmark = pytest.mark.timeout(900)
 PROTOCOLS = ("classic", "consumer")
@@ -143,3 +144,42 @@ def test_a_failover_that_rescues_a_topic_restores_its_offsets(cluster, kind):
     assert [(it["group"], it["topic"], it["from"], it["to"]) for it in report["group_offsets"]] == expected
     for group, topic, _, offset in expected:
         assert committed(standby, group, topic) == offset
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1", "kafka-3.9.1"])
+def test_a_failover_rewinds_only_the_pipeline_whose_output_is_missing(cluster, kind):
+    source, standby = cluster(kind), cluster(count=3)
+    names = ("complete", "cut")
+    for name in ("in", *names):
+        topics.create(source.kafka, name, 1, 1)
+    write(source, "in", *range(6))
+    producers = {name: transactions.producer(source.kafka, name) for name in names}
+
+    def copy(*numbers):
+        for name, producer in producers.items():
+            with closing(Consumer({"group.id": name, "log_level": 0})) as consumer:
+                for number in numbers:
+                    transactions.begin(producer, name, str(number))
+                    offsets = [TopicPartition("in", 0, number + 1)]
+                    producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), SECONDS)
+                    producer.commit_transaction(SECONDS)
+            transactions.wait_for(source.kafka, name, numbers[-1] + 1)
+            eventually(lambda it=name: committed(source, it, "in"), numbers[-1] + 1)
+
+    copy(0, 1)
+    standby.link("start", "--from", source.kafka, "--no-tree")
+    logs.wait_equal(source.kafka, standby.kafka, "cut")
+    standby.link("pause")
+    copy(2, 3, 4, 5)
+    # A partition stops if the source deletes records that it lacks.
+    cli(source)("topic", "delete-records", "cut", "--before", 12, "--yes")
+    standby.link("resume")
+    logs.wait_equal(source.kafka, standby.kafka, "in", "complete", "__consumer_offsets", "__transaction_state")
+    source.kill_all()
+
+    report = standby.cli.json("link", "failover", "--yes")
+    assert [committed(standby, name, "in") for name in names] == [6, 2]
+    assert transactions.committed(standby.kafka, "cut") == ["0", "1"]
+    assert [(it["group"], it["to"], it["missing_output"]) for it in report["group_offsets"]] == [("cut", 2, ["cut-0"])]
+    assert "a committed transaction of cut was not completely copied to cut-0" in report["warnings"]

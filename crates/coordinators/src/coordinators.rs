@@ -2,6 +2,7 @@
 use crate::Brokers;
 use crate::delivery::Shares;
 use crate::groups::Groups;
+use crate::groups::api::{FetchedOffset, ListedGroup};
 use crate::internal_topics::InternalTopics;
 use crate::producer_ids::{InitProducerId, ProducerIdBlocks, ProducerIds};
 use crate::share::Persister;
@@ -70,6 +71,19 @@ impl Coordinators {
     /// The coordinator of a cluster link's local groups, while `__consumer_offsets` is a copy.
     pub fn local_groups(&self) -> &Arc<Groups> {
         &self.local_groups
+    }
+
+    /// The groups of this node, or the local groups of a standby; see [`Groups::list_with_offsets`].
+    ///
+    /// # Errors
+    /// Those of that function.
+    pub fn groups_with_offsets(&self) -> Result<Vec<(ListedGroup, Vec<FetchedOffset>)>, ErrorCode> {
+        let mut groups = self.groups.list_with_offsets()?;
+        // During a move, both coordinators can have a group.
+        if groups.is_empty() {
+            groups = self.local_groups.list_with_offsets()?;
+        }
+        Ok(groups)
     }
 
     /// The transaction coordinator.

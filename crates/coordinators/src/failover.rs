@@ -75,7 +75,9 @@ impl Coordinators {
             let expiration_ms = offsets.log().config().producer_id_expiration_ms;
             let expired_until_ms = broker.world().clock.wall_ms().saturating_sub(expiration_ms);
             let outputs = Outputs::new(&evidence.markers, options.complete_until_ms, expired_until_ms);
-            copies.outputs = Some(self.transactions().read_outputs(link, outputs).await?);
+            let outputs = self.transactions().read_outputs(link, outputs).await?;
+            report.warnings.extend(outputs.warnings());
+            copies.outputs = Some(outputs);
         }
         let copies = Arc::new(copies);
         let is_linked = |it: &&Arc<Partition>| view.link.as_ref().is_some_and(|link| link.links(it.topic()));

@@ -84,8 +84,8 @@ async fn measurements(state: &AdminState, collectors: &Collectors, with_names: b
                 (out, numbers)
             }
         });
-        let groups = coordinators.groups().clone();
-        let of_groups = collectors.groups.clone().run(workers, move || groups.list_with_offsets());
+        let all = coordinators.clone();
+        let of_groups = collectors.groups.clone().run(workers, move || all.groups_with_offsets());
         let (partitions, groups) = tokio::join!(of_partitions, of_groups);
         is_complete = partitions.is_some() && groups.is_some();
         let (partitions, numbers) = partitions.unwrap_or_default();

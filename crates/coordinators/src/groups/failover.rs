@@ -29,7 +29,7 @@ pub(super) fn read_history(
 ) -> Result<(Vec<Conclusion>, bool), String> {
     let (view, log) = (partition.view(), partition.log());
     let link = view.link.as_ref().ok_or("there is no cluster link")?;
-    let (mut history, mut next) = (History::new(link, pipelines), 0);
+    let (mut history, mut next) = (History::new(link, partition.index(), pipelines), 0);
     scan_from(log, log.log_start_offset(), Entry::topic(&view.broker_config).load_bytes, |header, entry| {
         let (LogEntry::Marker { offset, .. }
         | LogEntry::Record { record: log::RecordView { offset, .. }, .. }) = entry;

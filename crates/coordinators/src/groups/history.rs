@@ -3,7 +3,7 @@
 //! The current offset is not enough: it can belong to a later topic of the same name, or to a transaction whose output was not
 //! copied. Invariant: once the results are appended to the log, the same evidence yields no further change.
 use super::records::{GroupRecord, OffsetValue};
-use crate::transactions::outputs::{Outputs, Sequence, Verdict};
+use crate::transactions::outputs::{OffsetsMarker, Outputs, Sequence, Verdict};
 use controller::link::{HOLD_CONFLICT, HOLD_RECREATED, LinkView, LinkedTopic, OffsetReason};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +51,10 @@ pub(super) struct Commits {
 /// The commits of linked topics in one partition of `__consumer_offsets`.
 pub(super) struct History<'a> {
     link: &'a LinkView,
+    partition: i32,
     pipelines: Pipelines<'a>,
+    /// The last copied marker of each producer ID.
+    markers: BTreeMap<i64, Sequence>,
     keys: BTreeMap<Key, Commits>,
     /// The commits of open transactions with the offsets of their records, by producer ID.
     staged: BTreeMap<i64, BTreeMap<Key, (OffsetValue, i64)>>,
@@ -61,9 +64,18 @@ pub(super) struct History<'a> {
 }
 
 impl<'a> History<'a> {
-    pub(super) fn new(link: &'a LinkView, pipelines: Pipelines<'a>) -> History<'a> {
-        let (keys, staged) = Default::default();
-        History { link, pipelines, keys, staged, is_compacted: false, has_share_groups: false }
+    pub(super) fn new(link: &'a LinkView, partition: i32, pipelines: Pipelines<'a>) -> History<'a> {
+        let (markers, keys, staged) = Default::default();
+        History {
+            link,
+            partition,
+            pipelines,
+            markers,
+            keys,
+            staged,
+            is_compacted: false,
+            has_share_groups: false,
+        }
     }
 
     /// Applies the record at `position`, which was written at `time_ms`.
@@ -102,8 +114,13 @@ impl<'a> History<'a> {
     /// Applies a marker. `sequence` is `None` if the failover wrote it.
     pub(super) fn marker(&mut self, producer_id: i64, commits: bool, sequence: Option<Sequence>) {
         let staged = self.staged.remove(&producer_id).filter(|_| commits).unwrap_or_default();
+        let marker = sequence.map(|sequence| OffsetsMarker {
+            partition: self.partition,
+            sequence,
+            previous: self.markers.insert(producer_id, sequence),
+        });
         let verdict = match self.pipelines {
-            Pipelines::Copied(outputs) => outputs.verdict(producer_id, sequence),
+            Pipelines::Copied(outputs) => outputs.verdict(producer_id, marker),
             Pipelines::Ignored | Pipelines::PolledSince(_) => Verdict::Complete,
         };
         for (key, (value, position)) in staged {
@@ -257,7 +274,7 @@ mod tests {
             (Some(DELETED), &[(Some(10), early), (None, then), (Some(10), late)], None),
         ] {
             let link = link(hold, hold.map(|_| HELD_MS));
-            let mut history = History::new(&link, Pipelines::Ignored);
+            let mut history = History::new(&link, 0, Pipelines::Ignored);
             for (position, (offset, time_ms)) in (0..).zip(records) {
                 history.record(record(*offset, *time_ms), position, *time_ms, None);
             }
@@ -268,7 +285,7 @@ mod tests {
     #[test]
     fn a_hold_of_unknown_age_gets_the_lowest_candidate() {
         let link = link(Some(HOLD_RECREATED), None);
-        let mut history = History::new(&link, Pipelines::Ignored);
+        let mut history = History::new(&link, 0, Pipelines::Ignored);
         for (position, offset) in (0..).zip([Some(10), None, Some(60)]) {
             history.record(record(offset, 0), position, 0, None);
         }
@@ -288,7 +305,7 @@ mod tests {
             (3..=4, Some(4), true, [None, Some(-1)]),
         ] {
             let outputs = outputs(false, decided.clone(), copied, (0, 0));
-            let mut history = History::new(&link, Pipelines::Copied(&outputs));
+            let mut history = History::new(&link, 0, Pipelines::Copied(&outputs));
             history.is_compacted = is_compacted;
             for number in 1..=4 {
                 history.record(record(Some(10 * i64::from(number)), 0), number.into(), 0, Some(7));
@@ -304,7 +321,7 @@ mod tests {
     fn recent_polled_offsets_are_only_reported() {
         let mut link = link(None, None);
         link.record.copies_coordinators = false;
-        let mut history = History::new(&link, Pipelines::PolledSince(150));
+        let mut history = History::new(&link, 0, Pipelines::PolledSince(150));
         for number in 1..=3 {
             history.record(record(Some(10 * number), 100 * number), number, 100 * number, None);
         }

@@ -5,7 +5,9 @@
 //! Invariant: a recent transaction counts as complete only if each of its linked partitions has such a marker.
 use super::api::{Status, TransactionState};
 use controller::link::LastMarker;
+use controller::view::OFFSETS_TOPIC;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The place of a marker or decision among those of its producer. In transaction version 2 each has its own epoch. In version 1
 /// a marker is never older than its decision, and is older than the next one.
@@ -13,6 +15,15 @@ use std::collections::BTreeMap;
 pub(crate) struct Sequence {
     pub(crate) epoch: i16,
     pub(crate) time_ms: i64,
+}
+
+/// A marker in the copy of `__consumer_offsets`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OffsetsMarker {
+    pub(crate) partition: i32,
+    pub(crate) sequence: Sequence,
+    /// The producer's previous marker in that partition.
+    pub(crate) previous: Option<Sequence>,
 }
 
 /// What is known about the output of a transaction and of its producer's earlier ones.
@@ -41,10 +52,13 @@ pub(crate) struct Outputs {
 
 /// What the records of one producer ID show.
 struct Decisions {
+    transactional_id: Arc<str>,
     /// The partitions of transactions that ended before this time are not in the log.
     known_from_ms: i64,
-    /// No later marker belongs to a recorded decision.
+    /// The last decision or completion.
     last: Option<Sequence>,
+    /// The last decision that names each partition of `__consumer_offsets`.
+    last_with_offsets: BTreeMap<i32, Sequence>,
     /// The first committed transaction that some partitions lack.
     incomplete: Option<(Sequence, Vec<String>)>,
     /// The first one for which a partition may have forgotten the marker.
@@ -63,15 +77,17 @@ impl Outputs {
     }
 
     /// Applies the next record of a transactional ID. `is_copied` selects the topics whose records should be in this cluster.
-    pub(crate) fn note(&mut self, status: &Status, is_copied: impl Fn(&str) -> bool) {
+    pub(crate) fn note(&mut self, id: &Arc<str>, status: &Status, is_copied: impl Fn(&str) -> bool) {
         use TransactionState::*;
         let decisions = self.producers.entry(status.producer.id).or_insert_with(|| Decisions {
+            transactional_id: id.clone(),
             known_from_ms: match status.state {
                 Ongoing | PrepareCommit | PrepareAbort => status.started_at,
                 CompleteCommit => status.updated_at.saturating_add(1),
                 _ => status.updated_at,
             },
             last: None,
+            last_with_offsets: BTreeMap::new(),
             incomplete: None,
             unverified: None,
         });
@@ -81,6 +97,11 @@ impl Outputs {
         };
         if matches!(status.state, PrepareCommit | PrepareAbort | CompleteCommit | CompleteAbort) {
             decisions.last = decisions.last.max(Some(sequence(i64::MAX)));
+        }
+        if let (PrepareCommit | PrepareAbort, Some(partitions)) =
+            (status.state, status.topics.get(OFFSETS_TOPIC))
+        {
+            decisions.last_with_offsets.extend(partitions.iter().map(|index| (*index, sequence(i64::MIN))));
         }
         let is_recent = status.updated_at >= self.complete_until_ms;
         if status.state != PrepareCommit || !is_recent || decisions.incomplete.is_some() {
@@ -104,24 +125,37 @@ impl Outputs {
         }
     }
 
-    /// Judges the transaction with this commit marker in `__consumer_offsets`. `None` stands for a marker that the failover
+    /// One message for each producer of which a partition is known to lack committed records.
+    pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
+        self.producers.values().filter_map(|it| {
+            let (id, missing) = (&it.transactional_id, it.incomplete.as_ref()?.1.join(", "));
+            Some(format!("a committed transaction of {id} was not completely copied to {missing}"))
+        })
+    }
+
+    /// Judges the transaction with this commit marker. `None` stands for a marker that the failover
     /// wrote, because the decision was copied.
-    pub(crate) fn verdict(&self, producer_id: i64, marker: Option<Sequence>) -> Verdict<'_> {
+    pub(crate) fn verdict(&self, producer_id: i64, marker: Option<OffsetsMarker>) -> Verdict<'_> {
         let decisions = self.producers.get(&producer_id);
         if let Some((first, missing)) = decisions.and_then(|it| it.incomplete.as_ref())
-            && marker.is_none_or(|marker| marker >= *first)
+            && marker.is_none_or(|marker| marker.sequence >= *first)
         {
             return Verdict::Missing(missing);
         }
-        let Some(marker) = marker.filter(|it| it.time_ms >= self.complete_until_ms) else {
-            return Verdict::Complete;
+        let recent = marker.filter(|it| it.sequence.time_ms >= self.complete_until_ms);
+        let Some(OffsetsMarker { partition, sequence, previous }) = recent else { return Verdict::Complete };
+        let Some(it) = decisions.filter(|it| sequence.time_ms >= it.known_from_ms) else {
+            return Verdict::Unknown;
         };
-        match decisions {
-            None => Verdict::Unknown,
-            Some(it) if marker.time_ms < it.known_from_ms => Verdict::Unknown,
-            Some(it) if Some(marker) > it.last => Verdict::Uncopied,
-            Some(it) if it.unverified.is_some_and(|first| marker >= first) => Verdict::Unknown,
-            Some(_) => Verdict::Complete,
+        // Apache Kafka takes the time of a completion before it writes the markers, so only their order identifies the last one.
+        let is_recorded =
+            Some(sequence) <= it.last || previous < it.last_with_offsets.get(&partition).copied();
+        match is_recorded {
+            // Compaction has left only the completion, which names no partitions.
+            false if it.last_with_offsets.is_empty() && previous < it.last => Verdict::Unknown,
+            false => Verdict::Uncopied,
+            true if it.unverified.is_some_and(|first| sequence >= first) => Verdict::Unknown,
+            true => Verdict::Complete,
         }
     }
 }
@@ -137,6 +171,17 @@ pub(crate) mod tests {
         Sequence { epoch: if is_v2 { number } else { 0 }, time_ms: 100 * i64::from(number) }
     }
 
+    /// The marker of a transaction in `__consumer_offsets`, which is written `delay_ms` after its decision.
+    fn offsets_marker(number: i16, is_v2: bool, delay_ms: i64) -> Option<OffsetsMarker> {
+        let written =
+            |number| Sequence { time_ms: marker(number, is_v2).time_ms + delay_ms, ..marker(number, is_v2) };
+        Some(OffsetsMarker {
+            partition: 0,
+            sequence: written(number),
+            previous: (number > 1).then(|| written(number - 1)),
+        })
+    }
+
     fn records(number: i16, is_v2: bool) -> [Status; 3] {
         let Sequence { epoch, time_ms } = marker(number, is_v2);
         [(Ongoing, -50), (PrepareCommit, 0), (CompleteCommit, 10)].map(|(state, after_ms)| Status {
@@ -145,7 +190,7 @@ pub(crate) mod tests {
             next_id: None,
             timeout_ms: 5_000,
             state,
-            topics: ["out", "unlinked"].map(|it| (it.into(), [0].into())).into(),
+            topics: ["out", "unlinked", OFFSETS_TOPIC].map(|it| (it.into(), [0].into())).into(),
             started_at: time_ms - 50,
             updated_at: time_ms + after_ms,
             is_v2,
@@ -168,7 +213,7 @@ pub(crate) mod tests {
         });
         let mut outputs = Outputs::new(last.as_slice(), complete_until_ms, expired_until_ms);
         for status in decided.flat_map(|number| records(number, is_v2)) {
-            outputs.note(&status, |topic| topic == "out");
+            outputs.note(&"copier".into(), &status, |topic| topic == "out");
         }
         outputs
     }
@@ -178,7 +223,8 @@ pub(crate) mod tests {
         let out = ["out-0".to_owned()];
         let (complete, missing) = (Verdict::Complete, Verdict::Missing(&out));
         let (uncopied, unknown) = (Verdict::Uncopied, Verdict::Unknown);
-        for is_v2 in [false, true] {
+        // With a delay, markers are newer than the record of the completion, as in Apache Kafka.
+        for (is_v2, delay_ms) in [(false, 0), (false, 20), (true, 0)] {
             for (decided, copied, times, expected) in [
                 (1..=3, Some(3), (0, 0), [complete, complete, complete]),
                 (1..=3, Some(1), (0, 0), [complete, missing, missing]),
@@ -189,10 +235,11 @@ pub(crate) mod tests {
                 (2..=3, Some(3), (0, 0), [unknown, complete, complete]),
             ] {
                 let outputs = outputs(is_v2, decided.clone(), copied, times);
-                let found = [1, 2, 3].map(|number| outputs.verdict(7, Some(marker(number, is_v2))));
-                assert_eq!(found, expected, "{is_v2} {decided:?} {copied:?} {times:?}");
+                let found =
+                    [1, 2, 3].map(|number| outputs.verdict(7, offsets_marker(number, is_v2, delay_ms)));
+                assert_eq!(found, expected, "{is_v2} {delay_ms} {decided:?} {copied:?} {times:?}");
                 assert_eq!(outputs.verdict(7, None) == missing, expected[2] == missing);
-                assert_eq!(outputs.verdict(8, Some(marker(3, is_v2))), unknown);
+                assert_eq!(outputs.verdict(8, offsets_marker(3, is_v2, delay_ms)), unknown);
             }
         }
     }

@@ -83,7 +83,7 @@ impl Transactions {
         };
         let read = self.read_records(None, |record, _| {
             if let Some(status) = &record.status {
-                outputs.note(status, is_copied);
+                outputs.note(&record.id, status, is_copied);
             }
         });
         read.await.map_err(|error| format!("cannot read __transaction_state: {error}"))?;
