@@ -95,7 +95,7 @@ def test_a_search_of_the_descendants_lists_the_sessions(app: KazooClient, zoolog
     zoolog("rm", "--yes", "/jobs/conf")
     app.delete("/jobs/finished")
     undo = ("undo", "/jobs", "-r", "--last", "delete", "--yes")
-    consumer, operator = re.findall(r"^  session (0x\w+): 1 change", zoolog.fails(1, *undo), re.MULTILINE)
+    consumer, operator = re.findall(r"^zoolog: session (0x\w+): 1 change", zoolog.fails(1, *undo), re.MULTILINE)
     assert int(consumer, 16) == app.client_id[0] % 2**64
     zoolog(*undo, "--session", operator)
     assert app.get_children("/jobs") == ["conf"]

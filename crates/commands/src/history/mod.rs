@@ -40,7 +40,10 @@ fn request(operation: Operation, path: &str) -> HistoryRequest {
 
 async fn call(context: &mut Context, request: &HistoryRequest) -> Result<HistoryResponse, Failure> {
     let response = context.zookeeper().await?.history(request).await?;
-    let message = format!("{}: {}", request.path, response.message);
+    // Further lines list the choices of an ambiguous undo.
+    let mut lines = response.message.lines();
+    let message = format!("{}: {}", request.path, lines.next().unwrap_or_default());
+    lines.for_each(|line| note(line.trim_start()));
     match ErrorCode::from_code(response.err) {
         Some(ErrorCode::Ok) => Ok(response),
         Some(ErrorCode::NoNode) => Err(Failure::Missing(message)),
