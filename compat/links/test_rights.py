@@ -50,7 +50,8 @@ def with_sasl(owned):
 
 
 def findings(target, *options):
-    return " ".join(it["message"] for it in target.cli.json("link", "check", *options))
+    """The messages of `link check`, which exits with 1 if the link has already started."""
+    return target.cli.run("link", "check", *options, "-o", "json", code=None).stdout.decode()
 
 
 def acls(one):
@@ -97,18 +98,17 @@ def test_a_fence_of_the_previous_release_is_removed_except_for_the_rules_that_th
 
 @long
 def test_a_cancelled_promotion_keeps_the_sources_own_size_limit(cluster):
-    source, target = cluster(), cluster()
-    for name in ("frozen", "orders"):
+    source = cluster(settings=AUTHORIZER | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"})
+    target, names = cluster(), ("frozen", "orders", "protected")
+    for name in names:
         topics.create(source.kafka, name)
     source.cli("topic", "set", "frozen", "max.message.bytes=0")
-    target.link("start", "--from", source.kafka, "--no-tree", "--poll-offsets")
+    # The link cannot fence this topic, so the promotion removes the fence from the others again.
+    source.cli("acl", "create", "--allow", "ANONYMOUS", "--operation", "read,describe-configs", "--topic", "protected")
+    target.link("start", "--from", source.kafka, "--no-tree")
+    assert "cannot fence the source" in target.cli.fails(1, *PROMOTE, "--no-write-back")
+    assert [config(source, it)["max.message.bytes"] == "0" for it in names] == [True, False, False]
     target.wait_status("max.message.bytes=0, which is not copied: frozen")
-    # The promotion fences the source, and then cannot reach its end offsets.
-    target.link("throttle", "1")
-    for _ in range(3):
-        write(source, "orders", "x" * 100_000)
-    assert "ends at offset" in target.cli.fails(1, *PROMOTE[:-1], "3s", "--no-write-back")
-    assert [config(source, it)["max.message.bytes"] == "0" for it in ("frozen", "orders")] == [True, False]
 
 
 @pytest.mark.parametrize("kind", [pytest.param("zoolog", marks=long), *APACHE])
@@ -164,10 +164,10 @@ def test_a_topic_that_is_recreated_after_the_promotion_is_recreated_at_the_sourc
         write(target, "orders", value)
     if delay == "1h":
         assert "zoolog link release" in target.cli.fails(1, *DEMOTE)
-        assert cli(source)("read", "orders").split() == list("abc")
+        assert cli(source)("read", "orders", "--template", "{value}").split() == list("abc")
         target.link("release", "orders", "--yes")
     target.cli(*DEMOTE)
-    assert cli(source)("read", "orders").split() == list("vwxyz")
+    assert cli(source)("read", "orders", "--template", "{value}").split() == list("vwxyz")
 
 
 @pytest.mark.parametrize("kind", ["zoolog", *APACHE])
@@ -196,7 +196,8 @@ def test_check_names_each_missing_permission_and_the_documented_acls_suffice(wit
     target.link("forward")
     assert "ID zoolog-link" in target.cli.fails(1, *PROMOTE)
     allow("write", "--transactional-id", "*")
-    eventually(lambda: "link's principal lacks" in findings(target, *options), False)
+    texts = ("topics to copy", "principal lacks", "principal needs")
+    eventually(lambda: [it in findings(target, *options) for it in texts], [True, False, False])
     commit(target, "billing", "orders", 1)
     target.cli(*PROMOTE)
     writer = transactions.producer(target.kafka, "writer")
