@@ -95,7 +95,7 @@ def test_a_restored_partition_continues_from_its_longest_replica(site):
     revert_znodes(site, change)
     site.start(1, 2, 3)
     site.stop(3)
-    assert "broker 3 is not running" in site.zoolog().fails(1, "loss", "list")
+    assert "other losses may remain: broker 3" in site.zoolog().fails(1, "loss", "list")
     assert "--allow-missing" in site.zoolog().fails(1, "loss", "restore", YOUNG)
     site.start(3)
     site.cluster.wait_in_sync([TOPIC])
