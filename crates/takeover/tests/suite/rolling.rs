@@ -71,7 +71,10 @@ fn apache_state(home: &Home) -> Option<State> {
         |path: std::path::PathBuf| Some((path.file_name()?.to_str()?.to_owned(), fs::read(&path).ok()?));
     let is_fenced = directories(home).is_fenced(&SystemDisk);
     let files = paths.filter_map(file).filter(|(name, _)| name != "exportedEpoch");
-    (!is_fenced).then(|| Home::with(&files.collect()).take_over().unwrap())
+    // The copy lacks the directory `replaced`, which explains why an export has no log.
+    let mut files: Files = files.collect();
+    files.entry("log.1".to_owned()).or_default();
+    (!is_fenced).then(|| Home::with(&files).take_over().unwrap())
 }
 
 #[test]
