@@ -35,9 +35,9 @@ def delete_and_clean(source, key):
 def test_a_slow_first_copy_keeps_no_deleted_key(cluster):
     source, standby = compacted_source(cluster), cluster()
     write(source, "state", "deleted", "kept")
-    write_large(source, "large")
+    for key in ("large", "larger"):
+        write_large(source, key)
     standby.link("start", "--from", source.kafka, "--no-tree", "--throttle", "1kB")
-    write_large(source, "larger")
     eventually(lambda: b"large" in stored(standby), True)
     delete_and_clean(source, "deleted")
     standby.link("throttle", "none")
@@ -49,6 +49,8 @@ def test_a_slow_first_copy_keeps_no_deleted_key(cluster):
 def fall_behind(cluster, count):
     """Returns a standby that has passed the gap of a tombstone, and has not caught up."""
     source, standby = compacted_source(cluster), cluster(count=count)
+    # A copy from the start would stall before it has the keys.
+    write_large(source, "first")
     write(source, "state", "deleted", *KEYS)
     standby.link("start", "--from", source.kafka, "--no-tree")
     logs.wait_equal(source.kafka, standby.kafka, "state")
@@ -58,7 +60,7 @@ def fall_behind(cluster, count):
         write_large(source, key)
     standby.link("throttle", "1kB")
     standby.link("resume")
-    eventually(lambda: b"large" in stored(standby), True)
+    eventually(lambda: b"large" in (data := stored(standby)) or b"key-" not in data, True)
     return source, standby
 
 

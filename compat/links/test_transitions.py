@@ -238,6 +238,7 @@ def test_each_command_requires_its_permission(cluster):
     target.cli("acl", "create", "--allow", "ann", "--operation", "read", "--topic", "orders")
     target.cli("acl", "create", "--allow", "ANONYMOUS", "--operation", "describe", "--cluster")
     assert "CLUSTER_AUTHORIZATION_FAILED" in target.cli.fails(1, "link", "failover", "--yes")
+    assert "CLUSTER_AUTHORIZATION_FAILED" in target.cli.fails(1, "link", "verify")
     assert "orders" not in target.link("status", "-o", "json")
 
 

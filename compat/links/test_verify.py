@@ -10,6 +10,7 @@ from links import logs
 from links.clusters import SECONDS
 from links.steps import commit, eventually, write
 from moving.clients import Sender, create
+from moving.servers import AUTHORIZER
 from transactions import clients as transactions
 
 pytestmark = pytest.mark.timeout(900)
@@ -85,12 +86,15 @@ def test_each_difference_is_named(cluster):
     for name in ("recreated", "new"):
         topics.create(source.kafka, name)
     source.cli("topic", "set", "orders", "max.message.bytes=77777")
-    assert differences(standby) == {
+    source.cli("quota", "set", "--client-id", "ann", "producer_byte_rate=1000")
+    found = differences(standby)
+    assert {it for it in found if it[0] != "quota"} == {
         ("lag", "orders"), ("lag", "__znodes"), ("group-offset", "billing"), ("topic-id", "recreated"), ("topic", "new"),
         ("setting", "orders"),
     }
+    assert {kind for kind, resource in found if "ann" in resource} == {"quota"}
     printed = standby.cli.run("link", "verify", code=1)
-    assert b"orders-0: offsets 1 to 1 exist only at the source\n" in printed.stdout and b"6 differences" in printed.stderr
+    assert b"orders-0: offsets 1 to 1 exist only at the source\n" in printed.stdout and b"7 differences" in printed.stderr
     source.kill_all()
     assert "cannot read the source" in standby.cli.fails(1, "link", "verify")
 
@@ -115,7 +119,7 @@ def replace_value(segment, old, new):
 
 
 def test_the_quick_form_compares_the_outer_batches_and_the_full_form_all(cluster):
-    source, standby = cluster(), cluster()
+    source, standby = cluster(settings=AUTHORIZER), cluster(settings=AUTHORIZER)
     values = ("first", "middle", "last")
     for name in values:
         topics.create(source.kafka, name)
@@ -135,3 +139,6 @@ def test_the_quick_form_compares_the_outer_batches_and_the_full_form_all(cluster
     refusal = standby.cli.fails(1, "link", *PROMOTE)
     assert "first-0: the two clusters have different batches at offset 0" in refusal
     assert standby.status()["state"] == "following"
+    standby.link("pause")
+    source.cli("acl", "create", "--allow", "ann", "--operation", "read", "--topic", "unrelated")
+    assert {kind for kind, _ in differences(standby)} == {"records", "acl"}

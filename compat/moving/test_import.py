@@ -154,8 +154,8 @@ def test_records_that_a_restored_source_has_replaced_are_set_aside(owned, tmp_pa
     old.start()
     topics.produce(old.kafka, "orders", [("k", "other"), ("k", "more")], batch_num_messages=1)
     succeeded("import", file, "--from-kafka", old.kafka, "--finish")
-    assert any(b"reverted" in it.read_bytes() for it in (tmp_path / "new" / "orders-0").glob("*.set-aside"))
     assert records_of(owned(node_on(tmp_path, file)).start().kafka, "orders") == records_of(old.kafka, "orders")
+    assert any(b"reverted" in it.read_bytes() for it in (tmp_path / "new" / "orders-0").glob("*.set-aside"))
 
 
 @pytest.mark.long

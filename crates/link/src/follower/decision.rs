@@ -22,7 +22,7 @@ pub struct Evidence {
 /// Who has allowed the source to replace records of the copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Release {
-    /// Nobody.
+    /// The topic is not released.
     None,
     /// An operator, who has also accepted the source's deletions.
     Operator,
