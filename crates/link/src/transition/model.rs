@@ -129,6 +129,21 @@ impl Link {
         }
     }
 
+    /// Whether the time of a driver's next step can matter. The other steps are taken at once, which keeps the model small: they
+    /// change nothing, fail in any case, or do what [`Move::Apply`] does.
+    fn is_at_relevant_step(&self, driver: Driver) -> bool {
+        let Driver::Busy { record, event, step, is_current, has_open_transactions } = driver else {
+            return true;
+        };
+        let next = self.transition(record, event, has_open_transactions).unwrap_or_default();
+        match step.checked_sub(1).map(|position| next.actions[position]) {
+            None => is_current && next.record.is_some(),
+            Some(action) => {
+                is_current || matches!(action, Action::FindCut | Action::ReleaseTree | Action::FailOverTree)
+            }
+        }
+    }
+
     /// Whether a new driver that executes only this command makes the link's state one of these.
     fn settles(&self, world: &World, command: Event, states: &[LinkState]) -> bool {
         let Some(mut world) = self.next_state(world, Move::Command(0, command)) else { return false };
@@ -235,6 +250,13 @@ impl Model for Link {
             Move::Continue(index, finds_transaction) => self.step(&mut world, index, finds_transaction),
             Move::Crash(index) => world.drivers[index] = Driver::Idle,
         }
+        let applied = world.applied;
+        for index in 0..world.drivers.len() {
+            while !self.is_at_relevant_step(world.drivers[index]) {
+                self.step(&mut world, index, false);
+            }
+        }
+        world.applied = applied;
         world.copy_is_behind |= world.applied.forwards();
         world.source_is_behind |= world.applied == Promoted;
         // The drivers are interchangeable, so the one with an outdated record or without work comes second.
