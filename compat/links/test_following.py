@@ -3,7 +3,7 @@
 import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions
-from released.test_upgrade import release, replace, wait_level
+from released.test_upgrade import LATEST, release, replace, wait_level
 
 from harness import ports, topics
 from harness.bucket import SHORT_INTERVALS, FileBucket
@@ -214,7 +214,7 @@ def test_a_link_waits_for_its_own_upgrade_and_follows_through_that_of_the_source
     for number in standby.ids:
         assert standby.cli.run("link", "start", "--from", source.kafka, "--no-tree", code=None).returncode != 0
         replace(standby, number)
-    wait_level(standby, 4)
+    wait_level(standby, LATEST)
     standby.link("start", "--from", source.kafka, "--no-tree")
     sender = Sender(source.kafka, "orders")
     for number in source.ids:

@@ -213,7 +213,7 @@ def forward_until(target, is_done):
     results, producer = [], Producer({"bootstrap.servers": target.kafka, "retries": 0})
 
     def forward_one():
-        producer.produce("orders", "value", on_delivery=lambda error, _: results.append(error))
+        producer.produce("orders", "value", on_delivery=lambda error, _: results.append(error and error.name()))
         assert (producer.flush(SECONDS), results[-1]) == (0, None)
         return is_done(len(results))
 

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 from confluent_kafka import Consumer, TopicCollection
 from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType
-from released.test_upgrade import release, replace, wait_level
+from released.test_upgrade import LATEST, release, replace, wait_level
 
 from harness import topics
 from links import logs
@@ -159,7 +159,7 @@ def test_a_source_that_would_abort_written_back_transactions_must_be_upgraded(cl
         assert f"older nodes of the source ({number}" in target.cli.fails(1, "link", *PROMOTE)
         assert target.status()["state"] == "forwarding"
         replace(source, number)
-    wait_level(source, 4)
+    wait_level(source, LATEST)
     target.link(*PROMOTE)
     transactions.begin(writer, "orders", "promoted")
     writer.commit_transaction(SECONDS)
