@@ -4,6 +4,7 @@ import shutil
 
 import pytest
 
+from restarts.nodes import TOPIC
 from restores.steps import assert_advanced, majority, orders
 
 BACKED_UP = ["first", "before-1", "before-2", "before-3"]
@@ -92,6 +93,29 @@ def test_a_restore_without_a_new_timeline_converges_and_reports_what_it_loses(si
     assert (sorted({*BACKED_UP, "after", "last"} - site.znodes()), set_aside) in outcomes
     assert "before-3" in site.records() or (3, "records_set_aside", "orders-0") in site.problems()
     site.acknowledge()
+
+
+@pytest.mark.long
+def test_a_follower_without_its_high_watermark_reports_what_a_restore_loses(site):
+    """The restarts raise the epochs of nodes 1 and 2 above those that node 3 knows, so that their history wins."""
+    site.stop(1, 2, 3)
+    backups = {number: site.copy(number) for number in (1, 2)}
+    site.start(1, 2, 3)
+    site.cluster.wait_in_sync([TOPIC])
+    site.write("lost")
+    site.stop(3, 2, 1)
+    (site.cluster.nodes[3].data / "replication-offset-checkpoint").unlink()
+    for number, backup in backups.items():
+        site.restore(number, backup)
+    for _ in range(3):
+        site.start(1, 2)
+        site.elect_unclean()
+        site.stop(1, 2)
+    site.start(1, 2)
+    site.start(3)
+    site.converge()
+    assert site.records() == ["first", "last"]
+    assert (3, "records_set_aside", f"{TOPIC}-0") in site.problems()
 
 
 @pytest.mark.parametrize("order", orders())
