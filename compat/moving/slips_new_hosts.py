@@ -59,7 +59,7 @@ class Move:
             self.run.refused(new.promote(), "does not follow an ensemble")
             for number, place in new.places.items():
                 new.stop(number)
-                node = new.follow(number).places[number].node
+                node = launch(new, number, "--follow", ",".join(new.quorum_ports()))
                 self.run.refused(node, "started without --follow")
                 node.wipe()
                 place.data.mkdir()

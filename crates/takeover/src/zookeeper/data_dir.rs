@@ -85,6 +85,8 @@ pub(crate) struct Directory {
     pid_files: Vec<PathBuf>,
     /// Whether `zoolog revert` has moved logs aside, which shows that these directories include `dataLogDir`.
     has_replaced_logs: bool,
+    /// Whether there is an `acceptedEpoch`, which every member of an ensemble writes and an import does not.
+    has_accepted_epoch: bool,
 }
 
 /// The state of reading a history.
@@ -127,6 +129,7 @@ impl Directory {
             epoch_file: None,
             pid_files: dirs.iter().map(|dir| dir.join(PID_FILE)).collect(),
             has_replaced_logs: replaced.iter().any(|(name, _)| name.starts_with("log.")),
+            has_accepted_epoch: all.iter().any(|(name, _)| name == super::fence::ACCEPTED_EPOCH),
         };
         for (name, path) in all {
             let parts: Vec<&str> = name.split('.').collect();
@@ -164,10 +167,9 @@ impl Directory {
         self.logs.is_empty() && self.epoch_file.is_none()
     }
 
-    /// Whether it has no logs, although its snapshots are those of a server. A restored snapshot is a single one with data.
+    /// Whether it has no logs, although its snapshots are those of a server. A restored or imported snapshot is a single one with data.
     pub(crate) fn has_lost_logs(&self) -> bool {
-        let is_restored =
-            matches!(self.snapshots[..], [(zxid, _)] if zxid.0 > 0) && self.epoch_file.is_none();
+        let is_restored = matches!(self.snapshots[..], [(zxid, _)] if zxid.0 > 0) && !self.has_accepted_epoch;
         self.logs.is_empty() && !self.has_replaced_logs && !is_restored
     }
 
