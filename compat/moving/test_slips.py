@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 # Without a seed: each procedure on each release, and the slips that once lost data.
 FIXED = [
-    *(f"{version}/{procedure}/none" for version in RELEASES for procedure in ("rolling", "prepare", "offline", "new-hosts", "import")),
+    *(f"{version}/{procedure}/none" for version in RELEASES for procedure in procedures()),
     "3.4.14/rolling/young",
     "3.4.6/rolling/old-service-restarts",
     "3.9.5/rolling/no-log-volume",
