@@ -203,5 +203,5 @@ pub(super) fn is_tiered_seed(seed: u64) -> bool {
 
 /// The levels of a cluster that runs one of the older releases.
 pub(super) fn old_levels(rng: &mut SeededRandom, nodes: usize) -> Vec<ClusterLevel> {
-    vec![*rng.pick(&[ClusterLevel::BASE, ClusterLevel::TRANSACTIONS]); nodes]
+    vec![ClusterLevel(rng.between(1, ClusterLevel::LATEST.0 as u64 - 1) as i16); nodes]
 }

@@ -290,7 +290,7 @@ impl Simulation {
     /// Checks that nothing is in use that one of the nodes does not support.
     pub(super) fn check_levels(&self) -> Result<(), String> {
         let level = self.lowest_level();
-        if level == ClusterLevel::LATEST {
+        if level >= ClusterLevel::ELIGIBLE_LEADERS {
             return Ok(());
         }
         if let Some(client) =

@@ -3,9 +3,10 @@
 //! It is checked while the fault of an episode is still in effect, and at the end of the fault phase before anything is repaired. Kafka has
 //! the same preconditions: only the controller can replace a leader or shrink an ISR, so the replicas must reach the quorum, and only an ISR
 //! member can lead without loss, so one must be healthy. `no_quorum` requires progress where the ISR need not change.
+//!
+//! Invariant: whether a node is healthy follows from the injected faults, and not from what the node says about itself.
 use super::super::kafka::TOPIC;
 use super::super::node::RESERVE_BYTES;
-use super::super::process::Process;
 use super::{Simulation, TIMEOUT_MS};
 use controller::ClusterLevel;
 
@@ -52,7 +53,12 @@ impl Simulation {
         let handles_full_disks =
             self.lowest_level() >= ClusterLevel::FULL_REPLICAS || (0..nodes).all(|it| self.has_space(it));
         let mut partitions = self.ledger.partitions().filter(|it| it.topic == TOPIC).peekable();
+        // A voter that has lost flushed entries does not vote until it has them again.
+        let mut voters: Vec<i32> = self.ledger.voters().into_keys().collect();
+        let majority = voters.len() / 2 + 1;
+        voters.retain(|id| self.damaged_node != Some(*id as usize));
         are_connected
+            && (nodes == 1 || count(&voters) >= majority)
             && handles_full_disks
             && partitions.peek().is_some()
             && partitions.all(|it| {
@@ -66,16 +72,19 @@ impl Simulation {
         self.machines[node].medium.lock().usable() > 2 * RESERVE_BYTES
     }
 
-    /// Whether a node runs, reaches the quorum, and has a working disk with space.
+    /// Whether a node runs, is not cut off, and has a working disk with space.
     fn is_healthy(&self, node: usize) -> bool {
         let machine = &self.machines[node];
-        let has_lease =
-            |process: &Process| process.look(|| process.broker().is_some_and(|it| it.has_lease()));
+        let is_cut = |other: usize| self.cuts.iter().any(|(_, from, to)| (*from, *to) == (node, other));
+        let nodes = self.machines.len();
+        let is_isolated = nodes > 1 && (0..nodes).all(|other| other == node || is_cut(other));
         machine.paused_until_ms.is_none()
             && !machine.is_blocked()
             && !machine.disk_failed
             && machine.medium.lock().flipped_files().next().is_none()
             && self.has_space(node)
-            && machine.process.as_ref().is_some_and(has_lease)
+            && machine.process.is_some()
+            && machine.quorum_cut_until_ms.is_none()
+            && !is_isolated
     }
 }
