@@ -2,7 +2,7 @@
 //! bugs that it must detect. Invariants: the first seed is printed, and a failing seed is reported with the command that replays
 //! it. The simulators are built with the `sim` profile.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
@@ -48,11 +48,33 @@ pub(crate) struct Arguments {
     /// The kind of run, such as full-stop or slow-disks; by default derived from the seed
     #[arg(long, requires = "nodes", value_name = "NAME")]
     scenario: Option<String>,
+    /// Run whole nodes with the features and the steps that each seed draws
+    #[arg(long, conflicts_with = "nodes")]
+    generate: bool,
+    /// Run whole nodes with the steps in these files, or in the `.steps` files of these directories
+    #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["nodes", "generate"])]
+    replay: Vec<PathBuf>,
+    /// Run generated seeds until they have used this much CPU time
+    #[arg(long, requires = "generate")]
+    cpu_minutes: Option<u64>,
+    /// Run only the generated seeds whose setup has these words, such as nodes=3,bucket or two-clusters,compacted
+    #[arg(long, requires = "generate", value_name = "WORDS", value_delimiter = ',')]
+    with: Vec<String>,
+    /// Look only for this kind of violation in generated steps, such as record-lost
+    #[arg(long, value_name = "KIND")]
+    check: Option<String>,
+    /// Reduce failing steps to a short list
+    #[arg(long)]
+    shrink: bool,
+    /// List the coverage marks that no run of whole nodes has reached
+    #[arg(long)]
+    marks: bool,
 }
 
 /// Runs the selected simulation. Fails if a seed violates an invariant or an injected bug is not detected.
 pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
-    if arguments.nodes { nodes(root, arguments) } else { core(root, arguments) }
+    let has_whole_nodes = arguments.nodes || arguments.generate || !arguments.replay.is_empty();
+    if has_whole_nodes { nodes(root, arguments) } else { core(root, arguments) }
 }
 
 /// Simulates the consensus core, with or without injected bugs.
@@ -99,11 +121,22 @@ fn nodes(root: &Path, arguments: &Arguments) -> Result<()> {
         ("--seed", arguments.seed),
         ("--jobs", arguments.threads.map(|threads| threads as u64)),
         ("--count", arguments.count.map(|count| count as u64)),
+        ("--cpu-minutes", arguments.cpu_minutes),
         ("--tour", arguments.tour.map(|nodes| nodes as u64)),
     ];
     pass_on(arguments, &numbers, &mut command);
     if let Some(scenario) = &arguments.scenario {
         command.args(["--scenario", scenario]);
+    }
+    if let Some(check) = &arguments.check {
+        command.args(["--check", check]);
+    }
+    let flags =
+        [("--generate", arguments.generate), ("--shrink", arguments.shrink), ("--marks", arguments.marks)];
+    command.args(flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag));
+    command.args(arguments.with.iter().flat_map(|word| ["--with", word]));
+    for file in &arguments.replay {
+        command.arg("--replay").arg(std::path::absolute(file)?);
     }
     if let Some(tiered) = arguments.tiered {
         command.args(["--tiered", &tiered.to_string()]);

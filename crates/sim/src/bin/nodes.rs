@@ -1,20 +1,28 @@
 //! The check `cargo xtask sim --nodes`: simulates whole nodes, one seed after another. Prints the first seed and, for a seed that
 //! violates an invariant, what happened and the command that replays it. With injected bugs the expectation is reversed: each
-//! must be caught.
+//! must be caught. `--generate` and `--replay` run generated steps instead of the scripted scenarios.
 //!
 //! Every seed runs in its own process, because hash table order depends on random keys and runtime scheduling on process-wide
 //! counters. This binary replaces the operating system's randomness (see [`getrandom`]), so that a seed is deterministic.
 #![allow(unsafe_code, reason = "replaces getrandom of the C library")]
 use clap::{Parser, ValueEnum};
+use sim::nodes::generator::campaign::{self, Campaign};
+use sim::nodes::generator::{self, Check, Source, StepList};
+use sim::nodes::marks::Coverage;
 use sim::nodes::{Mutant, Options, Scenario, StageCost, panics, run, tour};
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::panic::UnwindSafe;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The default number of seeds for each injected bug.
 const MUTANT_SEEDS: u64 = 10_000;
+/// The stack of the thread that runs a generated seed. Unoptimized futures are large.
+const STACK_BYTES: usize = 64 << 20;
+/// Begins the last line of a scripted seed's output, which has the coverage marks that it has reached.
+const MARKS: &str = "marks:";
 
 /// The command line.
 #[derive(Parser)]
@@ -53,6 +61,27 @@ struct Arguments {
     /// Print every event of the run; for one seed
     #[arg(long)]
     loud: bool,
+    /// Draw the features and steps of each seed, instead of running a scripted scenario
+    #[arg(long, conflicts_with_all = ["count", "brokers", "tiered", "scenario", "mutants", "tour"])]
+    generate: bool,
+    /// Run the steps in these files, or in the `.steps` files of these directories
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    replay: Vec<PathBuf>,
+    /// Run generated seeds until they have used this much CPU time
+    #[arg(long, requires = "generate")]
+    cpu_minutes: Option<f64>,
+    /// Run only the generated seeds whose setup has these words, such as nodes=3,bucket or two-clusters,compacted
+    #[arg(long, requires = "generate", value_name = "WORDS", value_delimiter = ',')]
+    with: Vec<String>,
+    /// Look only for this kind of violation in generated steps
+    #[arg(long)]
+    check: Option<Check>,
+    /// Reduce failing steps to a short list
+    #[arg(long)]
+    shrink: bool,
+    /// List the coverage marks that no seed has reached
+    #[arg(long)]
+    marks: bool,
     /// Run the seed in this very process
     #[arg(long, hide = true)]
     here: bool,
@@ -67,6 +96,16 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if let Some(nodes) = arguments.tour {
         return run_tour(&arguments, nodes);
+    }
+    if arguments.generate || !arguments.replay.is_empty() {
+        return match run_generated(&arguments) {
+            Ok(true) => ExitCode::SUCCESS,
+            Ok(false) => ExitCode::FAILURE,
+            Err(error) => {
+                eprintln!("{error}");
+                ExitCode::FAILURE
+            }
+        };
     }
     if arguments.here {
         return run_here(&arguments);
@@ -86,6 +125,62 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn jobs(arguments: &Arguments) -> usize {
+    arguments.jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from))
+}
+
+/// The list in a file, or those of a directory.
+fn read_lists(path: &Path) -> io::Result<Vec<StepList>> {
+    if !path.is_dir() {
+        let list = std::fs::read_to_string(path).and_then(|text| text.parse().map_err(io::Error::other));
+        return Ok(vec![list.map_err(|error| io::Error::other(format!("{}: {error}", path.display())))?]);
+    }
+    let mut files =
+        std::fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    files.retain(|file| file.extension().is_some_and(|it| it == "steps"));
+    files.sort();
+    Ok(files.iter().map(|file| read_lists(file)).collect::<io::Result<Vec<_>>>()?.concat())
+}
+
+/// Runs generated seeds or step lists. Returns whether they passed, or with an injected bug, whether that was caught.
+fn run_generated(arguments: &Arguments) -> io::Result<bool> {
+    let options =
+        generator::Options { mutant: arguments.mutant, loud: arguments.loud, until: arguments.check };
+    let lists =
+        arguments.replay.iter().map(|path| read_lists(path)).collect::<io::Result<Vec<_>>>()?.concat();
+    if arguments.here {
+        let list = lists.into_iter().next();
+        let seed = list.as_ref().map_or(arguments.seed.unwrap_or_default(), StepList::seed);
+        let source = list.map_or(Source::Seed(seed), Source::List);
+        // A new thread gets its hash keys from the seed, whatever this one has parsed.
+        let simulate = move || with_seed(seed, move || Ok(generator::run(source, options)));
+        let ended = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(simulate)?.join();
+        campaign::print_for_parent(&ended.expect("panics are caught").map_err(io::Error::other)?);
+        return Ok(true);
+    }
+    let Arguments { cpu_minutes, shrink: shrinks, marks: lists_marks, .. } = *arguments;
+    let campaign = Campaign {
+        options,
+        jobs: jobs(arguments),
+        cpu_minutes,
+        features: arguments.with.clone(),
+        shrinks,
+        lists_marks,
+    };
+    let mut has_passed = true;
+    for list in &lists {
+        has_passed &= campaign.replay(list)?;
+    }
+    if arguments.replay.is_empty() {
+        let first = arguments.seed.unwrap_or_else(fresh_seed);
+        let seeds =
+            arguments.seeds.or(cpu_minutes.map(|_| u64::MAX)).or(options.mutant.map(|_| MUTANT_SEEDS));
+        println!("# seeds from {first}");
+        has_passed = campaign.run_seeds(first, seeds.unwrap_or(1))?;
+    }
+    Ok(has_passed == options.mutant.is_none())
 }
 
 /// Runs all seeds. Returns whether all passed.
@@ -144,7 +239,7 @@ fn each_seed(
     mutant: Option<Mutant>,
     mut take: impl FnMut(u64, End) -> bool,
 ) -> io::Result<()> {
-    let jobs = arguments.jobs.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
+    let (jobs, mut coverage) = (jobs(arguments), Coverage::default());
     let mut running: VecDeque<(u64, Child)> = VecDeque::new();
     let mut next = 0;
     let mut wants_more = true;
@@ -156,7 +251,11 @@ fn each_seed(
         }
         let Some((seed, child)) = running.pop_front() else { break };
         let output = child.wait_with_output()?;
-        let report = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let (report, marks) =
+            stdout.rsplit_once(MARKS).filter(|_| output.status.success()).unwrap_or((&stdout, ""));
+        coverage.add(marks.split_whitespace());
+        let report = report.to_owned();
         if wants_more {
             let end = match output.status.success() {
                 true => End::Clean(report),
@@ -164,6 +263,9 @@ fn each_seed(
             };
             wants_more = take(seed, end);
         }
+    }
+    if arguments.marks {
+        print!("{}", coverage.report()?);
     }
     Ok(())
 }
@@ -226,6 +328,7 @@ fn run_here(arguments: &Arguments) -> ExitCode {
                 "seed {seed}: trace {:016x}, {} events, {} writes",
                 clean.trace, clean.events, clean.writes
             );
+            println!("{MARKS} {}", Vec::from_iter(base::marks::reached()).join(" "));
             ExitCode::SUCCESS
         }
         Err(broken) => {

@@ -195,6 +195,15 @@ impl Network {
         self.state.lock().now_ms = now_ms;
     }
 
+    pub(super) fn now_ms(&self) -> u64 {
+        self.state.lock().now_ms
+    }
+
+    /// When the next packet is due.
+    pub(super) fn next_arrival_ms(&self) -> Option<u64> {
+        self.state.lock().queue.peek().map(|due| due.0.at_ms)
+    }
+
     /// Adds to the trace.
     pub(super) fn note(&self, event: std::fmt::Arguments<'_>) {
         let mut state = self.state.lock();

@@ -231,7 +231,10 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         EXPIRY_INTERVALS.into_iter().filter(|_| parts.settings.expires_often).map(|key| (key, "200"));
     let retention = [("log.initial.task.delay.ms", "200"), ("log.retention.check.interval.ms", "200")];
     let expiry = expiry.chain(retention.into_iter().filter(|_| parts.settings.has_two_clusters));
-    let read = BrokerConfig::from_file(pairs.into_iter().chain(balancer).chain(expiry).chain(tiering));
+    let overrides = &parts.settings.overrides;
+    let usual = pairs.into_iter().chain(balancer).chain(expiry).chain(tiering);
+    let kept = usual.filter(|(key, _)| overrides.iter().all(|(other, _)| other != key));
+    let read = BrokerConfig::from_file(kept.chain(overrides.iter().map(|(key, value)| (*key, *value))));
     let (config, _warnings) = read.expect("the simulator's settings are right");
     config
 }

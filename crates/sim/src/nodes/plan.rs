@@ -59,6 +59,8 @@ pub(super) struct Settings {
     pub(super) balancer_throttle: Option<u64>,
     /// Set if the workload's topic is tiered.
     pub(super) tiering: Option<TieringSettings>,
+    /// Broker settings that replace the simulator's usual ones.
+    pub(super) overrides: Vec<(&'static str, &'static str)>,
 }
 
 /// Settings of tiered storage that make records move to the bucket within a second.
@@ -187,6 +189,7 @@ impl Plan {
             expires_often: false,
             balancer_throttle: None,
             tiering: None,
+            overrides: Vec::new(),
         };
         let (clients, agents, faults) = (2, Some((1, 1)), Vec::new());
         Plan {
@@ -245,6 +248,7 @@ impl Plan {
             expires_often: false,
             balancer_throttle: None,
             tiering: None,
+            overrides: Vec::new(),
             wall_skew_ms: (0..nodes).map(|_| if skews { signed(rng, 100_000) } else { 0 }).collect(),
         };
         Plan {

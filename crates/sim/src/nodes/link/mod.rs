@@ -1,17 +1,17 @@
 //! Two clusters with a link between them, under faults on both sides and in between.
 //!
-//! `hosts` runs the nodes, `client`, `workload` and `znodes` are the applications, `records` checks the logs, and `scenarios` has the
+//! `client`, `workload` and `znodes` are the applications, `records` checks the logs, and `scenarios` has the
 //! operator's procedures. This file has the steps of which those consist.
 //!
 //! Invariant: the operator uses only the requests that `zoolog link` sends, and repeats one until it has taken effect.
 mod client;
-mod hosts;
 pub(super) mod mutants;
 mod records;
 mod scenarios;
 mod workload;
 mod znodes;
 
+use super::hosts::Hosts;
 use super::network::{Network, Run, SimPeers};
 use super::plan::Plan;
 use super::random::SeededRandom;
@@ -20,7 +20,6 @@ use super::scenario::Scenario;
 use base::Mutex;
 use client::{Client, Target};
 use controller::link::{LinkRequest, LinkState, LinkStatus};
-use hosts::Hosts;
 use kafka_wire::Response;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
 use records::{Log, Records};

@@ -1,20 +1,22 @@
-//! The machines of two clusters on one network, the runtime of their clients, and the random faults.
+//! The machines of one or two clusters on one network, the runtime of their clients, and the random faults.
 //!
-//! Invariant: no fault loses data that a cluster has acknowledged, so every loss is the link's.
-use crate::nodes::bucket::SimBucket;
-use crate::nodes::disk::Medium;
-use crate::nodes::executor::Executor;
-use crate::nodes::network::{Network, Packet};
-use crate::nodes::plan::{Fault, Plan};
-use crate::nodes::process::{Process, Start};
-use crate::nodes::random::SeededRandom;
-use crate::nodes::{panics, trace};
+//! Invariant: no random fault loses data that a cluster has acknowledged.
+use super::bucket::SimBucket;
+use super::disk::Medium;
+use super::executor::Executor;
+use super::network::{Network, Packet};
+use super::plan::{Fault, Plan};
+use super::process::{Process, Start};
+use super::random::SeededRandom;
+use super::{panics, trace};
 use base::Mutex;
 use controller::ClusterLevel;
 use std::ops::Range;
 use std::sync::Arc;
 
 const STEP_MS: u64 = 2;
+/// The length of a step while no packet is in transit. A packet that a node sends during a step leaves at its end.
+const IDLE_STEP_MS: u64 = 40;
 
 #[derive(Default)]
 pub(super) struct Host {
@@ -22,9 +24,23 @@ pub(super) struct Host {
     pub(super) process: Option<Process>,
     runs: u64,
     pub(super) starts_at_ms: u64,
-    paused_until_ms: Option<u64>,
+    /// Whether it stays down, regardless of `starts_at_ms`.
+    pub(super) stays_down: bool,
+    /// The level that its next process supports.
+    pub(super) level: ClusterLevel,
+    /// Whether `zoolog recover --restored` runs before the next start.
+    pub(super) begins_timeline: bool,
+    pub(super) paused_until_ms: Option<u64>,
     /// The packets in its sockets while it is paused.
     waiting: Vec<Packet>,
+}
+
+/// A node has failed without being killed.
+pub(super) struct Exit {
+    pub(super) node: usize,
+    pub(super) reason: String,
+    /// Whether the binary would start it again, because it has found that its znode log diverges.
+    pub(super) restarts: bool,
 }
 
 pub(super) struct Hosts {
@@ -37,16 +53,20 @@ pub(super) struct Hosts {
     pub(super) clients: Executor,
     /// No fault begins after this time.
     pub(super) faults_until_ms: u64,
-    bucket: SimBucket,
+    /// The bucket of each cluster.
+    pub(super) buckets: [SimBucket; 2],
+    pub(super) exits: Vec<Exit>,
     /// The end, the sender and the receiver of each network partition.
-    cuts: Vec<(u64, usize, usize)>,
+    pub(super) cuts: Vec<(u64, usize, usize)>,
 }
 
 impl Hosts {
     pub(super) fn new(plan: Plan, mut rng: SeededRandom, network: Arc<Network>) -> Hosts {
-        let all: Vec<Host> = (0..2 * plan.nodes).map(|_| Host::default()).collect();
+        let clusters = 1 + usize::from(plan.settings.has_two_clusters);
+        let all: Vec<Host> = (0..clusters * plan.nodes).map(|_| Host::default()).collect();
         network.listens(all.len(), Some(0));
-        let bucket = SimBucket::new(rng.fork(), network.clone());
+        let mut of_buckets = rng.fork();
+        let buckets = [(); 2].map(|()| SimBucket::new(of_buckets.fork(), network.clone()));
         Hosts {
             plan,
             rng,
@@ -55,7 +75,8 @@ impl Hosts {
             all,
             clients: Executor::new(),
             faults_until_ms: 0,
-            bucket,
+            buckets,
+            exits: Vec::new(),
             cuts: Vec::new(),
         }
     }
@@ -64,12 +85,26 @@ impl Hosts {
         cluster * self.plan.nodes..(cluster + 1) * self.plan.nodes
     }
 
+    /// One step of the shortest length. No node may exit.
     pub(super) fn step(&mut self) -> Result<(), String> {
-        self.now_ms += STEP_MS;
+        self.advance(STEP_MS)?;
+        self.exits.pop().map_or(Ok(()), |it| Err(format!("node {} failed: {}", it.node, it.reason)))
+    }
+
+    /// One step until the next packet arrives.
+    pub(super) fn step_to_next_packet(&mut self) -> Result<(), String> {
+        let idle_ms =
+            self.network.next_arrival_ms().map_or(u64::MAX, |at_ms| at_ms.saturating_sub(self.now_ms));
+        self.advance(idle_ms.clamp(STEP_MS, IDLE_STEP_MS))
+    }
+
+    /// One step of any length. It is an error if a task panics.
+    pub(super) fn advance(&mut self, step_ms: u64) -> Result<(), String> {
+        self.now_ms += step_ms;
         let (now_ms, has_faults) = (self.now_ms, self.now_ms < self.faults_until_ms);
         self.network.at(now_ms);
         self.network.set_conditions(if has_faults { &self.plan.faulty } else { &self.plan.fair }.clone());
-        if has_faults && self.rng.below(self.plan.fault_every_ms) < STEP_MS {
+        if has_faults && self.rng.below(self.plan.fault_every_ms) < step_ms {
             self.fault();
         }
         if self.cuts.extract_if(.., |cut| cut.0 <= now_ms).count() > 0 {
@@ -86,7 +121,8 @@ impl Hosts {
         while let Some(packet) = self.network.arrived() {
             self.deliver(packet);
         }
-        (0..self.all.len()).try_for_each(|node| self.run_node(node))?;
+        self.buckets.iter().for_each(|bucket| drop(bucket.advance(now_ms)));
+        (0..self.all.len()).for_each(|node| self.run_node(node));
         self.clients.run_until(now_ms, false);
         panics::taken().map_or(Ok(()), |panic| Err(format!("a task panicked: {panic}")))
     }
@@ -106,9 +142,9 @@ impl Hosts {
         }
     }
 
-    fn run_node(&mut self, node: usize) -> Result<(), String> {
+    fn run_node(&mut self, node: usize) {
         let host = &mut self.all[node];
-        if host.process.is_none() && self.now_ms >= host.starts_at_ms {
+        if host.process.is_none() && !host.stays_down && self.now_ms >= host.starts_at_ms {
             host.runs += 1;
             self.network.listens(node, Some(host.runs));
             host.process = Some(Process::start(Start {
@@ -118,26 +154,26 @@ impl Hosts {
                 settings: &self.plan.settings,
                 network: &self.network,
                 medium: &host.medium,
-                bucket: &self.bucket,
+                bucket: &self.buckets[node / self.plan.nodes],
                 has_broker: true,
-                level: ClusterLevel::LATEST,
-                begins_timeline: false,
+                level: host.level,
+                begins_timeline: host.begins_timeline,
                 mutant: self.network.mutant(),
                 rng: self.rng.fork(),
                 now_ms: self.now_ms,
             }));
         }
         let Some(process) = host.process.as_mut().filter(|_| host.paused_until_ms.is_none()) else {
-            return Ok(());
+            return;
         };
         trace::set_running(self.now_ms, node);
         process.advance(self.now_ms);
-        match process.ended() {
-            Some(Some(reason)) => return Err(format!("node {node} failed: {reason}")),
-            Some(None) => self.kill(node),
-            None => {}
+        host.begins_timeline = host.begins_timeline && !process.has_recovered();
+        if let Some(failure) = process.ended() {
+            let restarts = process.ensemble().is_some_and(|it| it.must_restart());
+            self.exits.extend(failure.map(|reason| Exit { node, reason, restarts }));
+            self.kill(node);
         }
-        Ok(())
     }
 
     /// Ends a process, which starts again soon. If the nodes flush every write, the machine may also lose its power.

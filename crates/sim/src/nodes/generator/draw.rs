@@ -1,0 +1,318 @@
+//! Draws the setup and the steps of a seed.
+//!
+//! Each seed leaves out some kinds of action and prefers others, so that long chains of related steps are likely. The weight of an
+//! action depends only on whether an operator or an application would consider it in the current state, never on the previous steps.
+use super::model::Incarnation;
+use super::simulation::Simulation;
+use super::steps::{
+    Action, BucketFault, Group, RecoveredNodes, ResetTarget, Setup, Step, TopicName, TransactionEnd,
+};
+use crate::nodes::Mutant;
+use crate::nodes::random::SeededRandom;
+use crate::nodes::scenario::Scenario;
+use controller::ClusterLevel;
+use controller::link::LinkState;
+
+/// The factors by which a seed multiplies the weights of the kinds of action.
+const FACTORS: [u64; 5] = [0, 0, 1, 2, 4];
+/// The share of the steps, per mille, that are an operator's slips: a link command in any state, at either cluster.
+const SLIPS: u64 = 40;
+/// For how long after its creation or configuration a topic counts as new.
+const NEW_TOPIC_MS: u64 = 2_500;
+
+pub(super) struct Generator {
+    rng: SeededRandom,
+    /// Determines the factor of each kind of action.
+    preferences: SeededRandom,
+    topics: Vec<TopicName>,
+    groups: Vec<Group>,
+    remaining: u64,
+}
+
+/// An action with its weight. It is one that every seed needs if the weight is `Always`.
+enum Weight {
+    Always(u64),
+    Usually(u64),
+}
+
+impl Generator {
+    pub(super) fn new(seed: u64, mutant: Option<Mutant>) -> (Setup, Generator) {
+        let mut rng = SeededRandom::new(!seed).fork();
+        let needs_link =
+            mutant.is_some_and(|it| matches!(it.scenario(), Scenario::Standby | Scenario::Migration));
+        let two_clusters = rng.chance(700) || needs_link;
+        let lowest = if two_clusters { ClusterLevel::LINKS } else { ClusterLevel::TIERED_STORAGE };
+        let setup = Setup {
+            seed,
+            nodes: if rng.chance(if two_clusters { 100 } else { 450 }) { 3 } else { 1 },
+            two_clusters,
+            level: rng
+                .chance(150)
+                .then(|| rng.between(lowest.0 as u64, ClusterLevel::LATEST.0 as u64 - 1) as i16),
+            bucket: rng.chance(if two_clusters { 80 } else { 550 }),
+            fsync: rng.chance(400),
+            two_log_dirs: rng.chance(200),
+            small_segments: rng.chance(500),
+            no_tree: two_clusters && rng.chance(550),
+            poll_offsets: two_clusters && rng.chance(150),
+        };
+        use TopicName::{Compacted, Expiring, Invoices, Orders, Stamped, Tiered};
+        let mut topics = Vec::from_iter(setup.bucket.then_some(Tiered));
+        let count = *rng.pick(&[1, 1, 2, 2, 3]);
+        while topics.len() < count {
+            let name = *rng.pick(&[Orders, Orders, Invoices, Expiring, Compacted, Compacted, Stamped]);
+            topics.extend((!topics.contains(&name)).then_some(name));
+        }
+        let groups = (0..rng.between(1, 2))
+            .map(|_| *rng.pick(&[Group::Manual, Group::Classic, Group::Kip848]))
+            .collect();
+        (setup, Generator { preferences: rng.fork(), topics, groups, remaining: rng.between(25, 50), rng })
+    }
+
+    /// Whether a seed's setup has all these words. The names of its topics count as words, and so does `znodes`.
+    pub(super) fn has_features(seed: u64, mutant: Option<Mutant>, wanted: &[String]) -> bool {
+        let (setup, generator) = Generator::new(seed, mutant);
+        let line = setup.to_string();
+        let topics = generator.topics.iter().map(|name| name.as_str());
+        let words: Vec<&str> =
+            line.split(' ').chain(topics).chain((!setup.no_tree).then_some("znodes")).collect();
+        wanted.iter().all(|word| words.contains(&word.as_str()))
+    }
+
+    pub(super) fn next(&mut self, simulation: &Simulation) -> Option<Step> {
+        self.remaining = self.remaining.checked_sub(1)?;
+        let commands = self.link_commands(simulation);
+        if simulation.setup.two_clusters && self.rng.chance(SLIPS) {
+            return Some(Step {
+                action: self.rng.pick(&commands).1,
+                is_at_other_cluster: self.rng.chance(300),
+            });
+        }
+        let is_forwarding = simulation.standby() == Some(LinkState::Forwarding);
+        // Each family of actions has its chance, per mille, of meeting the other cluster, and of occurring in a seed at all.
+        let families = [
+            (self.applications(simulation), if is_forwarding { 500 } else { 40 }, 1_000),
+            (commands, 0, 1_000),
+            (self.restores(simulation), 500, if simulation.setup.two_clusters { 300 } else { 800 }),
+            (self.faults(simulation), 400, if simulation.setup.nodes > 1 { 800 } else { 400 }),
+        ];
+        let (mut preferences, mut candidates, mut total) = (self.preferences.clone(), Vec::new(), 0);
+        for (actions, elsewhere, share) in families {
+            let has_family = preferences.chance(share);
+            for (weight, action) in actions {
+                let factor = *preferences.pick(&FACTORS) * u64::from(has_family);
+                total += match weight {
+                    Weight::Always(weight) => weight * factor.clamp(1, 2),
+                    Weight::Usually(weight) => weight * factor,
+                };
+                candidates.push((total, action, elsewhere));
+            }
+        }
+        let drawn = self.rng.below(total);
+        let (_, action, elsewhere) = *candidates.iter().find(|(end, ..)| drawn < *end)?;
+        let has_place = !matches!(
+            action,
+            Action::Wait { .. }
+                | Action::Heal {}
+                | Action::Check {}
+                | Action::Downtime { .. }
+                | Action::RandomFaults { .. }
+        );
+        Some(Step {
+            action,
+            is_at_other_cluster: simulation.setup.two_clusters && has_place && self.rng.chance(elsewhere),
+        })
+    }
+
+    fn applications(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
+        use Weight::{Always, Usually};
+        let (rng, model) = (&mut self.rng, simulation.model.borrow());
+        let (existing, absent): (Vec<TopicName>, Vec<_>) =
+            self.topics.iter().partition(|name| model.history.current.contains_key(name));
+        let any = |rng: &mut SeededRandom, names: &[TopicName]| {
+            *rng.pick(if names.is_empty() { &self.topics } else { names })
+        };
+        let (topic, other, group) = (any(rng, &existing), any(rng, &existing), *rng.pick(&self.groups));
+        let has = |name: TopicName| u64::from(model.usable(name).is_some());
+        let (usable, znodes) = (has(topic), u64::from(simulation.has_znodes()));
+        let is_empty = model
+            .usable(topic)
+            .is_some_and(|(it, _)| model.history.topics[&it].partitions[0].records.is_empty());
+        let has_records = usable * u64::from(!is_empty);
+        let (node, version) = (rng.index(simulation.setup.nodes), rng.between(1, 2) as u8);
+        let end = *rng.pick(&[
+            TransactionEnd::Commit,
+            TransactionEnd::Commit,
+            TransactionEnd::Abort,
+            TransactionEnd::LeaveOpen,
+        ]);
+        let to = *rng.pick(&[ResetTarget::Start, ResetTarget::End, ResetTarget::BeyondEnd]);
+        // A link needs a moment to notice a new topic.
+        let is_new =
+            |it: &Incarnation| model.history.topics[it].changed_ms + NEW_TOPIC_MS > simulation.hosts.now_ms;
+        let has_link = simulation.clusters.iter().any(|it| it.link.is_some());
+        let waiting = if has_link && model.history.current.values().any(is_new) { 25 } else { 8 };
+        let creation = if existing.is_empty() { 150 } else { 25 * absent.len() as u64 };
+        vec![
+            (
+                Always(creation),
+                Action::CreateTopic { topic: any(rng, &absent), partitions: *rng.pick(&[1, 1, 2]) },
+            ),
+            (
+                Always(usable * if is_empty { 40 } else { 14 }),
+                Action::Produce { topic, records: *rng.pick(&[1, 3, 8, 20]) },
+            ),
+            (Usually(usable), Action::GrowTopic { topic }),
+            (Usually(2 * usable), Action::DeleteTopic { topic }),
+            (Usually(4 * usable), Action::RecreateTopic { topic }),
+            (
+                Usually(3 * has_records * u64::from(topic != TopicName::Compacted)),
+                Action::DeleteRecords { topic, percent: *rng.pick(&[30, 80, 100]) },
+            ),
+            (Usually(usable), Action::SetRetention { topic, ms: *rng.pick(&[3_000, 10_000, 3_600_000]) }),
+            (Always(6 * has(TopicName::Tiered)), Action::SetLocalRetention { ms: *rng.pick(&[1, 1_000]) }),
+            (Always(8 * has(TopicName::Compacted)), Action::DeleteKeys { keys: rng.between(1, 4) }),
+            (Usually(4 * usable * u64::from(simulation.producer.is_none())), Action::StartProducer { topic }),
+            (Usually(10 * has_records), Action::Consume { topic, group, records: *rng.pick(&[1, 5, 50]) }),
+            (Usually(3 * usable), Action::ResetOffsets { topic, group, to }),
+            (Usually(3 * usable), Action::Transact { topic, and: other, end, version }),
+            (
+                Usually(4 * has_records),
+                Action::RunPipeline { input: topic, output: other, transactions: rng.between(1, 5), version },
+            ),
+            (Usually(4 * znodes), Action::CompareAndSet { node }),
+            (Usually(2 * znodes), Action::TakeLock { node }),
+            (Always(waiting), Action::Wait { ms: *rng.pick(&[300, 1_500, 3_000, 3_000, 8_000]) }),
+            (Always(1), Action::Check {}),
+        ]
+    }
+
+    fn link_commands(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
+        use Weight::{Always, Usually};
+        let (rng, link) = (&mut self.rng, &simulation.link);
+        let (standby, active) = (simulation.standby(), simulation.clusters[simulation.active].link);
+        let [copies, follows, forwards, is_promoted, is_connected, is_paused] = [
+            standby.is_some(),
+            standby == Some(LinkState::Following),
+            standby == Some(LinkState::Forwarding),
+            active == Some(LinkState::Promoted),
+            simulation.is_all_calm(),
+            link.is_paused,
+        ]
+        .map(u64::from);
+        let can_start = u64::from(simulation.setup.two_clusters) * (1 - copies) * (1 - is_promoted);
+        let writes_back = is_promoted * u64::from(link.writes_back);
+        let throttle = Some(*rng.pick(&[200, 1_000]));
+        let start = Action::LinkStart {
+            delete_delay_ms: *rng.pick(&[500, 3_600_000, 3_600_000]),
+            throttle: throttle.filter(|_| rng.chance(250)),
+        };
+        // A fail-back is usually the way to a promotion.
+        let has_other_history = simulation.clusters[1 - simulation.active].was_active;
+        let can_switch = copies * is_connected * (1 - is_paused);
+        vec![
+            (Always(can_start * (2 + 40 * is_connected)), start),
+            (Always(3 * (copies + writes_back)), Action::LinkStatus {}),
+            (Usually(4 * follows * (1 - is_paused)), Action::LinkPause {}),
+            (Always(8 * is_paused * (copies + is_promoted)), Action::LinkResume {}),
+            (
+                Usually(3 * copies),
+                Action::LinkThrottle { bytes_per_second: throttle.filter(|_| !link.is_throttled) },
+            ),
+            (
+                Usually((copies + writes_back) * if link.has_accident { 3 } else { 1 }),
+                Action::LinkRelease { topic: *rng.pick(&self.topics) },
+            ),
+            (Usually(12 * follows * can_switch), Action::LinkForward {}),
+            (Usually(forwards), Action::LinkFollow {}),
+            (
+                Always(can_switch * if has_other_history { 15 } else { 4 }),
+                Action::LinkPromote { write_back: rng.chance(750) },
+            ),
+            (Always(4 * writes_back * u64::from(simulation.setup.no_tree)), Action::LinkDemote {}),
+            (
+                Usually(
+                    copies * if can_switch == 0 || link.has_accident || link.is_throttled { 7 } else { 1 },
+                ),
+                Action::LinkFailover {},
+            ),
+            (
+                Always(is_promoted * (12 - 10 * writes_back * u64::from(simulation.setup.no_tree))),
+                Action::LinkFinalize {},
+            ),
+        ]
+    }
+
+    fn restores(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
+        use Weight::{Always, Usually};
+        let (rng, setup) = (&mut self.rng, &simulation.setup);
+        let [has_timelines, has_backup, has_bucket_backup, has_clone, is_standalone] = [
+            simulation.has_timelines(),
+            simulation.backup.is_some(),
+            simulation.bucket_backup.is_some(),
+            simulation.clone.is_some(),
+            setup.nodes == 1,
+        ]
+        .map(u64::from);
+        let has_bucket = u64::from(setup.bucket && simulation.can_go_back());
+        let backups = if setup.two_clusters { 1 } else { has_timelines * (10 - 8 * has_backup) };
+        let on = *rng.pick(&[RecoveredNodes::One, RecoveredNodes::One, RecoveredNodes::All]);
+        let recover = if rng.chance(400) { RecoveredNodes::None } else { on };
+        let node = rng.index(setup.nodes);
+        vec![
+            (Usually(backups), Action::BackUp {}),
+            (
+                Always(3 * has_backup),
+                Action::Restore { only_znodes: rng.chance(400) && !setup.two_clusters, recover },
+            ),
+            (
+                Usually(has_timelines * u64::from(!setup.two_clusters || rng.chance(300))),
+                Action::Recover { on },
+            ),
+            (
+                Usually(3 * has_bucket * is_standalone * (1 - has_clone)),
+                Action::StartClone { same_address: rng.chance(500) },
+            ),
+            (Always(8 * has_clone), Action::DeleteTopicOnClone { topic: *rng.pick(&self.topics) }),
+            (Usually(has_bucket * (3 - 2 * has_bucket_backup)), Action::BackUpBucket {}),
+            (Always(2 * has_bucket_backup), Action::RestoreBucket {}),
+            (Usually(3 * has_bucket), Action::LoseSegment { age: rng.index(3) }),
+            (
+                Always(4 * u64::from(simulation.hosts.all.iter().any(|it| it.level < ClusterLevel::LATEST))),
+                Action::Upgrade { node },
+            ),
+            (Usually(1 - is_standalone), Action::ReplaceDisk { node }),
+        ]
+    }
+
+    fn faults(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
+        use Weight::{Always, Usually};
+        let (rng, setup) = (&mut self.rng, &simulation.setup);
+        let (node, is_replicated) = (rng.index(setup.nodes), u64::from(setup.nodes > 1));
+        let stopped = simulation.hosts.all.iter().filter(|host| host.stays_down).count() as u64;
+        let can_cut = u64::from(setup.two_clusters && !simulation.is_link_cut);
+        let active = &simulation.hosts.all[simulation.hosts.nodes_of(simulation.active)];
+        let is_down = active.iter().filter(|host| host.stays_down).count() * 2 > setup.nodes;
+        let healing = if is_down { 40 } else { 6 * u64::from(!simulation.is_all_calm()) };
+        let fault = *rng.pick(&[BucketFault::Slow, BucketFault::Unreliable, BucketFault::Down]);
+        vec![
+            (Always(healing), Action::Heal {}),
+            (Usually(1), Action::Kill { node }),
+            (Usually(1 + 3 * is_replicated * u64::from(stopped == 0)), Action::Stop { node }),
+            (Usually(2 * stopped), Action::Start { node }),
+            (Usually(1), Action::KillCluster {}),
+            (Usually(1 + 2 * is_replicated), Action::RestartCluster { clean: rng.chance(500) }),
+            (Usually(1), Action::Pause { node, ms: *rng.pick(&[500, 4_000]) }),
+            (Usually(is_replicated), Action::Isolate { node }),
+            (Usually(5 * can_cut), Action::CutLink { node: rng.chance(600 * is_replicated).then_some(node) }),
+            (Usually(1), Action::FillDisk { node }),
+            (
+                Usually(4 * is_replicated * u64::from(simulation.wrong_clock.is_none())),
+                Action::SetClock { node, days: *rng.pick(&[-30, 30]) },
+            ),
+            (Usually(u64::from(setup.bucket)), Action::BreakBucket { fault }),
+            (Usually(2), Action::RandomFaults { ms: *rng.pick(&[1_000, 4_000]) }),
+            (Usually(u64::from(rng.chance(500))), Action::Downtime { hours: *rng.pick(&[2, 50, 200]) }),
+        ]
+    }
+}

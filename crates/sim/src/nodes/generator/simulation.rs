@@ -1,0 +1,269 @@
+//! The clusters of a generated run, what the operator knows about them, and the passing of time.
+//!
+//! Invariant: one step runs at a time. Only faults, a steady producer and a clone continue beside later steps.
+use super::Options;
+use super::client::Client;
+use super::model::{Check, Model};
+use super::restores::Backup;
+use super::steps::Setup;
+use crate::nodes::bucket::Objects;
+use crate::nodes::hosts::{Exit, Hosts};
+use crate::nodes::network::{Network, NetworkConditions, Run, SimPeers};
+use crate::nodes::plan::{Fault, Plan, TieringSettings};
+use crate::nodes::process::{Process, WALL_MS};
+use crate::nodes::random::SeededRandom;
+use crate::nodes::trace::Trace;
+use controller::ClusterLevel;
+use controller::link::LinkState;
+use futures_util::future::LocalBoxFuture;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::pin::{Pin, pin};
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+/// The true time at the start. Zxids and producer IDs depend on the clock only after 2024.
+pub(super) const EPOCH_MS: i64 = WALL_MS + 100_000_000_000;
+pub(super) const CLUSTER_NAMES: [&str; 2] = ["east", "west"];
+
+/// Idle nodes cost CPU time for each timer, so these are longer than in the scripted scenarios.
+const SETTINGS: [(&str, &str); 24] = [
+    ("zookeeper.session.timeout.ms", "3000"),
+    ("replica.lag.time.max.ms", "2000"),
+    ("replica.fetch.wait.max.ms", "500"),
+    ("replica.socket.timeout.ms", "2000"),
+    ("replica.high.watermark.checkpoint.interval.ms", "2000"),
+    ("log.flush.start.offset.checkpoint.interval.ms", "5000"),
+    ("log.dir.ballast.bytes", "65536"),
+    ("log.scrub.interval.ms", "20000"),
+    ("log.initial.task.delay.ms", "200"),
+    ("log.retention.check.interval.ms", "500"),
+    ("log.segment.delete.delay.ms", "100"),
+    ("log.cleaner.backoff.ms", "400"),
+    ("log.cleaner.dedupe.buffer.size", "1100000"),
+    ("offsets.retention.minutes", "525600"),
+    ("offsets.topic.num.partitions", "1"),
+    ("transaction.state.log.num.partitions", "1"),
+    ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000"),
+    ("group.initial.rebalance.delay.ms", "0"),
+    ("group.min.session.timeout.ms", "1000"),
+    ("group.consumer.session.timeout.ms", "1000"),
+    ("share.coordinator.state.topic.prune.interval.ms", "300000"),
+    ("remote.log.manager.task.interval.ms", "400"),
+    ("remote.backup.interval.ms", "5000"),
+    // As by default, the daily check of the bucket is too late to prevent a loss.
+    ("remote.log.sweep.interval.ms", "86400000"),
+];
+
+/// The run cannot continue, for this reason.
+pub(super) struct Ended(pub(super) String);
+
+/// What the simulator knows about a cluster from its own actions and from the operator's commands.
+#[derive(Default)]
+pub(super) struct Cluster {
+    /// Since when it has had no fault and has recovered from the earlier ones.
+    pub(super) calm_since_ms: Option<u64>,
+    pub(super) link: Option<LinkState>,
+    /// Whether it has ever ordered the writes.
+    pub(super) was_active: bool,
+    /// Whether a step has given it a reason to report lost or set-aside records.
+    pub(super) may_report_losses: bool,
+    /// Whether a step has given it a reason to require a take-over of its bucket.
+    pub(super) may_need_take_over: bool,
+}
+
+/// What the simulator knows about the link that copies from the active cluster or writes back to the other one.
+#[derive(Default)]
+pub(super) struct Link {
+    pub(super) is_paused: bool,
+    pub(super) is_throttled: bool,
+    pub(super) writes_back: bool,
+    /// Whether an application has deleted a topic or records since the link began, or the status has named an obstacle.
+    pub(super) has_accident: bool,
+    /// See [`super::judge::Failover`].
+    pub(super) is_of_one_history: bool,
+    pub(super) offsets_copied_ms: u64,
+}
+
+pub(super) struct Simulation {
+    /// The cluster that a steady producer uses, and its task. It is dropped before the clients' runtime.
+    pub(super) producer: Option<(usize, LocalBoxFuture<'static, ()>)>,
+    pub(super) setup: Setup,
+    pub(super) hosts: Hosts,
+    pub(super) model: Rc<RefCell<Model>>,
+    pub(super) clusters: [Cluster; 2],
+    /// The cluster that orders the writes.
+    pub(super) active: usize,
+    pub(super) link: Link,
+    pub(super) is_link_cut: bool,
+    /// When the last cut of the link ended.
+    pub(super) link_restored_ms: u64,
+    /// It is discarded when a link starts, ends or changes the active cluster.
+    pub(super) backup: Option<Backup>,
+    pub(super) bucket_backup: Option<Objects>,
+    /// A started volume snapshot of a standalone node. It reaches only the bucket.
+    pub(super) clone: Option<Process>,
+    /// The node whose clock is wrong, and by how much.
+    pub(super) wrong_clock: Option<(usize, i64)>,
+    /// The problems that the operator has seen since the last restore.
+    pub(super) problems_seen: Vec<String>,
+    /// Whether the operator has made a mistake after which a cluster may wait for a manual repair.
+    pub(super) may_need_operator: bool,
+    pub(super) needs_operator: bool,
+    /// When an application last changed something.
+    pub(super) changed_ms: u64,
+    /// Until when a transaction may be open.
+    pub(super) transactions_until_ms: u64,
+    /// The time that was skipped while all nodes were down.
+    pub(super) downtime_ms: u64,
+    clients: u32,
+}
+
+fn plan_of(setup: &Setup, rng: &mut SeededRandom) -> Plan {
+    use Fault::{CutOff, CutOneWay, DieWriting, Isolate, Kill, Pause, Stop};
+    let mut plan = Plan::fault_free(2 * setup.nodes);
+    plan.nodes = setup.nodes;
+    plan.faults = vec![Kill, DieWriting, Stop, Pause, CutOneWay, Isolate, CutOff];
+    plan.fault_every_ms = 500;
+    plan.fair = NetworkConditions::fair((1, rng.between(1, 6)));
+    plan.faulty =
+        NetworkConditions { late_per_mille: 20, late_ms: 400, reset_per_mille: 10, ..plan.fair.clone() };
+    let settings = &mut plan.settings;
+    (settings.voters, settings.has_two_clusters) = (setup.nodes - (setup.nodes + 1) % 2, setup.two_clusters);
+    (settings.durable, settings.election_ms, settings.tick_ms) = (setup.fsync, 500, 500);
+    (settings.snapshot_every, settings.pipelines_fetches) = (rng.between(50, 1_000), rng.chance(500));
+    settings.wall_skew_ms.fill(EPOCH_MS - WALL_MS);
+    let tiering = TieringSettings::of(rng, plan.scenario);
+    settings.tiering = setup.bucket.then_some(tiering);
+    settings.overrides = SETTINGS.to_vec();
+    settings.overrides.extend(setup.two_log_dirs.then_some(("log.dirs", "/data,/data2")));
+    plan
+}
+
+impl Simulation {
+    pub(super) fn new(setup: Setup, options: Options) -> Simulation {
+        let mut rng = SeededRandom::new(setup.seed);
+        let plan = plan_of(&setup, &mut rng.fork());
+        let network = Network::new(rng.fork(), plan.fair.clone(), options.mutant, Trace::new(options.loud));
+        let mut hosts = Hosts::new(plan, rng, network);
+        let level = setup.level.map_or(ClusterLevel::LATEST, ClusterLevel);
+        hosts.all.iter_mut().for_each(|host| host.level = level);
+        Simulation {
+            producer: None,
+            setup,
+            hosts,
+            model: Rc::default(),
+            clusters: [Cluster { was_active: true, ..Cluster::default() }, Cluster::default()],
+            active: 0,
+            link: Link::default(),
+            is_link_cut: false,
+            link_restored_ms: 0,
+            backup: None,
+            bucket_backup: None,
+            clone: None,
+            wrong_clock: None,
+            problems_seen: Vec::new(),
+            may_need_operator: false,
+            needs_operator: false,
+            changed_ms: 0,
+            transactions_until_ms: 0,
+            downtime_ms: 0,
+            clients: 0,
+        }
+    }
+
+    pub(super) fn cluster_count(&self) -> usize {
+        1 + usize::from(self.setup.two_clusters)
+    }
+
+    pub(super) fn is_calm(&self, cluster: usize) -> bool {
+        self.clusters[cluster].calm_since_ms.is_some()
+    }
+
+    pub(super) fn is_all_calm(&self) -> bool {
+        !self.is_link_cut && (0..self.cluster_count()).all(|cluster| self.is_calm(cluster))
+    }
+
+    /// The state of the link on the cluster that does not order the writes, if it copies.
+    pub(super) fn standby(&self) -> Option<LinkState> {
+        self.clusters[1 - self.active].link.filter(|state| state.is_mirror())
+    }
+
+    /// The process of a node, if it serves clients.
+    pub(super) fn serving(&self, node: usize) -> Option<&Process> {
+        self.hosts.all[node].process.as_ref().filter(|process| process.serves())
+    }
+
+    pub(super) fn report(&self, check: Check, text: String) {
+        self.hosts.network.note(format_args!("FAILED {check}: {text}"));
+        self.model.borrow_mut().report(check, text);
+    }
+
+    /// Reports a violation after which the run cannot continue.
+    pub(super) fn fail(&self, check: Check, text: String) -> Ended {
+        self.report(check, text);
+        Ended("failed".to_owned())
+    }
+
+    fn step(&mut self) -> Result<(), Ended> {
+        self.hosts.step_to_next_packet().map_err(|panic| self.fail(Check::Crash, panic))?;
+        if let Some(clone) = &mut self.clone {
+            crate::nodes::trace::set_running(self.hosts.now_ms, self.hosts.all.len());
+            clone.advance(self.hosts.now_ms);
+        }
+        if let Some(mut producer) = self.producer.take() {
+            self.producer = self.poll(producer.1.as_mut()).is_pending().then_some(producer);
+        }
+        let Some(Exit { node, reason, restarts }) = self.hosts.exits.pop() else { return Ok(()) };
+        if restarts && self.clusters[node / self.setup.nodes].may_report_losses {
+            return Ok(());
+        }
+        let text = format!("node {node} exits: {reason}");
+        self.needs_operator = self.may_need_operator;
+        Err(if self.needs_operator { Ended(text) } else { self.fail(Check::Crash, text) })
+    }
+
+    fn poll<F: Future + ?Sized>(&self, future: Pin<&mut F>) -> Poll<F::Output> {
+        let _entered = self.hosts.clients.handle().enter();
+        future.poll(&mut Context::from_waker(Waker::noop()))
+    }
+
+    /// Runs the simulation until a client's work has ended.
+    pub(super) fn complete<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Ended> {
+        let mut work = pin!(work);
+        loop {
+            match self.poll(work.as_mut()) {
+                Poll::Ready(result) => return Ok(result),
+                Poll::Pending => self.step()?,
+            }
+        }
+    }
+
+    pub(super) fn wait(&mut self, ms: u64) -> Result<(), Ended> {
+        let end_ms = self.hosts.now_ms + ms;
+        while self.hosts.now_ms < end_ms {
+            self.step()?;
+        }
+        Ok(())
+    }
+
+    /// A new client of a cluster, which repeats its requests for this long.
+    pub(super) fn client(&mut self, cluster: usize, ms: u64) -> Client {
+        let (network, nodes) = (self.hosts.network.clone(), self.hosts.all.len());
+        self.clients += 1;
+        Client {
+            id: self.clients,
+            peers: SimPeers { network, run: Run { node: nodes, number: 0 }, nodes },
+            nodes: self.hosts.nodes_of(cluster),
+            model: self.model.clone(),
+            deadline_ms: self.hosts.now_ms + ms,
+            timeout: Duration::from_millis(2_500),
+            wrong_clock: self.wrong_clock.map(|(node, _)| node),
+            routes: BTreeMap::new(),
+            lookups: self.clients as usize,
+            last_node: 0,
+            unknown_outcomes: 0,
+        }
+    }
+}

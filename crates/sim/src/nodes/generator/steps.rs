@@ -1,0 +1,260 @@
+//! The setup and the steps of a run, and their text form: one line each, with a name and `key=value` or `flag` words.
+//!
+//! Invariants: a list runs the same whether it was drawn or parsed. Every sublist is valid, because a step that does not apply is skipped.
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use std::fmt;
+use std::str::FromStr;
+
+/// The flag of [`Step::is_at_other_cluster`].
+const OTHER_CLUSTER: &str = "other-cluster";
+
+/// The features of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct Setup {
+    /// The source of network delays, random faults and the nodes' random numbers.
+    pub(super) seed: u64,
+    /// The size of each cluster.
+    pub(super) nodes: usize,
+    pub(super) two_clusters: bool,
+    /// The cluster level of the nodes until they are upgraded; by default the latest.
+    pub(super) level: Option<i16>,
+    pub(super) bucket: bool,
+    /// Whether every append is flushed. A killed node may then also lose its power.
+    pub(super) fsync: bool,
+    pub(super) two_log_dirs: bool,
+    pub(super) small_segments: bool,
+    /// Options of every link.
+    pub(super) no_tree: bool,
+    pub(super) poll_offsets: bool,
+}
+
+/// The name of a topic, which also determines its configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum TopicName {
+    Orders,
+    Invoices,
+    Expiring,
+    Compacted,
+    Tiered,
+    /// It uses `LogAppendTime`.
+    Stamped,
+}
+
+impl TopicName {
+    pub(super) const ALL: [TopicName; 6] =
+        [Self::Orders, Self::Invoices, Self::Expiring, Self::Compacted, Self::Tiered, Self::Stamped];
+
+    pub(super) fn as_str(self) -> &'static str {
+        ["orders", "invoices", "expiring", "compacted", "tiered", "stamped"][self as usize]
+    }
+}
+
+impl fmt::Display for TopicName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// A group, whose name also determines how it commits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Group {
+    /// Without a member.
+    Manual,
+    Classic,
+    Kip848,
+    /// In the transactions of the exactly-once pipeline.
+    Copier,
+}
+
+impl Group {
+    pub(super) fn as_str(self) -> &'static str {
+        ["manual", "classic", "kip848", "copier"][self as usize]
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum ResetTarget {
+    Start,
+    End,
+    BeyondEnd,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum TransactionEnd {
+    Commit,
+    Abort,
+    LeaveOpen,
+}
+
+/// Where the operator confirms `zoolog recover`. The manual says: on one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum RecoveredNodes {
+    None,
+    One,
+    All,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum BucketFault {
+    Slow,
+    Unreliable,
+    Down,
+}
+
+/// What an application or an operator does, or a fault. `node` counts within a cluster. README.md describes each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", rename_all_fields = "kebab-case", deny_unknown_fields)]
+pub(super) enum Action {
+    CreateTopic { topic: TopicName, partitions: i32 },
+    GrowTopic { topic: TopicName },
+    DeleteTopic { topic: TopicName },
+    RecreateTopic { topic: TopicName },
+    DeleteRecords { topic: TopicName, percent: i64 },
+    SetRetention { topic: TopicName, ms: u64 },
+    SetLocalRetention { ms: u64 },
+    Produce { topic: TopicName, records: u64 },
+    DeleteKeys { keys: u64 },
+    StartProducer { topic: TopicName },
+    Consume { topic: TopicName, group: Group, records: usize },
+    ResetOffsets { topic: TopicName, group: Group, to: ResetTarget },
+    Transact { topic: TopicName, and: TopicName, end: TransactionEnd, version: u8 },
+    RunPipeline { input: TopicName, output: TopicName, transactions: u64, version: u8 },
+    CompareAndSet { node: usize },
+    TakeLock { node: usize },
+
+    LinkStart { delete_delay_ms: u64, throttle: Option<u64> },
+    LinkStatus {},
+    LinkPause {},
+    LinkResume {},
+    LinkThrottle { bytes_per_second: Option<u64> },
+    LinkRelease { topic: TopicName },
+    LinkForward {},
+    LinkFollow {},
+    LinkPromote { write_back: bool },
+    LinkDemote {},
+    LinkFailover {},
+    LinkFinalize {},
+    BackUp {},
+    Restore { only_znodes: bool, recover: RecoveredNodes },
+    Recover { on: RecoveredNodes },
+    StartClone { same_address: bool },
+    DeleteTopicOnClone { topic: TopicName },
+    BackUpBucket {},
+    RestoreBucket {},
+    Upgrade { node: usize },
+    ReplaceDisk { node: usize },
+
+    Kill { node: usize },
+    Stop { node: usize },
+    Start { node: usize },
+    KillCluster {},
+    RestartCluster { clean: bool },
+    Pause { node: usize, ms: u64 },
+    Isolate { node: usize },
+    CutLink { node: Option<usize> },
+    FillDisk { node: usize },
+    SetClock { node: usize, days: i64 },
+    BreakBucket { fault: BucketFault },
+    LoseSegment { age: usize },
+    RandomFaults { ms: u64 },
+    Heal {},
+
+    Wait { ms: u64 },
+    Downtime { hours: u64 },
+    Check {},
+}
+
+/// An action and its place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Step {
+    pub(super) action: Action,
+    /// Applications and faults usually meet the cluster that orders the writes, and a link command the cluster for which it is meant.
+    pub(super) is_at_other_cluster: bool,
+}
+
+/// A whole run.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StepList {
+    pub(super) setup: Setup,
+    pub(super) steps: Vec<Step>,
+}
+
+impl StepList {
+    /// The seed of everything that the steps leave open.
+    pub fn seed(&self) -> u64 {
+        self.setup.seed
+    }
+}
+
+/// The words of a value's JSON, which has the fields in their declared order.
+fn words_of(value: &impl Serialize) -> Vec<String> {
+    let json = serde_json::to_string(value).expect("the value has only names and numbers");
+    let text = json.replace(":{", ",").replace(['{', '}', '"'], "").replace(':', "=");
+    text.split(',').filter(|word| !word.is_empty() && !word.ends_with("=null")).map(str::to_owned).collect()
+}
+
+fn fields_of<'a>(words: impl Iterator<Item = &'a str>) -> Value {
+    let field = |word: &str| {
+        let (key, value) = word.split_once('=').unwrap_or((word, "true"));
+        (key.to_owned(), serde_json::from_str(value).unwrap_or_else(|_| value.into()))
+    };
+    Value::Object(words.map(field).collect())
+}
+
+fn parsed<T: DeserializeOwned>(line: &str, value: Value) -> Result<T, String> {
+    serde_json::from_value(value).map_err(|error| format!("cannot parse `{line}`: {error}"))
+}
+
+impl fmt::Display for Setup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut words = words_of(self);
+        words.retain(|word| !word.ends_with("=false"));
+        write!(f, "setup {}", words.join(" ").replace("=true", ""))
+    }
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut words = words_of(&self.action);
+        words.extend(self.is_at_other_cluster.then(|| OTHER_CLUSTER.to_owned()));
+        f.pad(&words.join(" "))
+    }
+}
+
+impl fmt::Display for StepList {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.setup)?;
+        self.steps.iter().try_for_each(|step| writeln!(f, "{step}"))
+    }
+}
+
+impl FromStr for StepList {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<StepList, String> {
+        let lines = text.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
+        let mut lines = lines.filter(|line| !line.is_empty());
+        let first = lines.next().and_then(|line| line.strip_prefix("setup "));
+        let first = first.ok_or("the first line must begin with `setup`")?;
+        let setup: Setup = parsed(first, fields_of(first.split_whitespace()))?;
+        if setup.nodes == 0 {
+            return Err("the setup needs `nodes=1` or more".to_owned());
+        }
+        let step = |line: &str| {
+            let mut words = line.split_whitespace().filter(|word| *word != OTHER_CLUSTER);
+            let name = words.next().unwrap_or_default().to_owned();
+            let action = parsed(line, Value::Object(Map::from_iter([(name, fields_of(words))])))?;
+            Ok(Step { action, is_at_other_cluster: line.contains(OTHER_CLUSTER) })
+        };
+        Ok(StepList { setup, steps: lines.map(step).collect::<Result<_, String>>()? })
+    }
+}

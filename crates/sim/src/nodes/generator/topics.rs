@@ -1,0 +1,186 @@
+//! The applications that create, change and delete topics.
+//!
+//! Invariant: the model allows a deletion before its request is sent, and requires a change only after its response.
+use super::client::{Client, Failure, LATEST, Target};
+use super::model::{Incarnation, Partition, Topic};
+use super::steps::TopicName;
+use kafka_wire::messages::create_partitions::CreatePartitionsTopic;
+use kafka_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use kafka_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_wire::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use kafka_wire::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
+    IncrementalAlterConfigsRequest,
+};
+use kafka_wire::{ErrorCode, Request, Response};
+
+const TIMEOUT_MS: i32 = 2_000;
+/// `retention.ms` of [`TopicName::Expiring`].
+const RETENTION_MS: u64 = 6_000;
+/// The resource type of a topic's configuration.
+const TOPIC_RESOURCE: i8 = 2;
+
+impl Topic {
+    pub(super) fn new(name: TopicName, partitions: usize, now_ms: u64) -> Topic {
+        Topic {
+            name,
+            partitions: vec![Partition::default(); partitions],
+            retention_ms: (name == TopicName::Expiring).then_some(RETENTION_MS),
+            local_retention_ms: None,
+            changed_ms: now_ms,
+            is_uncertain: false,
+        }
+    }
+}
+
+fn configs(name: TopicName, has_small_segments: bool) -> Vec<CreatableTopicConfig> {
+    let retention_ms = if name == TopicName::Expiring { RETENTION_MS.to_string() } else { "-1".to_owned() };
+    let mut pairs = vec![("retention.ms", retention_ms.as_str())];
+    pairs.extend(has_small_segments.then_some(("internal.segment.bytes", "1024")));
+    pairs.extend_from_slice(match name {
+        TopicName::Compacted => &[
+            ("cleanup.policy", "compact"),
+            ("delete.retention.ms", "1000"),
+            ("max.compaction.lag.ms", "500"),
+            ("min.cleanable.dirty.ratio", "0.01"),
+        ],
+        TopicName::Tiered => &[("remote.storage.enable", "true")],
+        TopicName::Stamped => &[("message.timestamp.type", "LogAppendTime")],
+        TopicName::Invoices => &[("message.timestamp.before.max.ms", "86400000")],
+        TopicName::Orders | TopicName::Expiring => &[],
+    });
+    let config =
+        |(name, value): (&str, &str)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) };
+    pairs.into_iter().map(config).collect()
+}
+
+impl Client {
+    /// Sends a request after which it may be unknown whether a topic exists, or which partitions and records it has.
+    async fn change(
+        &mut self,
+        incarnation: Incarnation,
+        target: Target,
+        request: Request,
+        version: i16,
+    ) -> Result<Response, Failure> {
+        let before = self.unknown_outcomes;
+        let result = self.send(target, request, version).await;
+        self.model.borrow_mut().topic(incarnation).is_uncertain |= self.unknown_outcomes > before;
+        result
+    }
+
+    pub(super) async fn create_topic(
+        &mut self,
+        name: TopicName,
+        partitions: usize,
+        has_small_segments: bool,
+    ) -> Result<(), Failure> {
+        let incarnation = self.model.borrow_mut().next_id();
+        self.model
+            .borrow_mut()
+            .history
+            .topics
+            .insert(incarnation, Topic::new(name, partitions, self.now_ms()));
+        let topic = CreatableTopic {
+            name: name.as_str().into(),
+            num_partitions: partitions as i32,
+            replication_factor: self.nodes.len().min(3) as i16,
+            configs: configs(name, has_small_segments),
+            ..Default::default()
+        };
+        let request =
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
+        let result = self.change(incarnation, Target::Controller, request.into(), 7).await;
+        let mut model = self.model.borrow_mut();
+        if let Ok(Response::CreateTopics(response)) = &result {
+            model.topic_ids.insert(response.topics[0].topic_id, incarnation);
+        }
+        // An attempt that failed with NOT_CONTROLLER can have taken effect.
+        let exists = result.as_ref().is_err_and(|it| it.code == Some(ErrorCode::TOPIC_ALREADY_EXISTS));
+        model.topic(incarnation).is_uncertain |= exists;
+        if result.is_ok() || model.topic(incarnation).is_uncertain {
+            model.history.current.insert(name, incarnation);
+        }
+        result.map(drop)
+    }
+
+    pub(super) async fn delete_topic(&mut self, incarnation: Incarnation) -> Result<(), Failure> {
+        let name = self.model.borrow_mut().topic(incarnation).name;
+        let topic_names = vec![name.as_str().into()];
+        let request = DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() };
+        let result = self.change(incarnation, Target::Controller, request.into(), 5).await;
+        let mut model = self.model.borrow_mut();
+        model.topic(incarnation).is_uncertain |= result.is_err();
+        if !model.topic(incarnation).is_uncertain {
+            model.history.current.remove(&name);
+        }
+        result.map(drop)
+    }
+
+    pub(super) async fn grow_topic(&mut self, incarnation: Incarnation, count: usize) -> Result<(), Failure> {
+        let name = self.model.borrow_mut().topic(incarnation).name.as_str().into();
+        let topics = vec![CreatePartitionsTopic { name, count: count as i32, assignments: None }];
+        let request = CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
+        let result = self.change(incarnation, Target::Controller, request.into(), 3).await;
+        match result {
+            Ok(_) => _ = self.model.borrow_mut().partition(incarnation, count - 1),
+            Err(_) => self.model.borrow_mut().topic(incarnation).is_uncertain = true,
+        }
+        result.map(drop)
+    }
+
+    /// Deletes the records below a percentage of each partition's end offset.
+    pub(super) async fn delete_records(
+        &mut self,
+        (incarnation, partitions): (Incarnation, usize),
+        percent: i64,
+    ) -> Result<(), Failure> {
+        let name = self.model.borrow_mut().topic(incarnation).name.as_str();
+        for index in 0..partitions {
+            let offset = self.list_offset(name, index, LATEST).await? * percent / 100;
+            {
+                let mut model = self.model.borrow_mut();
+                let deleted_below = &mut model.partition(incarnation, index).deleted_below;
+                *deleted_below = offset.max(*deleted_below);
+            }
+            let partitions = vec![DeleteRecordsPartition { partition_index: index as i32, offset }];
+            let topics = vec![DeleteRecordsTopic { name: name.into(), partitions }];
+            let request = DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS };
+            self.change(incarnation, Target::Leader(name, index), request.into(), 2).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn set_retention(&mut self, incarnation: Incarnation, ms: u64) -> Result<(), Failure> {
+        {
+            let mut model = self.model.borrow_mut();
+            let retention_ms = &mut model.topic(incarnation).retention_ms;
+            *retention_ms = Some(retention_ms.map_or(ms, |shortest| shortest.min(ms)));
+        }
+        self.configure(incarnation, "retention.ms", ms).await
+    }
+
+    pub(super) async fn set_local_retention(
+        &mut self,
+        incarnation: Incarnation,
+        ms: u64,
+    ) -> Result<(), Failure> {
+        let result = self.configure(incarnation, "local.retention.ms", ms).await;
+        self.model.borrow_mut().topic(incarnation).local_retention_ms = result.is_ok().then_some(ms);
+        result
+    }
+
+    async fn configure(&mut self, incarnation: Incarnation, key: &str, ms: u64) -> Result<(), Failure> {
+        let resource_name = self.model.borrow_mut().topic(incarnation).name.as_str().into();
+        let configs = vec![AlterableConfig {
+            name: key.into(),
+            config_operation: 0,
+            value: Some(ms.to_string().into()),
+        }];
+        let resources = vec![AlterConfigsResource { resource_type: TOPIC_RESOURCE, resource_name, configs }];
+        let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let result = self.change(incarnation, Target::Controller, request.into(), 1).await;
+        self.model.borrow_mut().topic(incarnation).changed_ms = self.now_ms();
+        result.map(drop)
+    }
+}
