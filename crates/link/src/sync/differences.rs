@@ -130,7 +130,17 @@ impl MetadataComparison {
                 }
                 match config {
                     Ok(config) => {
-                        let (ours, theirs) = comparable(&view.broker_config, &ours.overrides, &config, here);
+                        let (mut ours, mut theirs) =
+                            comparable(&view.broker_config, &ours.overrides, &config, here);
+                        // Values that require all of the source's replicas give the same guarantee.
+                        let requires_all = |it: &ConfigMap| {
+                            it.get(MIN_ISR_KEY)
+                                .is_some_and(|it| it.parse().is_ok_and(|it: usize| it >= there))
+                        };
+                        if requires_all(&ours) && requires_all(&theirs) {
+                            ours.remove(MIN_ISR_KEY);
+                            theirs.remove(MIN_ISR_KEY);
+                        }
                         self.add_values((MetadataKind::TopicConfig, "topic"), name, &ours, &theirs);
                     }
                     Err(error) if error.is_limitation() => {
