@@ -4,7 +4,7 @@ use super::judge::Occasion;
 use super::model::{Check, WriteId};
 use super::producers::TRANSACTION_TIMEOUT_MS;
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
-use super::steps::TopicName;
+use super::steps::{Action, TopicName};
 use super::znodes::ZnodeWrite;
 use base::Problem;
 use bytes::Bytes;
@@ -195,6 +195,12 @@ impl Simulation {
     /// The end of every run.
     pub(super) fn finish(&mut self) -> Result<(), Ended> {
         self.heal_all()?;
+        if self.link.is_paused {
+            self.run_link_command(Action::LinkResume {}, false)?;
+        }
+        if self.link.is_throttled {
+            self.run_link_command(Action::LinkThrottle { bytes_per_second: None }, false)?;
+        }
         self.await_link()?;
         self.check()
     }

@@ -3,7 +3,7 @@ use super::client::{Client, Failure};
 use super::model::Check;
 use super::producers::TRANSACTION_TIMEOUT_MS;
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
-use super::steps::{Action, Step, TopicName};
+use super::steps::{Action, Step, TopicName, TransactionEnd};
 use super::znodes::ZnodeWrite;
 use controller::link::LinkState;
 use kafka_wire::ErrorCode;
@@ -14,7 +14,7 @@ pub(super) const SKIPPED: &str = "skipped";
 pub(super) const PROGRESS_MS: u64 = 20_000;
 pub(super) const ATTEMPT_MS: u64 = 2_500;
 /// How long it tries through a link without faults.
-const FORWARDED_MS: u64 = 7_000;
+const FORWARDED_MS: u64 = 9_000;
 const PARTITIONS_MAX: usize = 4;
 /// The errors of a producer whose transaction has timed out.
 const TIMED_OUT: [ErrorCode; 3] =
@@ -103,7 +103,7 @@ impl Simulation {
             | FillDisk { node }
             | SetClock { node, .. } => self.inject_at_node(action, of_cluster(node)),
             KillCluster {} => self.stop_cluster(cluster, false).and_then(|()| done(cluster)),
-            RestartCluster { clean } => self.restart_cluster(cluster, clean),
+            RestartCluster { clean, except } => self.restart_cluster(cluster, clean, except.map(of_cluster)),
             CutLink { node } => self.cut_link(node.map(of_cluster), cluster),
             BreakBucket { fault } => self.break_bucket(cluster, fault),
             RandomFaults { ms } => self.begin_random_faults(ms),
@@ -165,7 +165,7 @@ impl Simulation {
         let Some(topic @ (id, count)) = usable(name) else { return skipped() };
         self.link.has_accident |=
             matches!(action, DeleteTopic { .. } | RecreateTopic { .. } | DeleteRecords { .. });
-        if matches!(action, Transact { .. } | RunPipeline { .. }) {
+        if matches!(action, Transact { end: TransactionEnd::LeaveOpen, .. }) {
             self.transactions_until_ms = self.hosts.now_ms + 2 * TRANSACTION_TIMEOUT_MS;
         }
         match action {
@@ -241,6 +241,7 @@ impl Simulation {
         };
         let (mut client, began_ms) = (self.client(cluster, ms), self.hosts.now_ms);
         let Err(failure) = self.complete(work(&mut client))? else { return done(cluster) };
+        self.transactions_until_ms = self.hosts.now_ms + 2 * TRANSACTION_TIMEOUT_MS;
         let has_timed_out = self.hosts.now_ms >= began_ms + TRANSACTION_TIMEOUT_MS
             && failure.code.is_some_and(|code| TIMED_OUT.contains(&code));
         // The loss of an object shows when it is read, and stops consumers until the operator reacts.

@@ -84,12 +84,18 @@ impl Simulation {
         self.stop_nodes(&Vec::from_iter(self.hosts.nodes_of(cluster)), is_clean)
     }
 
-    /// Restarts the running nodes all at once.
-    pub(super) fn restart_cluster(&mut self, cluster: usize, is_clean: bool) -> Outcome {
-        let nodes: Vec<usize> =
+    /// Stops the running nodes all at once, and starts them again. One may be left out of the start.
+    pub(super) fn restart_cluster(
+        &mut self,
+        cluster: usize,
+        is_clean: bool,
+        except: Option<usize>,
+    ) -> Outcome {
+        let mut nodes: Vec<usize> =
             self.hosts.nodes_of(cluster).filter(|it| !self.hosts.all[*it].stays_down).collect();
         self.disturb(cluster);
         self.stop_nodes(&nodes, is_clean)?;
+        nodes.retain(|node| Some(*node) != except);
         self.start_nodes(&nodes)?;
         done(cluster)
     }

@@ -40,8 +40,11 @@ impl Failover {
         self.report.warnings.iter().any(|warning| warning.contains(name.as_str()))
     }
 
+    /// Whether the operator is told to take a group back.
     fn names_group(&self, group: Group) -> bool {
-        serde_json::to_string(&self.report).is_ok_and(|json| json.contains(group.as_str()))
+        let report = serde_json::to_value(&self.report).unwrap_or_default();
+        let mut offsets = report["group_offsets"].as_array().into_iter().flatten();
+        offsets.any(|it| it["group"] == group.as_str() && it["is_applied"] == false)
     }
 
     fn covers(&self, sent_ms: u64) -> bool {
@@ -218,14 +221,15 @@ impl Model {
     ) -> BTreeMap<usize, Vec<Option<Visibility>>> {
         let mut parts = BTreeMap::<usize, Vec<_>>::new();
         for incarnation in self.history.current.values() {
-            let (topic, Some(found)) =
-                (&self.history.topics[incarnation], self.find(observation, *incarnation))
-            else {
-                continue;
-            };
-            for (partition, observed) in topic.partitions.iter().zip(&found.partitions) {
-                let present = observed.records.values().map(|(id, visibility)| (*id, Some(*visibility)));
-                let missing = self.missing(topic, partition, Some(observed), now_ms);
+            let (topic, found) = (&self.history.topics[incarnation], self.find(observation, *incarnation));
+            for (index, partition) in topic.partitions.iter().enumerate() {
+                let observed = found.and_then(|it| it.partitions.get(index));
+                if observed.is_none() && topic.is_uncertain {
+                    continue;
+                }
+                let records = observed.into_iter().flat_map(|it| it.records.values());
+                let present = records.map(|(id, visibility)| (*id, Some(*visibility)));
+                let missing = self.missing(topic, partition, observed, now_ms);
                 for (id, part) in present.chain(missing.into_iter().map(|(_, id)| (id, None))) {
                     if let Some(transaction) = self.writes[&id].transaction {
                         parts.entry(transaction).or_default().push(part);

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 pub(super) const TRANSACTION_TIMEOUT_MS: u64 = 4_000;
 /// How many keys each partition has.
-const KEYS: u64 = 8;
+const KEYS: u64 = 12;
 const VALUE: [u8; 100] = [b'x'; 100];
 /// How far a broker's timestamp may be from the true time.
 const TIMESTAMP_ERROR_MS_MAX: u64 = 60_000;

@@ -157,7 +157,7 @@ pub(super) enum Action {
     Stop { node: usize },
     Start { node: usize },
     KillCluster {},
-    RestartCluster { clean: bool },
+    RestartCluster { clean: bool, except: Option<usize> },
     Pause { node: usize, ms: u64 },
     Isolate { node: usize },
     CutLink { node: Option<usize> },
