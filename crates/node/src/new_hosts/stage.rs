@@ -52,8 +52,10 @@ impl<'a> Stage<'a> {
         {
             return Stage::Converting(bound);
         }
-        // Reports without a signature only select the advice.
-        let in_promotion = match (bound(None), &source.attempt) {
+        // Reports without a signature only select the advice. They name no voters, and neither does the tree of 3.4.
+        let is_majority = voters.is_none() && found.reports().count() > found.old_ports.len() / 2;
+        let claimed = bound(None).or((is_majority && source.leader.is_none()).then_some(Zxid(0)));
+        let in_promotion = match (claimed, &source.attempt) {
             (Some(bound), _) if bound > source.last_zxid => Some(Stage::Incomplete),
             (_, Some(Attempt { obstacle: Some(obstacle), .. })) => Some(Stage::Blocked(obstacle)),
             (Some(_), _) => Some(if ready.is_some() { Stage::Unsigned } else { Stage::FencedEarly }),
@@ -242,6 +244,7 @@ mod tests {
             (following(None), Some(7), Stage::Relaying),
             (following(Some(READY)), Some(7), Stage::Ready),
             (without_leader(None), Some(7), Stage::FencedEarly),
+            (SourceStatus { config: Default::default(), ..without_leader(None) }, None, Stage::FencedEarly),
             (without_leader(Some(paused)), Some(7), Stage::FencedEarly),
             (without_leader(Some(READY)), None, Stage::Unsigned),
             (without_leader(Some(READY)), Some(6), Stage::Unsigned),
