@@ -11,7 +11,7 @@ from harness.node import Node
 from harness.paths import server_binary
 from harness.waiting import wait_until
 from moving.rolling import WAIT_SECONDS, Ensemble, srvr
-from moving.servers import START_SECONDS, node_on, zoolog
+from moving.servers import node_on, zoolog
 
 
 def launch(ensemble: Ensemble, number: int, *flags: str, binary: Path | None = None) -> Node:
@@ -113,7 +113,6 @@ class NewHosts(Ensemble):
         processes = [self.old.places[number].process for number in numbers or self.old.places]
         return " ".join(["kill", "-9", *(str(process.pid) for process in processes if process)])
 
-    def promote(self, *options: object, binary: Path | None = None) -> subprocess.CompletedProcess[str]:
+    def promote(self, *options: object) -> subprocess.CompletedProcess[str]:
         """Runs `zoolog migration promote`."""
-        line = [str(binary or server_binary()), "migration", "promote", "--zk", self.hosts, *map(str, options)]
-        return subprocess.run(line, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=START_SECONDS, check=False)
+        return zoolog("migration", "promote", "--zk", self.hosts, *options)

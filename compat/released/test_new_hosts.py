@@ -1,12 +1,13 @@
 """A move to new hosts that 0.3.0 has begun continues after an upgrade of any of its programs."""
 
+import subprocess
 from contextlib import closing
 
 import pytest
 
 from moving.clients import Creator
 from moving.new_hosts import NewHosts
-from moving.rolling import Ensemble, connect
+from moving.rolling import WAIT_SECONDS, Ensemble, connect
 from released.test_upgrade import release
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
@@ -46,8 +47,8 @@ def upgrade(new, *numbers):
         new.follow(number).wait_state("relaying", number)
 
 
-def promote(new, seconds=30, binary=None):
-    return new.promote("--stop-command", new.stop_command(), "--max-pause", seconds, binary=binary)
+def promote(new):
+    return new.promote("--stop-command", new.stop_command(), "--max-pause", 30)
 
 
 def test_nodes_of_both_versions_are_promoted_once_the_fence_is_upgraded(earlier, new, creator):
@@ -64,6 +65,13 @@ def test_nodes_of_both_versions_are_promoted_once_the_fence_is_upgraded(earlier,
 def test_a_promotion_by_the_earlier_command_is_completed_by_the_current_fence(earlier, new, creator):
     upgrade(new, 1, 2)
     new.fence(binary=earlier)
-    assert promote(new, 5, binary=earlier).returncode in (0, 1)
-    new.kill_fences()
-    new.fence().wait_serving(*new.places)
+    line = [earlier, "migration", "promote", "--zk", new.hosts, "--stop-command", new.stop_command(), "--max-pause", "30"]
+    with subprocess.Popen(line, stdin=subprocess.DEVNULL) as command:
+        try:
+            new.wait_report("too few fence reports prove", 1, 2)
+            new.kill_fences()
+            new.fence()
+            assert command.wait(WAIT_SECONDS) == 0
+        finally:
+            command.kill()
+    new.wait_serving(*new.places)
