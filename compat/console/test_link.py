@@ -56,7 +56,7 @@ def test_a_stray_write_is_reported_until_the_link_ends(linked, visit):
     visit(linked.node, "overview").get_by_role("link", name="stray writes in 1 partition").click()
     expect(page.get_by_role("row").filter(has_text="orders-0")).to_contain_text("stray write")
     screenshot(page, "link")
-    linked.new("link", "finalize", "-y")
+    linked.new("link", "finalize", "-y", "--accept-data-loss")
     linked.new("status", "--wait")
     page.reload()
     expect(page.get_by_text("This cluster has no link")).to_be_visible()
