@@ -99,6 +99,10 @@ impl Simulation {
                 continue;
             };
             for Problem { kind, subject, message } in ensemble.world().problems.list() {
+                // A new replica cannot start from a bucket that lacks objects.
+                if kind == "bucket_bootstrap_failed" && self.clusters[cluster].may_need_take_over {
+                    self.take_over_bucket(cluster)?;
+                }
                 if kind.starts_with("link_") || PAST_PROBLEMS.contains(&kind) {
                     continue;
                 }

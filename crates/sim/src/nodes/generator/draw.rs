@@ -26,6 +26,8 @@ pub(super) struct Generator {
     preferences: SeededRandom,
     topics: Vec<TopicName>,
     groups: Vec<Group>,
+    /// A low weight lets topics fill before their first copy.
+    link_start_weight: u64,
     remaining: u64,
 }
 
@@ -66,7 +68,8 @@ impl Generator {
         let groups = (0..rng.between(1, 2))
             .map(|_| *rng.pick(&[Group::Manual, Group::Classic, Group::Kip848]))
             .collect();
-        (setup, Generator { preferences: rng.fork(), topics, groups, remaining: rng.between(25, 50), rng })
+        let (link_start_weight, remaining) = (*rng.pick(&[6, 40]), rng.between(25, 50));
+        (setup, Generator { preferences: rng.fork(), topics, groups, link_start_weight, remaining, rng })
     }
 
     /// Whether a seed's setup has all these words. The names of its topics count as words, and so does `znodes`.
@@ -151,7 +154,8 @@ impl Generator {
         let is_new =
             |it: &Incarnation| model.history.topics[it].changed_ms + NEW_TOPIC_MS > simulation.hosts.now_ms;
         let has_link = simulation.clusters.iter().any(|it| it.link.is_some());
-        let waiting = if has_link && model.history.current.values().any(is_new) { 25 } else { 8 };
+        let has_new_topic = has_link && model.history.current.values().any(is_new);
+        let waiting = if has_new_topic || simulation.producer.is_some() { 25 } else { 8 };
         let creation = if existing.is_empty() { 150 } else { 25 * absent.len() as u64 };
         vec![
             (
@@ -177,7 +181,7 @@ impl Generator {
             (Usually(3 * usable), Action::ResetOffsets { topic, group, to }),
             (Usually(3 * usable), Action::Transact { topic, and: other, end, version }),
             (
-                Usually(4 * has_records),
+                Usually(6 * has_records),
                 Action::RunPipeline { input: topic, output: other, transactions: rng.between(1, 5), version },
             ),
             (Usually(4 * znodes), Action::CompareAndSet { node }),
@@ -211,7 +215,7 @@ impl Generator {
         let has_other_history = simulation.clusters[1 - simulation.active].was_active;
         let can_switch = copies * is_connected * (1 - is_paused);
         vec![
-            (Always(can_start * (2 + 40 * is_connected)), start),
+            (Always(can_start * (2 + self.link_start_weight * is_connected)), start),
             (Always(3 * (copies + writes_back)), Action::LinkStatus {}),
             (Usually(4 * follows * (1 - is_paused)), Action::LinkPause {}),
             (Always(8 * is_paused * (copies + is_promoted)), Action::LinkResume {}),
