@@ -99,6 +99,7 @@ def test_refused_commands_say_why_and_change_nothing(cluster, zk_client, tmp_pat
 
 def test_a_planned_switch_fences_the_source_in_both_directions(cluster):
     old, new = linked(cluster)
+    old.cli("topic", "create", "deleted")
     old.cli("write", "orders", "second")
     assert "producer of topic orders" in new.cli.fails(1, "link", "promote", "--yes")
     new.cli(*PROMOTE, "--no-write-back")
@@ -108,7 +109,9 @@ def test_a_planned_switch_fences_the_source_in_both_directions(cluster):
     assert "finalize" in old.cli.fails(1, *back)
     new.link("finalize", "--yes")
     assert "--failback" in old.cli.fails(1, *back)
-    old.cli(*back, "--failback", "--yes")
+    new.cli("topic", "delete", "deleted", "--yes")
+    warnings = old.cli.json(*back, "--failback", "--yes")["warnings"]
+    assert any("fence" in it and it.endswith(": deleted") for it in warnings), warnings
     old.cli(*PROMOTE, "--no-write-back")
     old.cli("write", "orders", "fourth")
     assert "MESSAGE_TOO_LARGE" in new.cli.fails(1, "write", "orders", "stray")

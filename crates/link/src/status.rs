@@ -90,6 +90,23 @@ pub(super) async fn direct_clients(
     Ok(clients)
 }
 
+/// A fail-back replaces the settings of the topics that it copies. The others keep the fence of the earlier promotion.
+fn fenced_topics(view: &ClusterView, link: &LinkView) -> Option<String> {
+    if !link.is_failback || link.state == LinkState::Starting {
+        return None;
+    }
+    let unlinked = view.topics.values().filter(|it| !link.links(&it.name));
+    let fenced =
+        unlinked.filter(|it| it.overrides.get("max.message.bytes").is_some_and(|limit| limit == "0"));
+    let names = takeover::examples(fenced.map(|it| &it.name));
+    (!names.is_empty()).then(|| {
+        format!(
+            "these topics are not copied, and reject all records because of an earlier promotion's fence; delete them, or \
+             raise their max.message.bytes with `zoolog topic set`: {names}"
+        )
+    })
+}
+
 fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>, now_ms: i64) -> LinkStatus {
     let mut status = LinkStatus { link: link.record.clone(), ..LinkStatus::default() };
     if link.is_restored {
@@ -106,6 +123,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
         status.warnings.extend(link.write_back_warning.clone());
         status.warnings.extend(link.follows_tree.then(|| super::check::NO_TREE_DEMOTION.to_owned()));
     }
+    status.warnings.extend(fenced_topics(view, link));
     let mut reported = BTreeMap::new();
     for (node, report) in reports {
         reported.extend(report.partitions.into_iter().map(|it| ((node, it.topic.clone(), it.partition), it)));
