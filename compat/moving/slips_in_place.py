@@ -13,6 +13,7 @@ from moving.servers import START_SECONDS, succeeded, zoolog
 from moving.slips import Clients, Procedure, Run
 
 NOBODY = 65534
+RELEASE_ZNODE = "/zookeeper/migration/release"
 # The configuration of a node that lacks a volume or a key, and how it is refused.
 MISSING = {
     "no-log-volume": ({"dataLogDir": "unmounted"}, "dataLogDir"),
@@ -195,6 +196,10 @@ def rolling(run: Run) -> None:
     if run.slip == "second-attempt":
         operator.copy_directories(list(ensemble.places), "version-2", "backup")
     operator.replace_all()
+    if run.slip == "none":
+        client = operator.clients.sessions[0]
+        wait_until(lambda: client.retry(client.exists, RELEASE_ZNODE), WAIT_SECONDS, "the recorded release")
+        assert client.retry(client.get, RELEASE_ZNODE)[0].decode() == run.version
     operator.revert_all()
     if run.slip == "second-attempt":
         operator.restore_backup()
