@@ -298,7 +298,7 @@ impl<'a> Attempt<'a> {
 
     fn require_unblocked(&self, states: &[NodeState]) -> Result<(), String> {
         self.servers.nodes.iter().zip(states).try_for_each(|(node, state)| match state {
-            NodeState::Following(RelayReport { state: RelayState::Blocked, .. }, stage) => {
+            NodeState::Following(report, stage) if report.state == RelayState::Blocked => {
                 Err(format!("{node} is {stage}"))
             }
             _ => Ok(()),

@@ -20,7 +20,7 @@ pub(super) fn require_relaying(
     for (node, state) in nodes.iter().zip(states) {
         let problem = match state {
             NodeState::Following(report, _) if report.state == RelayState::Relaying => {
-                reports.push(report);
+                reports.push(*report);
                 continue;
             }
             NodeState::Following(_, stage) => format!("its stage is {stage}"),

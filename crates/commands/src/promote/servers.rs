@@ -18,7 +18,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// What a new node responds to `srvr`.
 pub(super) enum NodeState {
-    Following(RelayReport, String),
+    Following(Box<RelayReport>, String),
     /// It has a znode log, but does not serve clients yet.
     Starting,
     Serving {
@@ -59,7 +59,7 @@ impl Servers {
             Err(error) => NodeState::Unknown(error.to_string()),
             Ok(text) => match (RelayReport::find(&text), field(&text, "Zookeeper version")) {
                 (Some(report), _) => NodeState::Following(
-                    report,
+                    Box::new(report),
                     field(&text, "Migration stage").unwrap_or_default().to_owned(),
                 ),
                 (None, Some(version)) if version.contains("zoolog") => {

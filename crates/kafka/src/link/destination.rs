@@ -106,6 +106,8 @@ impl Destination<'_> {
     }
 }
 
+type CodeAndMessage = (ErrorCode, Option<Str>);
+
 /// Configuration, ACLs and quotas.
 impl Destination<'_> {
     /// Changes the configuration of one resource. `result` extracts its error code and message from the source's response.
@@ -113,7 +115,7 @@ impl Destination<'_> {
         self,
         resource: &ConfigResource,
         request: C,
-        result: fn(C::Reply) -> Option<(ErrorCode, Option<Str>)>,
+        result: fn(C::Reply) -> Option<CodeAndMessage>,
         local: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
         let topic = if let ConfigResource::Topic(name) = resource { Some(&**name) } else { None };

@@ -62,10 +62,12 @@ pub(super) struct Upstream {
     /// Until when a standby reads its copy of the groups without asking the source.
     pub(super) silent_until_ms: AtomicU64,
     /// The IDs of some linked topics at the source, each with the time until which it is used. `None` for a missing topic.
-    pub(super) topic_ids: Mutex<BTreeMap<Arc<str>, (Option<Uuid>, u64)>>,
+    pub(super) topic_ids: Mutex<BTreeMap<Arc<str>, ExpiringId>>,
     leaders: Mutex<BTreeMap<PartitionName, Arc<Address>>>,
     coordinators: Mutex<BTreeMap<(CoordinatorKind, String), Address>>,
 }
+
+type ExpiringId = (Option<Uuid>, u64);
 
 /// One connection per source broker. Requests that share them reach each broker in order.
 #[derive(Default)]

@@ -156,7 +156,7 @@ impl WriteBack {
                     self.note_prefix(assigned, ends);
                 } else if let Some(&cut) = cut.filter(|cut| !link.writes_back && **cut < end) {
                     let next = assigned.progress.lock().written_end.max(cut);
-                    after_cut.extend((next < ends.0).then(|| (assigned, next)));
+                    after_cut.extend((next < ends.0).then_some((assigned, next)));
                 } else if end > assigned.position().end_offset {
                     // A leader that was replaced lacks what its successor has written back.
                     if !assigned.partition.may_serve() {
