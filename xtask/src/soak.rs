@@ -97,7 +97,6 @@ impl Part {
         match self {
             Part::FaultSimulation => one(format!("cargo xtask sim --seeds 20000 --seed {seed}")),
             Part::Nodes => vec![
-                "cargo xtask sim --replay crates/sim/regressions/long".to_owned(),
                 format!("cargo xtask sim --generate --cpu-minutes 10 --marks --shrink --seed {seed}"),
                 format!("cargo xtask sim --nodes --seeds 200 --seed {seed}"),
                 format!("cargo xtask sim --nodes --scenario bucket-history --seeds 10 --seed {seed}"),

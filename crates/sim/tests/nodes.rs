@@ -56,6 +56,29 @@ fn a_failover_reports_a_torn_transaction_although_the_clocks_differ() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
+#[test]
+fn the_step_lists_of_fixed_faults_pass() {
+    let output = nodes(&["--replay", concat!(env!("CARGO_MANIFEST_DIR"), "/regressions")]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
+#[test]
+fn generated_seeds_pass() {
+    let output = nodes(&["--generate", "--seed", "30000", "--seeds", "6", "--jobs", "1"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
+/// The last line of both outputs is the hash of all events.
+#[test]
+fn the_steps_of_a_generated_seed_replay_it_exactly() {
+    let generated = nodes(&["--generate", "--seed", "30000"]).stdout;
+    let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/generated.steps");
+    std::fs::write(file, &generated).unwrap();
+    let replayed = nodes(&["--replay", file]).stdout;
+    let is_same = !replayed.is_empty() && generated.ends_with(&replayed);
+    assert!(is_same, "{}", String::from_utf8_lossy(&[generated, replayed].concat()));
+}
+
 /// The first line that differs.
 fn difference(first: &[u8], second: &[u8]) -> String {
     let (first, second) = (String::from_utf8_lossy(first), String::from_utf8_lossy(second));

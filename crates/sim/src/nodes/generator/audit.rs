@@ -242,11 +242,11 @@ impl Simulation {
         let (model, cluster) = (self.model.borrow(), &self.clusters[self.active]);
         let Some((incarnation, _)) = model.usable(TopicName::Tiered) else { return };
         let topic = &model.history.topics[&incarnation];
-        let Some((retention_ms, calm_ms)) = topic.local_retention_ms.zip(cluster.calm_since_ms) else {
+        let Some(((retention_ms, set_ms), calm_ms)) = topic.local_retention.zip(cluster.calm_since_ms) else {
             return;
         };
         let due_ms = self.hosts.now_ms.saturating_sub(retention_ms + UPLOAD_MS);
-        let since_ms = calm_ms.max(topic.changed_ms).max(self.transactions_until_ms);
+        let since_ms = calm_ms.max(set_ms).max(self.transactions_until_ms);
         if since_ms > due_ms || cluster.link.is_some() || cluster.may_need_take_over || self.clone.is_some() {
             return;
         }

@@ -364,7 +364,7 @@ impl Model {
             let topic = self.topic(incarnation);
             topic.partitions.resize_with(observed.partitions.len(), Partition::default);
             topic.is_uncertain = false;
-            topic.local_retention_ms.take_if(|_| is_lossy || has_returned);
+            topic.local_retention.take_if(|_| is_lossy || has_returned);
             for (index, observed) in observed.partitions.iter().enumerate() {
                 self.adopt_partition(incarnation, index, observed, is_lossy || has_returned, now_ms);
             }
@@ -429,6 +429,8 @@ fn judge_groups(topic: &Topic, observed: &ObservedTopic, occasion: &Occasion, fi
                     found == NO_OFFSET && position.since_ms.is_some_and(|ms| ms < failover.offsets_copied_ms),
                 ),
                 Occasion::RevertedTree(_) => continue,
+                // A link that polls offsets deletes none, so a former source keeps those that a failover has lost.
+                Occasion::Switch if position.committed == NO_OFFSET => (position.reached, false),
                 Occasion::Steady | Occasion::Switch => {
                     (position.reached, found != position.committed && !position.pending.contains(&found))
                 }

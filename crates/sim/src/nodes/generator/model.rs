@@ -118,8 +118,8 @@ pub(super) struct Topic {
     pub(super) partitions: Vec<Partition>,
     /// The shortest retention that was ever requested.
     pub(super) retention_ms: Option<u64>,
-    /// The acknowledged `local.retention.ms`.
-    pub(super) local_retention_ms: Option<u64>,
+    /// The longest `local.retention.ms` that was acknowledged, and since when one has been set.
+    pub(super) local_retention: Option<(u64, u64)>,
     /// When it was last created or configured.
     pub(super) changed_ms: u64,
     /// Whether a request that creates, grows or deletes it may still take effect. Applications then leave it alone until the next check.

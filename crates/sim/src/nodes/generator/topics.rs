@@ -26,7 +26,7 @@ impl Topic {
             name,
             partitions: vec![Partition::default(); partitions],
             retention_ms: (name == TopicName::Expiring).then_some(RETENTION_MS),
-            local_retention_ms: None,
+            local_retention: None,
             changed_ms: now_ms,
             is_uncertain: false,
         }
@@ -166,7 +166,10 @@ impl Client {
         ms: u64,
     ) -> Result<(), Failure> {
         let result = self.configure(incarnation, "local.retention.ms", ms).await;
-        self.model.borrow_mut().topic(incarnation).local_retention_ms = result.is_ok().then_some(ms);
+        let mut model = self.model.borrow_mut();
+        let retention = &mut model.topic(incarnation).local_retention;
+        let (longest_ms, since_ms) = retention.unwrap_or((ms, self.now_ms()));
+        *retention = result.is_ok().then_some((longest_ms.max(ms), since_ms));
         result
     }
 
