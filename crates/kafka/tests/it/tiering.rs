@@ -446,7 +446,8 @@ async fn objects_that_the_tree_has_lost_are_recovered_and_only_superseded_ones_a
     let path = znodes::segment_path(log.partition, log.segments[2].id);
     eventually(async || node.tree.get(&path).await.unwrap().is_some()).await;
     assert_reads(&node, 0..6).await;
-    let [pending, foreign, superseded] = ["6.8-0-1.log", "notes.txt", "2.5-0-1.log"].map(|name| {
+    let upload = |base_offset, end_offset| format!("{base_offset:020}.{end_offset}-0-{:016x}.log", 1);
+    let [pending, foreign, superseded] = [upload(6, 8), "notes.txt".to_owned(), upload(2, 5)].map(|name| {
         let path = bucket.path(&format!("{}/{name}", log.partition.prefix()));
         fs::write(&path, "x").unwrap();
         path

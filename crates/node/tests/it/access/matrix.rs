@@ -78,7 +78,8 @@ const PUBLIC_COMMANDS: &str = "\
     configuration dirs environment get_trace_mask hash initial_configuration is_read_only \
     last_snapshot leader monitor observer_connection_stat_reset observers ruok server_stats \
     set_trace_mask system_properties voting_view watch_summary zabstate";
-const LINK_SOURCE_ROW: &str = "Cluster link: start and check, which read a file and connect to a source";
+const LINK_SOURCE_ROW: &str =
+    "Cluster link: start, check and update, which read a file and connect to a source";
 const PUBLIC_ROW: &str = "Health checks, other commands, console assets and login";
 /// The rows that `standalone` checks, because they need other settings.
 const EXTERNAL_REGISTRY_ROW: &str = "Schemas of an external registry: console, `/sql`";
@@ -145,7 +146,7 @@ const ROWS: &[(&str, &[Probe])] = &[
     ("`/sql`, with the access of the console", &[Http("/", "sql", "")]),
     ("Cluster overview: console", &[Http(CONSOLE, "overview nodes", "")]),
     ("Cluster link: status and state changes", &[Link("status pause resume forward follow finalize")]),
-    (LINK_SOURCE_ROW, &[Link("check start")]),
+    (LINK_SOURCE_ROW, &[Link("check start update")]),
     ("Quorum requests and voter changes on a client listener", &[Quorum]),
     ("Remote: names in `/metrics`", &[Http("/", "metrics", "")]),
     ("Remote: commands that list paths or clients", &[Http(COMMANDS, PRIVATE_COMMANDS, "")]),

@@ -61,13 +61,14 @@ async fn a_search_of_the_descendants_needs_a_choice_between_sessions() {
     };
     operator.set("/b/conf", b"bad").await;
     delete_all(operator, &["/b/conf"]).await;
-    assert_eq!(list(operator, search(AccidentKind::Delete)).await, ["create /b/conf"]);
+    let preview = HistoryRequest { apply: false, ..search(AccidentKind::Delete) };
+    assert_eq!(list(operator, preview).await, ["create /b/conf"]);
     consumer.set("/b/queue", b"progress").await;
     delete_with(consumer, &jobs[..2], &[]).await;
 
     let (of_consumer, of_operator) = (consumer.session.session_id, operator.session.session_id);
     for (kind, consumer_changes) in [(AccidentKind::Delete, 2), (AccidentKind::Update, 1)] {
-        let refused = try_call(operator, HistoryRequest { apply: true, ..search(kind) }).await;
+        let refused = try_call(operator, search(kind)).await;
         assert_eq!(refused.err, ErrorCode::BadArguments.code());
         for (session, changes) in [(of_consumer, consumer_changes), (of_operator, 1)] {
             assert!(
