@@ -1,7 +1,7 @@
 //! Keeps the node's connections away from the quorum ports of servers that run Apache ZooKeeper.
 //!
 //! A 3.4 leader counts every open connection to its quorum port as a follower, and later releases count it as server 0. A leader that has
-//! lost its majority would go on serving stale reads. Apache ZooKeeper listens on the election port of its `server.N` entry, with or
+//! lost its majority would keep serving stale reads. Apache ZooKeeper listens on the election port of its `server.N` entry, with or
 //! without TLS and SASL, and Zoolog never does. So the node checks that port before it connects.
 //!
 //! Invariant: an accepted connection is no evidence, because a TCP proxy accepts connections for a port on which nothing listens.

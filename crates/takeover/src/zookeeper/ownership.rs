@@ -111,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_can_write_to_the_directory_can_read_its_files() {
+    fn a_user_who_can_write_to_the_directory_can_read_its_files() {
         let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
         let (dir, file) = (dir.path(), dir.path().join("snapshot.1"));
         fs::write(&file, b"").unwrap();
