@@ -78,6 +78,8 @@ def test_three_servers_become_one_and_three_again(ensemble: Ensemble, work: Work
     ensemble.name([last])
     ensemble.restart(last)
     ensemble.wait_voters()
+    # librdkafka forgets a broker that is missing from the metadata, as `last` is during its restart.
+    work.goes_on()
     for number in leaving:
         ensemble[number].stop()
     hold(ensemble, work)
