@@ -1,5 +1,5 @@
-//! `cargo xtask guard`: counts the instructions of the server's hot paths (crates/guard) under callgrind and compares them with
-//! crates/guard/baseline.txt.
+//! `cargo xtask guard`: counts the instructions of the server's hot paths (bench/guard) under callgrind and compares them with
+//! bench/guard/baseline.txt.
 //!
 //! Invariants: instruction counts are compared, never times, so load on the host has no effect. A path without a baseline, a
 //! baseline without a path and a missing valgrind are errors, so that nothing is skipped silently.
@@ -17,7 +17,7 @@ use crate::{process, release, schedule};
 
 /// The percentage by which a count may differ from its baseline. A larger increase is an error; a larger decrease is reported.
 const TOLERANCE_PERCENT: u64 = 10;
-/// The function of crates/guard inside of which callgrind counts.
+/// The function of bench/guard inside of which callgrind counts.
 const COUNTED: &str = "guard_counted";
 /// The header of the baseline file.
 const ABOUT: &str = "# Instructions per operation. `cargo xtask guard` compares with them, `cargo xtask guard --accept` writes them.";
@@ -74,7 +74,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         },
     );
     let counts = counted.into_iter().collect::<Result<Vec<_>>>()?;
-    let file = root.join("crates").join("guard").join("baseline.txt");
+    let file = root.join("bench").join("guard").join("baseline.txt");
     // Without a baseline every path is new.
     let baseline = Baseline::parse(&fs::read_to_string(&file).unwrap_or_default())?;
     print!("{}", table(&baseline, &counts));
@@ -82,7 +82,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     if arguments.accept {
         let accepted = baseline.with(&names, counts, counted_with);
         fs::write(&file, accepted.to_string()).context("cannot write the baseline")?;
-        println!("these are the counts to compare with from now on; commit crates/guard/baseline.txt");
+        println!("these are the counts to compare with from now on; commit bench/guard/baseline.txt");
         return Ok(());
     }
     check_counts(&baseline, &names, &counts, &counted_with)
@@ -105,7 +105,7 @@ fn count(root: &Path, program: &Path, name: &str) -> Result<u64> {
     command.arg(format!("--callgrind-out-file={}", profile.display()));
     command.arg(program).arg(name).arg(&data);
     let operations = process::output(&mut command)?;
-    let operations: u64 = operations.trim().parse().context("crates/guard must print how many operations")?;
+    let operations: u64 = operations.trim().parse().context("bench/guard must print how many operations")?;
     fs::remove_dir_all(&data).context("cannot remove the data")?;
     let profile = fs::read_to_string(&profile).context("cannot read callgrind's profile")?;
     per_operation(instructions(&profile)?, operations)
@@ -124,9 +124,9 @@ fn instructions(profile: &str) -> Result<u64> {
 
 fn per_operation(instructions: u64, operations: u64) -> Result<u64> {
     match instructions.checked_div(operations) {
-        Some(0) => bail!("callgrind counted nothing; does crates/guard still have the function {COUNTED}?"),
+        Some(0) => bail!("callgrind counted nothing; does bench/guard still have the function {COUNTED}?"),
         Some(count) => Ok(count),
-        None => bail!("crates/guard did no operation"),
+        None => bail!("bench/guard did no operation"),
     }
 }
 
@@ -348,7 +348,7 @@ mod tests {
 
     #[test]
     fn the_checked_in_baseline_can_be_read() {
-        let file = crate::root().join("crates").join("guard").join("baseline.txt");
+        let file = crate::root().join("bench").join("guard").join("baseline.txt");
         let text = fs::read_to_string(file).expect("the baseline");
         let baseline = Baseline::parse(&text).expect("paths and counts");
         assert!(!baseline.counts.is_empty() && baseline.counts.iter().all(|(_, count)| *count > 0));

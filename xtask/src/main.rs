@@ -72,7 +72,7 @@ enum Command {
     },
     /// Run randomized fault simulations of the consensus core or of whole nodes
     Sim(sim::Arguments),
-    /// Count the instructions of the server's hot paths and compare them with crates/guard/baseline.txt
+    /// Count the instructions of the server's hot paths and compare them with bench/guard/baseline.txt
     Guard(guard::Arguments),
     /// Inject faults into three nodes under client load and validate the client histories
     Chaos {

@@ -3,7 +3,7 @@
 
 use super::{File, Violation};
 
-/// Every crate of `crates/` with its row. Crates in one row don't depend on each other. The last row is for development, and
+/// Every crate of the product and its tests with its row. Crates in one row don't depend on each other. The last row is for development, and
 /// nothing depends on it.
 const ROWS: &[(&str, u8)] = &[
     ("base", 0),
@@ -70,15 +70,16 @@ fn row(name: &str) -> Option<u8> {
 }
 
 /// The crate that `path` belongs to, if any.
-fn owner(path: &str) -> Option<&str> {
-    path.strip_prefix("crates/")?.split('/').next()
+pub(super) fn owner(path: &str) -> Option<&str> {
+    let in_bench = || path.strip_prefix("bench/").filter(|rest| rest.starts_with("guard/"));
+    path.strip_prefix("crates/").or(path.strip_prefix("testing/")).or_else(in_bench)?.split('/').next()
 }
 
 pub(super) fn check(files: &[File]) -> Vec<Violation> {
     let mut violations = Vec::new();
     for file in files {
         let Some(name) = owner(&file.path) else { continue };
-        if file.path == format!("crates/{name}/Cargo.toml") {
+        if file.path.ends_with(&format!("/{name}/Cargo.toml")) {
             manifest(name, file, &mut violations);
         }
         if PURE.contains(&name) && file.path.contains("/src/") && file.path.ends_with(".rs") {

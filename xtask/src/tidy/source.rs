@@ -59,7 +59,7 @@ pub(super) fn check(files: &[File]) -> Vec<Violation> {
                 "nothing runs examples in comments: make it a test, or mark it as `text`".to_owned(),
             );
         }
-        if file.path.starts_with("crates/") && file.path.contains("/src/") {
+        if super::rows::owner(&file.path).is_some() && file.path.contains("/src/") {
             for (index, line) in code_outside_tests(file).lines().enumerate() {
                 if line.contains(".unwrap()") {
                     report(

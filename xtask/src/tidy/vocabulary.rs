@@ -48,10 +48,6 @@ const SOURCE_TERMS: &Terms = &[
     (&["conversation", "conversations"], "fetch loop or exchange"),
 ];
 
-/// Crates whose output only developers read.
-const DEVELOPMENT_CRATES: [&str; 4] =
-    ["crates/guard/", "crates/quorum-sim/", "crates/sim/", "crates/testkit/"];
-
 pub(super) fn check(files: &[File]) -> Vec<Violation> {
     let mut violations = Vec::new();
     // Most identifiers occur many times.
@@ -193,8 +189,7 @@ fn terms_in_identifier(name: &str) -> Vec<Finding> {
 /// The parts of a file that users read.
 fn visible_text(file: &File) -> Vec<Range<usize>> {
     let File { path, text } = file;
-    let is_product = (path.starts_with("crates/") || path.starts_with("sql/src/"))
-        && !DEVELOPMENT_CRATES.iter().any(|prefix| path.starts_with(prefix));
+    let is_product = path.starts_with("crates/") || path.starts_with("sql/src/");
     match Path::new(path).extension().and_then(|extension| extension.to_str()) {
         Some("rs") if is_product => mask::messages_and_help(file),
         Some("js") if is_product => script_strings(text),

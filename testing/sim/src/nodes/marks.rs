@@ -18,7 +18,7 @@ impl Coverage {
     /// # Errors
     /// The sources cannot be read.
     pub fn report(&self) -> io::Result<String> {
-        let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+        let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates");
         let mut all = BTreeMap::new();
         collect(&crates, &mut all)?;
         let unreached: Vec<_> = all.iter().filter(|(name, _)| !self.0.contains(*name)).collect();
