@@ -3,7 +3,6 @@
 //! Invariants: this crate has no domain concepts. The other server crates read clocks, open files and draw
 //! random numbers only through [`World`], so a simulator that replaces it controls everything that could
 //! differ between runs.
-mod btree;
 pub mod clock;
 mod contention;
 mod descriptors;
@@ -29,7 +28,6 @@ pub mod worker;
 
 use std::sync::Arc;
 
-pub use btree::{BTree, CollectBTree};
 pub use clock::{Clock, SystemClock};
 pub use contention::BlockingBudget;
 pub use descriptors::Descriptors;

@@ -5,7 +5,6 @@ use crate::output::{Output, counted, listed, warn};
 use crate::position::{self, Position};
 use crate::target::Context;
 use crate::terminal::Confirmation;
-use base::CollectBTree as _;
 use client::kafka::list_offsets::{LATEST, Offsets};
 use client::kafka::{Committed, Isolation, Kafka, OffsetSpec};
 use futures_util::future::join_all;
@@ -126,12 +125,8 @@ async fn offsets(
     is_share: bool,
 ) -> Result<BTreeMap<(String, i32), Option<i64>>, Failure> {
     Ok(match is_share {
-        true => {
-            kafka.share_offsets(group).await?.into_iter().map(|(key, it)| (key, it.start)).collect_btree()
-        }
-        false => {
-            kafka.committed(group).await?.into_iter().map(|(key, it)| (key, Some(it.offset))).collect_btree()
-        }
+        true => kafka.share_offsets(group).await?.into_iter().map(|(key, it)| (key, it.start)).collect(),
+        false => kafka.committed(group).await?.into_iter().map(|(key, it)| (key, Some(it.offset))).collect(),
     })
 }
 
@@ -169,9 +164,9 @@ pub(crate) async fn list(kafka: &Kafka) -> Result<Value, Failure> {
     });
     let incomplete = |error: client::Error| warn(format!("some lag is unknown: {error}"));
     let committed: BTreeMap<_, _> =
-        join_all(requests).await.into_iter().flat_map(|it| it.map_err(incomplete)).flatten().collect_btree();
+        join_all(requests).await.into_iter().flat_map(|it| it.map_err(incomplete)).flatten().collect();
     let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (topic, index) in committed.values().flat_map(BTreeMap::keys).collect_btree::<BTreeSet<_>>() {
+    for (topic, index) in committed.values().flat_map(BTreeMap::keys).collect::<BTreeSet<_>>() {
         if let Ok(leader) = cluster.leader(topic, *index) {
             by_leader.entry(leader.clone()).or_default().push((topic.as_str(), *index));
         }
@@ -209,12 +204,12 @@ async fn details(kafka: &Kafka, name: &str) -> Result<Value, Failure> {
         _ => (BTreeMap::new(), kafka.committed(name).await?),
     };
     let mut readers: BTreeMap<&(String, i32), Vec<&str>> =
-        committed.keys().chain(shared.keys()).map(|key| (key, Vec::new())).collect_btree();
+        committed.keys().chain(shared.keys()).map(|key| (key, Vec::new())).collect();
     for member in &group.members {
         member.partitions.iter().for_each(|key| readers.entry(key).or_default().push(&member.id));
     }
     let mut ends = BTreeMap::new();
-    for topic in readers.keys().map(|(topic, _)| topic).collect_btree::<BTreeSet<_>>() {
+    for topic in readers.keys().map(|(topic, _)| topic).collect::<BTreeSet<_>>() {
         ends.insert(topic, ends_of(kafka, topic).await?);
     }
     let partitions = readers.iter().map(|(key @ (topic, partition), members)| {
@@ -296,10 +291,7 @@ impl Seek {
         }
         if !dry_run && is_share {
             kafka
-                .set_share_offsets(
-                    &group,
-                    &after.iter().map(|(key, it)| (key.clone(), it.offset)).collect_btree(),
-                )
+                .set_share_offsets(&group, &after.iter().map(|(key, it)| (key.clone(), it.offset)).collect())
                 .await?;
         } else if !dry_run {
             kafka.commit(&group, &after).await?;

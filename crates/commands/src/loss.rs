@@ -6,7 +6,6 @@ use crate::output::{Output, counted, listed, note, warn};
 use crate::target::Context;
 use crate::terminal::{Confirmation, is_interactive};
 use crate::units::parse_setting;
-use base::CollectBTree as _;
 use client::kafka::{Broker, Kafka};
 use futures_util::future::join_all;
 use health::{Loss, LossAction, LossReport, StrayPartition, TopicRestore};
@@ -169,7 +168,7 @@ async fn acknowledge(
                 continue;
             }
         };
-        let remaining: BTreeSet<_> = remaining.iter().map(|it| (&it.kind, &it.directory)).collect_btree();
+        let remaining: BTreeSet<_> = remaining.iter().map(|it| (&it.kind, &it.directory)).collect();
         for loss in losses {
             match remaining.contains(&(&loss.kind, &loss.directory)) {
                 true => {
@@ -204,8 +203,7 @@ impl Restore {
             .flat_map(|(broker, report)| report.stray_partitions.iter().map(|it| (broker.id, it)));
         let restore = self.plan(strays.filter(|(_, stray)| stray.topic == self.topic).collect())?;
         let (name, topic_id) = (restore.topic.clone(), restore.topic_id.clone());
-        let partitions: BTreeSet<i32> =
-            restore.replicas.iter().map(|(partition, _)| *partition).collect_btree();
+        let partitions: BTreeSet<i32> = restore.replicas.iter().map(|(partition, _)| *partition).collect();
         let (broker, _) = brokers.first().ok_or_else(|| Failure::Failed("no broker responded".to_owned()))?;
         let is_new = kafka.at(broker.address.clone()).topic(&name).await.is_err();
         kafka.at(broker.address.clone()).resolve_losses(&LossAction::Restore(restore)).await?;
@@ -221,8 +219,7 @@ impl Restore {
     /// The request for the directories that had the topic's name, each with its broker.
     fn plan(&self, mut strays: Vec<(i32, &StrayPartition)>) -> Result<TopicRestore, Failure> {
         let topic = &self.topic;
-        let mut ids: BTreeSet<&String> =
-            strays.iter().filter_map(|(_, it)| it.topic_id.as_ref()).collect_btree();
+        let mut ids: BTreeSet<&String> = strays.iter().filter_map(|(_, it)| it.topic_id.as_ref()).collect();
         ids.retain(|id| self.topic_id.as_ref().is_none_or(|wanted| wanted == *id));
         if strays.is_empty() || (ids.is_empty() && self.topic_id.is_some()) {
             return Err(Failure::Missing(format!("no broker has a stray directory of such a topic {topic}")));

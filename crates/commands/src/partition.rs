@@ -5,7 +5,6 @@ use crate::output::{Output, counted, listed, note, warn};
 use crate::replication::{self, ReassignOptions, Targets};
 use crate::target::Context;
 use crate::terminal::Confirmation;
-use base::CollectBTree as _;
 use client::kafka::{Kafka, Partition};
 use health::PartitionState;
 use serde_json::{Value, json};
@@ -172,7 +171,7 @@ impl Partitions {
             Action::List(list) => out.show(&list.rows(&kafka).await?),
             Action::Move { topic, partitions, to, options, confirmation } => {
                 let found = Scope { topic: Some(topic.clone()), partitions }.find(&kafka).await?;
-                let targets: Targets = found.values().map(|it| (it.index, to.clone())).collect_btree();
+                let targets: Targets = found.values().map(|it| (it.index, to.clone())).collect();
                 let cluster = kafka.cluster_with(&[]).await?;
                 for id in to.iter().filter(|id| cluster.address_of(**id).is_none()) {
                     warn(format!("node {id} is not running; a move to it cannot complete"));

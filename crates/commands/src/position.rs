@@ -2,7 +2,7 @@
 use crate::failure::Failure;
 use crate::output::warn;
 use crate::time;
-use base::{Clock as _, CollectBTree as _, SystemClock};
+use base::{Clock as _, SystemClock};
 use client::kafka::{Isolation, Kafka, OffsetSpec};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -64,7 +64,7 @@ impl Position {
             };
             Some((partition, wanted.min(end).max(*firsts.get(&partition)?)..end))
         };
-        Ok(ends.into_iter().filter_map(range).collect_btree())
+        Ok(ends.into_iter().filter_map(range).collect())
     }
 }
 

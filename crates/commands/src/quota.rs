@@ -5,7 +5,6 @@ use crate::failure::Failure;
 use crate::output::{Output, listed};
 use crate::target::Context;
 use crate::terminal::Confirmation;
-use base::CollectBTree as _;
 use client::kafka::{Kafka, QuotaEntity};
 use serde_json::{Value, json};
 
@@ -83,7 +82,7 @@ pub(crate) fn parse_byte_rate(text: &str) -> Result<u64, &'static str> {
 
 impl Entity {
     fn names(self) -> Result<QuotaEntity, Failure> {
-        let mut entity: QuotaEntity = self.default.into_iter().map(|kind| (kind, None)).collect_btree();
+        let mut entity: QuotaEntity = self.default.into_iter().map(|kind| (kind, None)).collect();
         let user = self.principal.map(|name| name.strip_prefix("User:").unwrap_or(&name).to_owned());
         for (kind, name) in [("user", user), ("client-id", self.client_id), ("ip", self.ip)] {
             if name.is_some() && entity.insert(kind.to_owned(), name.filter(|it| it != DEFAULT)).is_some() {

@@ -7,7 +7,6 @@ use crate::record_schemas::Decoding;
 use crate::target::{Context, Target};
 use crate::template::{Template, unescape};
 use crate::{consume, record_json, time};
-use base::CollectBTree as _;
 use clap::ValueEnum as _;
 use client::kafka::{Fetched, Isolation, Kafka, Reader, Span};
 use client::registry::Decoded;
@@ -142,7 +141,7 @@ impl Read {
         let spans = ranges.into_iter().map(|(partition, range)| {
             (partition, Span { from: range.start, until: (!self.follow).then_some(range.end) })
         });
-        Reader::new(kafka, &self.topic, spans.collect_btree(), self.isolation())
+        Reader::new(kafka, &self.topic, spans.collect(), self.isolation())
     }
 
     pub(crate) fn position(&self) -> Position {

@@ -9,7 +9,6 @@ use crate::quota::parse_byte_rate;
 use crate::subcommand::until_terminated;
 use crate::terminal::Confirmation;
 use crate::throttle::Throttle;
-use base::CollectBTree as _;
 use client::kafka::{BalancerQuery, Cluster, Kafka, Partition, Resource, Topic};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -65,8 +64,7 @@ pub(crate) async fn plan(kafka: &Kafka, name: &str, factor: usize) -> Result<Tar
 
 /// Spreads over racks first, then evens out the replicas of the topic, then those of the cluster.
 fn resize(cluster: &Cluster, topic: &Topic, factor: usize) -> Option<Targets> {
-    let mut load: BTreeMap<i32, (usize, usize)> =
-        cluster.brokers.iter().map(|it| (it.id, (0, 0))).collect_btree();
+    let mut load: BTreeMap<i32, (usize, usize)> = cluster.brokers.iter().map(|it| (it.id, (0, 0))).collect();
     for other in &cluster.topics {
         for id in other.partitions.iter().flat_map(|it| &it.replicas) {
             let counts = load.entry(*id).or_default();
@@ -179,7 +177,7 @@ pub(crate) async fn cancel(
     let request: BTreeMap<_, _> = ongoing
         .filter(|(topic, index)| topic == name && is_selected(*index))
         .map(|key| (key.1, None))
-        .collect_btree();
+        .collect();
     if !request.is_empty() {
         kafka.on_controller(async |broker| broker.reassign(name, &request).await).await?;
     }
@@ -188,7 +186,7 @@ pub(crate) async fn cancel(
 
 /// Starts the reassignments, and optionally waits until they have succeeded.
 async fn reassign(kafka: &Kafka, name: &str, targets: &Targets, waits: bool) -> Result<(), Failure> {
-    let request = targets.iter().map(|(index, replicas)| (*index, Some(replicas.clone()))).collect_btree();
+    let request = targets.iter().map(|(index, replicas)| (*index, Some(replicas.clone()))).collect();
     kafka.on_controller(async |broker| broker.reassign(name, &request).await).await?;
     if !waits {
         note("the reassignment runs in the background; see `zoolog partition list --reassigning`");

@@ -2,7 +2,6 @@
 use crate::snapshot;
 use crate::status::TIMEOUT;
 use crate::target::Context;
-use base::CollectBTree as _;
 use client::zookeeper::four_letter_command;
 use futures_util::future::join_all;
 use serde_json::{Map, Value, json};
@@ -31,7 +30,7 @@ pub(crate) async fn rows(context: &mut Context, node: Option<i32>, part: &str) -
             text.lines()
                 .filter_map(|line| line.split_once('='))
                 .map(|(key, value)| (key.to_lowercase(), value.to_owned()))
-                .collect_btree()
+                .collect()
         };
         found = responses.into_iter().flatten().map(parse).find(is_wanted);
     }
@@ -46,7 +45,7 @@ pub(crate) async fn rows(context: &mut Context, node: Option<i32>, part: &str) -
                 .map(|(key, value)| {
                     (key.replace('_', ""), value.as_str().map_or_else(|| value.to_string(), str::to_owned))
                 })
-                .collect_btree()
+                .collect()
         };
         found = responses.into_iter().flatten().map(parse).find(is_wanted);
     }

@@ -16,7 +16,6 @@ use crate::registration::{create_if_absent, create_persistent_paths, register_zn
 use crate::view::ClusterView;
 use crate::view_builder::ViewBuilder;
 use crate::warnings::Warnings;
-use base::CollectBTree as _;
 use ensemble::{Coordinator, CoordinatorError};
 use log::id::random_id;
 use std::collections::{BTreeMap, BTreeSet};
@@ -351,7 +350,7 @@ impl<'a> EventLoop<'a> {
     fn leaving(&mut self) -> BTreeSet<i32> {
         let brokers = &self.follower.current_view().brokers;
         self.leaving.retain(|id, epoch| brokers.get(id).is_some_and(|broker| broker.epoch == *epoch));
-        self.leaving.keys().copied().collect_btree()
+        self.leaving.keys().copied().collect()
     }
 
     /// Gives leaderships back to preferred leaders where brokers lead too few of theirs.

@@ -3,7 +3,6 @@
 //! Invariants: a replica that leaves the ISR stays on record until it rejoins or is no longer assigned. A leader does not advance the high
 //! watermark while the ELR has members, so each member has every committed record unless it lost data since it left the ISR. Only the
 //! leader, or an election that proves nothing about them, removes such members from the ELR.
-use base::CollectBTree as _;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -137,7 +136,7 @@ impl Evidence {
         Evidence {
             last_known_elr: elr.iter().copied().filter(|id| !all.is_eligible(*id)).collect(),
             elr,
-            former_isr: all.former_isr.into_iter().filter(|(id, _)| is_outside(id)).collect_btree(),
+            former_isr: all.former_isr.into_iter().filter(|(id, _)| is_outside(id)).collect(),
             log_reports: None,
         }
     }

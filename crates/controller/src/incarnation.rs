@@ -7,7 +7,6 @@ use crate::controller::{Controller, Shared};
 use crate::layout;
 use crate::reconcile::create;
 use crate::registration::create_if_absent;
-use base::CollectBTree as _;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -123,7 +122,7 @@ impl Shared {
         let listeners =
             advertised.map(|it| (it.name.clone(), (it.host.clone().unwrap_or_default(), it.port)));
         let registration =
-            LastRegistration { listeners: listeners.collect_btree(), rack: self.options.config.rack.clone() };
+            LastRegistration { listeners: listeners.collect(), rack: self.options.config.rack.clone() };
         layout::encode(&IncarnationRecord {
             version: 1,
             process_id: self.process_id.clone(),

@@ -7,7 +7,6 @@ use crate::controller::Shared;
 use crate::executor::delete;
 use crate::layout::{self, BrokerRegistration, ClusterId, ControllerRegistration};
 use crate::reconcile::{assignment_data, create};
-use base::CollectBTree as _;
 use ensemble::{Coordinator, CoordinatorError, Write, Written};
 use log::id::{format_id, random_id};
 use std::collections::BTreeMap;
@@ -139,7 +138,7 @@ impl Shared {
             timestamp: self.options.world.clock.wall_ms().to_string(),
             endpoints: endpoints.collect(),
             rack: config.rack.clone(),
-            listener_security_protocol_map: protocols.collect_btree(),
+            listener_security_protocol_map: protocols.collect(),
             features: BTreeMap::new(),
             offline_replicas: self.offline.borrow().clone(),
             full_replicas: self.full.borrow().clone(),

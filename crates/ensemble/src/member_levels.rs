@@ -9,7 +9,7 @@ use crate::ensemble::Ensemble;
 use crate::level::ClusterLevel;
 use crate::members::Members;
 use crate::state::Shared;
-use base::{CollectBTree as _, Mutex};
+use base::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -196,12 +196,12 @@ async fn update_record(core: &Arc<Core>) -> bool {
 fn plan_update(core: &Core) -> Option<(Vec<Op>, ClusterLevel, Vec<i32>)> {
     let shared = core.state.read();
     let (listed, _) = Members::read(shared.tree.get(tree::CONFIG)?.data().unwrap_or_default());
-    let mut members: BTreeSet<i32> = voters(&shared).chain(listed.iter().map(|(id, _)| id)).collect_btree();
+    let mut members: BTreeSet<i32> = voters(&shared).chain(listed.iter().map(|(id, _)| id)).collect();
     let expired_ms =
         core.world.clock.monotonic_ms().saturating_sub(UNLISTED_OBSERVER_TICKS * core.config.tick_ms);
     let mut reports = core.levels.reports.lock();
     reports.retain(|id, report| members.contains(id) || report.received_ms >= expired_ms);
-    let mut nodes: BTreeMap<_, _> = reports.iter().map(|(id, report)| (*id, report.level)).collect_btree();
+    let mut nodes: BTreeMap<_, _> = reports.iter().map(|(id, report)| (*id, report.level)).collect();
     nodes.insert(core.config.node_id, core.config.supported_level);
     members.extend(nodes.keys());
 

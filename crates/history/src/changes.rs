@@ -8,7 +8,6 @@ use crate::error::Error;
 use crate::query::Query;
 use crate::replay::{Budget, PathSet, Scope, State};
 use crate::response::{Item, ResponseBuilder};
-use base::CollectBTree as _;
 use jute::history::EntryKind;
 use std::collections::{BTreeSet, VecDeque};
 use std::slice::from_ref;
@@ -35,7 +34,7 @@ impl Query<'_> {
             .filter_map(Change::path)
             .map(|path| &**path)
             .filter(|path| self.scope.contains(path))
-            .collect_btree()
+            .collect()
     }
 }
 

@@ -8,7 +8,6 @@ use crate::counters::{Counters, Write};
 use crate::replay::{ancestry, is_within};
 use crate::reserved::Reserved;
 use crate::znodes::{QUOTA, QUOTA_STATS, ROOT, ZOOKEEPER, Znode, Znodes, parent_of};
-use base::CollectBTree as _;
 use bytes::Bytes;
 use controller::layout;
 use ensemble::{Chroot, Ensemble, ZNODES_TOPIC};
@@ -56,9 +55,9 @@ impl Restore {
             of_servers.filter(|(rest, _)| !rest.contains('/')).map(|(rest, _)| format!("{ZOOKEEPER}/{rest}"));
         let ephemerals =
             live.nodes.iter().filter(|(_, node)| node.session().is_some()).map(|(path, _)| path.to_string());
-        let ephemerals: BTreeSet<String> = ephemerals.collect_btree();
+        let ephemerals: BTreeSet<String> = ephemerals.collect();
         let reserved: BTreeSet<String> =
-            of_kafka.into_iter().chain(of_servers.filter(|path| path != QUOTA)).collect_btree();
+            of_kafka.into_iter().chain(of_servers.filter(|path| path != QUOTA)).collect();
         let untouched = &reserved | &ephemerals;
 
         wanted.nodes.retain(|_, node| node.session().is_none());

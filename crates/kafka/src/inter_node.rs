@@ -7,7 +7,7 @@
 //! Invariant: accounts come from the configuration files alone, because nodes authenticate before they can read the tree.
 use crate::logins::{LoginsError, Method, jaas_keys, login_module};
 use crate::tls;
-use base::{CollectBTree as _, Random};
+use base::Random;
 use controller::config::{BrokerConfig, SecurityProtocol};
 use net::{NodeLogin, TlsClient};
 use security::jaas::{JaasFile, LoginModule};
@@ -68,7 +68,7 @@ impl InterNode {
         let outgoing = [quorum_listener, config.inter_broker_listener_name.as_str()];
         let names = config.controller_listener_names.iter().map(String::as_str).chain(outgoing);
         let mut listeners: BTreeMap<_, _> =
-            names.map(|name| (name.to_owned(), NodeListener::default())).collect_btree();
+            names.map(|name| (name.to_owned(), NodeListener::default())).collect();
         for (name, listener) in &mut listeners {
             let is_outgoing = outgoing.contains(&name.as_str());
             if is_outgoing {

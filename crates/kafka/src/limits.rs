@@ -3,7 +3,7 @@
 //! Invariants: a connection counts from before its first byte is read until its [`Entry`] is dropped. A connection over the
 //! per-address limit is rejected. One over the listener or broker limit waits, as do all later connections in the kernel's accept
 //! queue, as in Kafka.
-use base::{CollectBTree as _, Mutex};
+use base::Mutex;
 use controller::config::{BrokerConfig, ConfigValue};
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -156,7 +156,7 @@ impl Register {
 
     /// The number of open connections on each listener that has had any.
     pub(crate) fn by_listener(&self) -> BTreeMap<Arc<str>, usize> {
-        self.counts.lock().per_listener.iter().map(|(name, count)| (name.clone(), *count)).collect_btree()
+        self.counts.lock().per_listener.iter().map(|(name, count)| (name.clone(), *count)).collect()
     }
 
     /// Registers a connection if the limits allow it.

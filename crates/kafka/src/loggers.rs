@@ -2,7 +2,7 @@
 //!
 //! The binary installs a function that applies the levels, and the admin APIs read and change them here. Invariant: a change is
 //! applied completely before it becomes visible. If nothing is installed, as in tests, there are no loggers.
-use base::{CollectBTree as _, Mutex};
+use base::Mutex;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -55,7 +55,7 @@ fn aliased_module(name: &str) -> Option<String> {
 
 /// Adds the modules that the names are aliases of. A module's own level takes precedence.
 pub fn with_aliases<'a, L: Copy>(levels: impl Iterator<Item = (&'a str, L)>) -> BTreeMap<String, L> {
-    let own: BTreeMap<String, L> = levels.map(|(name, level)| (name.to_owned(), level)).collect_btree();
+    let own: BTreeMap<String, L> = levels.map(|(name, level)| (name.to_owned(), level)).collect();
     let mut all = BTreeMap::new();
     all.extend(own.iter().filter_map(|(name, level)| Some((aliased_module(name)?, *level))));
     all.extend(own);

@@ -1,7 +1,7 @@
 //! The number and duration of requests, by API.
 //!
 //! Invariants: an unused API allocates nothing. A phase is recorded only if it took at least a millisecond; the other requests count as 0.
-use base::{Clock, CollectBTree as _, Histogram};
+use base::{Clock, Histogram};
 use kafka_wire::{ApiKey, Request};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -101,7 +101,7 @@ impl Meters {
             let api = i16::try_from(key).ok().and_then(ApiKey::from_key)?;
             Some((api.to_string(), RequestMetrics::of(slot.get()?)))
         });
-        let mut numbers: BTreeMap<String, RequestMetrics> = requested.collect_btree();
+        let mut numbers: BTreeMap<String, RequestMetrics> = requested.collect();
         if let Some(consumers) = numbers.get("Fetch").copied() {
             numbers.insert("FetchConsumer".to_owned(), consumers);
         }

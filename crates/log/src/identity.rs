@@ -9,7 +9,7 @@
 use crate::dir::{LogDir, LogDirError};
 use crate::id::random_id;
 use crate::meta::MetaProperties;
-use base::{CollectBTree as _, Random};
+use base::Random;
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl Identity {
         let cluster_id = common_cluster(&written)?;
         let is_taken_over = owner.is_some_and(|owner| owner != node_id);
         let known = found.iter().flat_map(|(_, written)| written).flat_map(|meta| &meta.former_node_ids);
-        let former: BTreeSet<i32> = known.copied().chain(owner).filter(|id| *id != node_id).collect_btree();
+        let former: BTreeSet<i32> = known.copied().chain(owner).filter(|id| *id != node_id).collect();
         let members = found.into_iter().map(|(dir, written)| {
             let known = written.clone().unwrap_or_default();
             let is_own = !is_taken_over && known.node_id.is_none_or(|id| id == node_id);

@@ -1,5 +1,5 @@
 //! Connects the balancer to the brokers, and moves the quorum leadership off a node that is draining or in maintenance.
-use base::{CollectBTree as _, Workers};
+use base::Workers;
 use broker::Broker;
 use controller::Controller;
 use controller::balancer::UsageProbe;
@@ -92,7 +92,7 @@ async fn remote_usage(
 /// Sums the total and usable bytes of the online directories. Directories with equal numbers are assumed to share a file system.
 fn disk_usage(dirs: impl Iterator<Item = (i64, i64)>) -> DiskUsage {
     let online: BTreeSet<(u64, u64)> =
-        dirs.filter_map(|(total, usable)| total.try_into().ok().zip(usable.try_into().ok())).collect_btree();
+        dirs.filter_map(|(total, usable)| total.try_into().ok().zip(usable.try_into().ok())).collect();
     online.into_iter().fold(DiskUsage::default(), |sum, (total, usable)| DiskUsage {
         total: sum.total.saturating_add(total),
         used: sum.used.saturating_add(total.saturating_sub(usable)),

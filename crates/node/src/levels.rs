@@ -3,7 +3,6 @@
 //! Both releases call themselves 0.1.0; only the second one offers transactions.
 //!
 //! Invariant: a result is reported with the broker epoch that was current before the request, so it never applies to a later start.
-use base::CollectBTree as _;
 use controller::{ClusterLevel, ClusterView, Controller};
 use ensemble::Ensemble;
 use kafka_wire::messages::ApiVersionsRequest;
@@ -33,7 +32,7 @@ impl LevelTasks {
         tasks.spawn(base::boxed(propagate_level(controller.clone(), ensemble.clone())));
         if let Some(peers) = peers {
             let places = ensemble.config().cluster.places().map(|(id, place)| (id, place.clone()));
-            tasks.spawn(base::boxed(keep_probing(controller.clone(), peers.clone(), places.collect_btree())));
+            tasks.spawn(base::boxed(keep_probing(controller.clone(), peers.clone(), places.collect())));
         }
         LevelTasks { _tasks: tasks }
     }

@@ -4,7 +4,7 @@
 //! Invariant: a password is sent only if this node's own listener of that kind requires one.
 use crate::rolling::ApacheGuard;
 use crate::settings::{Network, Settings};
-use base::{CollectBTree as _, World};
+use base::World;
 use controller::config::SecurityProtocol;
 use kafka::InterNode;
 use kafka_wire::Request;
@@ -96,7 +96,7 @@ pub(crate) fn broker_fallbacks(settings: &Settings) -> BTreeMap<i32, Address> {
     let is_weaker =
         (brokers.is_encrypted() && !quorum.is_encrypted()) || (brokers.has_logins() && !quorum.has_logins());
     let places = settings.ensemble.cluster.places().filter(|_| !is_weaker);
-    places.map(|(id, place)| (id, place.clone())).collect_btree()
+    places.map(|(id, place)| (id, place.clone())).collect()
 }
 
 /// Two transports, selected by address.

@@ -1,5 +1,4 @@
 //! Finds the topics whose export is incomplete, because some of their records are only in the bucket.
-use base::CollectBTree as _;
 use controller::layout;
 use controller::tiering::znodes::{self, PartitionZnode, TopicZnode};
 use ensemble::Chroot;
@@ -15,7 +14,7 @@ pub(crate) fn topics_with_remote_records(tree: &Znodes, chroot: &Chroot) -> BTre
         let topic: TopicZnode = read(tree, &format!("{root}/{}", path.split_once('/')?.0))?;
         (offsets.start < offsets.end && !topic.deleted).then_some(topic.name)
     };
-    tree.below(&root).filter_map(|(path, _)| topic(path)).collect_btree()
+    tree.below(&root).filter_map(|(path, _)| topic(path)).collect()
 }
 
 fn read<T: DeserializeOwned>(tree: &Znodes, path: &str) -> Option<T> {

@@ -1,6 +1,5 @@
 //! Turns the znodes of Apache ZooKeeper into a valid tree, and writes it as the start of a znode log.
 use crate::report::{counted, examples};
-use base::CollectBTree as _;
 use ensemble::{Head, MIGRATION_ZNODE, TIMELINE_ZNODE, Timeline, apache_password};
 use history::znodes::{QUOTA, QUOTA_STATS, ROOT, Znode, Znodes, parent_of};
 use sha2::{Digest, Sha256};
@@ -111,7 +110,7 @@ pub(crate) fn set_usage(znodes: &mut Znodes, top: &str, (count, bytes): (usize, 
 fn unknown_schemes(znodes: &Znodes) -> Option<String> {
     let entries = znodes.nodes.values().flat_map(|node| &node.acl).flat_map(AclList::entries);
     let unknown: BTreeSet<&str> =
-        entries.map(|acl| &*acl.id.scheme).filter(|scheme| !KNOWN_SCHEMES.contains(scheme)).collect_btree();
+        entries.map(|acl| &*acl.id.scheme).filter(|scheme| !KNOWN_SCHEMES.contains(scheme)).collect();
     (!unknown.is_empty()).then(|| {
         format!(
             "authentication for the ACL schemes {}: the entries are kept, but match no client",

@@ -26,7 +26,6 @@ mod revert;
 mod run_as;
 mod signals;
 mod sql;
-mod startup_pages;
 mod systemd;
 
 use base::World;
@@ -206,7 +205,6 @@ async fn run_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
         tracing::debug!(%error, "cannot write to stdout");
     }
     let worker = sql::Supervisor::start(node.ensemble().config().node_id, is_open, &node.places());
-    startup_pages::unmap();
     serve_until_stopped(node, worker, signals).await
 }
 

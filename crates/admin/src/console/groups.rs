@@ -3,7 +3,6 @@ use super::RequestContext;
 use super::brokers::{Brokers, PartitionTarget};
 use super::paging::{Paging, ROWS};
 use super::problem::{CallResult, Problem, about};
-use base::CollectBTree as _;
 use client::kafka::list_offsets::{EARLIEST, LATEST, Offsets};
 use client::kafka::{Committed, GroupOffsets, ListedGroup, Member};
 use futures_util::future::join_all;
@@ -96,12 +95,12 @@ pub(super) async fn list(context: &RequestContext<'_>, Query { topic, state, pag
         .values()
         .flat_map(GroupOffsets::keys)
         .map(|(topic, partition)| (&**topic, *partition))
-        .collect_btree();
+        .collect();
     let ends = ends(brokers, wanted).await?;
     let mut page = paging.page(groups, |group| {
         let committed = offsets.get(&group.name);
         let topics: BTreeSet<&str> =
-            committed.into_iter().flat_map(GroupOffsets::keys).map(|(topic, _)| &**topic).collect_btree();
+            committed.into_iter().flat_map(GroupOffsets::keys).map(|(topic, _)| &**topic).collect();
         let mut row = summary(group);
         row["members"] = members.get(&group.name).map(Vec::len).into();
         row["topics"] = topics.into_iter().take(ROWS).collect();
@@ -144,12 +143,12 @@ pub(super) async fn show(
     let committed =
         broker.group_offsets(&ids).await.map_err(about(&name))?.remove(&ids[0]).unwrap_or_default();
     let mut readers: BTreeMap<&(String, i32), Option<&Member>> =
-        committed.keys().map(|at| (at, None)).collect_btree();
+        committed.keys().map(|at| (at, None)).collect();
     readers
         .extend(members.iter().flat_map(|member| member.partitions.iter().map(move |at| (at, Some(member)))));
-    let ends = ends(brokers, readers.keys().map(|(topic, partition)| (&**topic, *partition)).collect_btree())
-        .await?;
-    let topics: BTreeSet<&str> = readers.keys().map(|(topic, _)| &**topic).collect_btree();
+    let ends =
+        ends(brokers, readers.keys().map(|(topic, partition)| (&**topic, *partition)).collect()).await?;
+    let topics: BTreeSet<&str> = readers.keys().map(|(topic, _)| &**topic).collect();
     let readers: Vec<_> = readers.into_iter().filter(|((topic, _), _)| paging.finds(topic)).collect();
     let page = paging.page(readers, |(at, reader)| {
         let (offset, end) = (committed.get(at), ends.get(&at.0, at.1));
@@ -167,7 +166,7 @@ pub(super) async fn show(
         json!({ "id": &**id, "client": &**client, "host": format!("/{host}"), "partitions": partitions.len() })
     });
     // Unlike assignments, committed offsets are filtered by the ACLs of their topics.
-    let permitted: BTreeSet<&str> = committed.keys().map(|(topic, _)| &**topic).collect_btree();
+    let permitted: BTreeSet<&str> = committed.keys().map(|(topic, _)| &**topic).collect();
     let now_ms = context.state.sources.world.clock.monotonic_ms();
     Ok(json!({
         "state": &*listed.state,

@@ -11,7 +11,6 @@ use super::problem::{CallResult, Problem, about};
 use super::remote_reads::RemoteReads;
 use super::scan::{Filter, Found, Scan};
 use super::schemas::registry_of;
-use base::CollectBTree as _;
 use client::kafka::list_offsets::{EARLIEST, LATEST};
 use client::kafka::partition_of;
 use hyper::StatusCode;
@@ -73,8 +72,7 @@ pub(super) async fn list(context: &RequestContext<'_>, query: Query) -> CallResu
     let ranges = ranges(brokers, &places, start).await;
     let silent: Vec<i32> =
         places.iter().map(|it| it.partition).filter(|it| !ranges.contains_key(it)).collect();
-    let ends: BTreeMap<i32, i64> =
-        ranges.iter().map(|(partition, range)| (*partition, range.end)).collect_btree();
+    let ends: BTreeMap<i32, i64> = ranges.iter().map(|(partition, range)| (*partition, range.end)).collect();
     let narrowed = |place: &PartitionTarget<'_>| {
         let whole = ranges.get(&place.partition)?;
         let left = left.as_ref().map_or(Some(whole), |left| left.get(&place.partition))?;
@@ -105,7 +103,7 @@ pub(super) async fn list(context: &RequestContext<'_>, query: Query) -> CallResu
     }
     let rows = merge(&mut scanned, scan.is_backwards);
     let mut still: BTreeMap<i32, Range<i64>> =
-        scanned.iter().map(|it| (it.partition, it.rest(scan.is_backwards))).collect_btree();
+        scanned.iter().map(|it| (it.partition, it.rest(scan.is_backwards))).collect();
     // A partition without a leader keeps its position for the next page.
     still.extend(left.into_iter().flatten().filter(|(partition, _)| silent.contains(partition)));
     still.retain(|_, range| !range.is_empty());
@@ -131,7 +129,7 @@ async fn ranges(
         };
         Some((partition, first..end))
     };
-    places.iter().filter_map(range).collect_btree()
+    places.iter().filter_map(range).collect()
 }
 
 /// What a scan has found in a partition and no page has taken yet.

@@ -6,7 +6,6 @@ use super::Console;
 use super::timeline::{INTERVAL_MS, Sample, Timeline};
 use crate::metrics::Collector;
 use crate::state::AdminState;
-use base::CollectBTree as _;
 use client::kafka::list_offsets::{self, LATEST, Offsets};
 use controller::view::{OFFSETS_TOPIC, is_internal_topic};
 use controller::{ClusterLevel, ClusterView};
@@ -166,7 +165,7 @@ impl Cluster<'_> {
 
     async fn lags(&self, timeline: &Timeline, ends: &EndOffsets) -> Lags {
         let partitions = self.view.topic(OFFSETS_TOPIC).map_or(&[][..], |topic| &topic.partitions);
-        let coordinators: BTreeSet<i32> = partitions.iter().map(|partition| partition.leader).collect_btree();
+        let coordinators: BTreeSet<i32> = partitions.iter().map(|partition| partition.leader).collect();
         let mut lags = Lags { is_complete: true, ..Lags::default() };
         for id in coordinators {
             // A group that is moving between coordinators must not be counted twice.

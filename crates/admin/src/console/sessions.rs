@@ -6,7 +6,6 @@
 use super::RequestContext;
 use super::paging::{Paging, ROWS};
 use super::problem::{CallResult, Problem};
-use base::CollectBTree as _;
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -44,9 +43,7 @@ fn all(
     known.retain(|(id, ..)| ensemble::login_expiry_ms(*id).is_none());
     let connected =
         clients.into_iter().flat_map(HashMap::values).map(|client| (client.session, (client.timeout_ms, 0)));
-    connected
-        .chain(known.into_iter().map(|(id, timeout_ms, count)| (id, (timeout_ms, count))))
-        .collect_btree()
+    connected.chain(known.into_iter().map(|(id, timeout_ms, count)| (id, (timeout_ms, count)))).collect()
 }
 
 fn summary(context: &RequestContext<'_>, id: SessionId, timeout_ms: i32, client: Option<&Client>) -> Value {

@@ -1,6 +1,5 @@
 //! The node's version, its problems, its certificates, and its view of the quorum.
 use super::exposition::{Exposition, Kind};
-use base::CollectBTree as _;
 use ensemble::{Ensemble, ReplicaProgress};
 use std::collections::BTreeMap;
 
@@ -25,8 +24,7 @@ pub(super) async fn put(out: &mut Exposition, ensemble: &Ensemble) {
     // An observer whose disk was replaced is listed twice for a while. The map keeps the live entry.
     replicas.sort_by_key(|replica| replica.is_fetching);
     let role = |replica: &ReplicaProgress| if replica.is_voter { "voter" } else { "observer" };
-    let replicas: BTreeMap<_, _> =
-        replicas.iter().map(|it| ((it.id.to_string(), role(it)), it)).collect_btree();
+    let replicas: BTreeMap<_, _> = replicas.iter().map(|it| ((it.id.to_string(), role(it)), it)).collect();
     let mut put = |name: &str, value: fn(&ReplicaProgress) -> i64| {
         let samples =
             replicas.iter().map(|((id, role), it)| ([("node_id", id.as_str()), ("role", role)], value(it)));

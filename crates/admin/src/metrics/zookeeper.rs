@@ -1,6 +1,6 @@
 //! The `mntr` values, under the names of Apache ZooKeeper's Prometheus provider and those that JMX-based dashboards expect.
 use super::exposition::{Exposition, Kind};
-use base::{CollectBTree as _, Histogram};
+use base::Histogram;
 use ensemble::{Ensemble, Mode};
 use std::collections::BTreeMap;
 
@@ -72,8 +72,7 @@ const BEANS: [(&str, &str); 8] = [
 /// Puts the numbers that `mntr` shows in `text`.
 pub(super) fn put(out: &mut Exposition, text: &str) {
     let lines = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
-    let mut numbers: BTreeMap<&str, &str> =
-        lines.filter(|(_, value)| value.parse::<f64>().is_ok()).collect_btree();
+    let mut numbers: BTreeMap<&str, &str> = lines.filter(|(_, value)| value.parse::<f64>().is_ok()).collect();
     // `put_measures` reports these, also where `mntr` does not.
     numbers.remove("unrecoverable_error_count");
     numbers.remove("quorum_size");

@@ -1,7 +1,7 @@
 //! Reads Kafka's metadata from a restored tree, and rewrites it for a cluster of one node.
 //!
 //! Invariant: an invalid znode does not prevent a restore. It stays as it is, as in a running cluster.
-use base::{CollectBTree as _, Random};
+use base::Random;
 use controller::layout::{self, ConfigEntity, PartitionState, TopicAssignment};
 use controller::tiering::znodes::{
     self, OwnerZnode, PartitionZnode, RemoteOffsets, SegmentZnode, TopicZnode,
@@ -173,7 +173,7 @@ impl Metadata {
         epoch: i32,
     ) -> Result<(), String> {
         let Some(StoredPartition { name, id, .. }) = topic.first() else { return Ok(()) };
-        let replicas = topic.iter().map(|partition| (partition.id.index, vec![node_id])).collect_btree();
+        let replicas = topic.iter().map(|partition| (partition.id.index, vec![node_id])).collect();
         self.put(&layout::topic_path(&name.topic), &TopicAssignment::new(id.topic_id, replicas))?;
         let state = PartitionState {
             controller_epoch: epoch,

@@ -7,7 +7,7 @@ use super::report::{RestoreReport, unless_damaged};
 use super::segments::{Uploaded, merged};
 use super::state_topics::{Ends, Lowered, Record, StateLog};
 use crate::error::{RestoreError, Result};
-use base::{CollectBTree as _, World};
+use base::World;
 use controller::config::BrokerConfig;
 use controller::layout::{self, ClusterId};
 use controller::tiering::BACKED_UP_TOPICS;
@@ -378,7 +378,7 @@ impl Planner<'_> {
         logs: &[PlannedLog],
         listed: &BTreeMap<PartitionId, Vec<ObjectInfo>>,
     ) {
-        let known: BTreeSet<PartitionId> = logs.iter().map(|log| log.stored.id).collect_btree();
+        let known: BTreeSet<PartitionId> = logs.iter().map(|log| log.stored.id).collect();
         let is_unknown = |id: &PartitionId| {
             !known.contains(id)
                 && !metadata.get::<TopicZnode>(&znodes::topic_path(id.topic_id)).is_some_and(|it| it.deleted)

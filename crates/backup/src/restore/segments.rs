@@ -5,7 +5,6 @@
 use super::metadata::StoredPartition;
 use super::report::unless_damaged;
 use crate::error::Result;
-use base::CollectBTree as _;
 use log::{Marker, ProducerSnapshot};
 use remote::{ObjectInfo, RemoteError, RemoteSegment, SegmentId, SegmentMetadata, Store, newest_run};
 use std::collections::BTreeSet;
@@ -38,7 +37,7 @@ impl Uploaded {
         objects: &[ObjectInfo],
     ) -> Result<Uploaded> {
         let mut uploaded = Uploaded::select(store, stored, history, objects).await?;
-        let restored: BTreeSet<SegmentId> = uploaded.segments.iter().map(|it| it.id).collect_btree();
+        let restored: BTreeSet<SegmentId> = uploaded.segments.iter().map(|it| it.id).collect();
         let (start, ranges) = (stored.remote_offsets().start, uploaded.ranges());
         let is_redundant = |id: &SegmentId| {
             let covers = |it: &Range<i64>| it.start <= id.base_offset.max(start) && id.end_offset <= it.end;

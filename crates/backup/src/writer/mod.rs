@@ -7,7 +7,7 @@
 mod chain;
 mod source;
 
-use base::{CollectBTree as _, Mutex};
+use base::Mutex;
 use broker::{BackupMonitor, Broker, PartitionTask, Partitions, Step, TaskRunner, Tiering};
 use chain::{ChainWriter, OpenChain};
 use controller::ClusterLevel;
@@ -184,8 +184,7 @@ impl Backup {
             });
         });
         let replicas = std::mem::take(&mut *replicas.lock());
-        let backups =
-            written.chains.iter().map(|(log, chain)| (log.to_string(), chain.end())).collect_btree();
+        let backups = written.chains.iter().map(|(log, chain)| (log.to_string(), chain.end())).collect();
         if even_if_unchanged || replicas != written.offsets.replicas || backups != written.offsets.backups {
             let ownership = self.tiering.permit().await?;
             let (owner_id, history) = (ownership.znode.owner_id.clone(), ownership.znode.history());

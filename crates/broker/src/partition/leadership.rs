@@ -9,7 +9,6 @@
 //!   hide that it was gone.
 //! - At most one proposal is pending, and none is based on a state that is known to be outdated.
 use super::LinkMode;
-use base::CollectBTree as _;
 use std::collections::BTreeMap;
 
 /// The fraction of `replica.lag.time.max.ms` by which an idle follower's state may be out of date.
@@ -489,7 +488,7 @@ impl Leadership {
 
     fn named_epochs(&self, isr: &[i32]) -> BTreeMap<i32, i64> {
         let named = |id: &i32| self.followers.get(id)?.broker_epoch.filter(|epoch| *epoch >= 0);
-        isr.iter().filter_map(|id| Some((*id, named(id)?))).collect_btree()
+        isr.iter().filter_map(|id| Some((*id, named(id)?))).collect()
     }
 
     /// Adopts an accepted proposal as the state, with a new partition epoch. Returns false if a newer state has superseded it.

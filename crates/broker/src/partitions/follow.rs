@@ -4,7 +4,7 @@ use super::log_dirs::{LogDirectory, LogSpec};
 use super::{Hosted, MissingLogReason, Partitions, Replica, Topic, log_config};
 use crate::partition::{LinkMode, Partition, ReplicaSettings, Role};
 use crate::znodes::ZNODES_TOPIC;
-use base::{CollectBTree as _, Workers};
+use base::Workers;
 use controller::view::{ClusterView, PartitionView, TopicView};
 use hashbrown::HashMap;
 use log::TopicPartition;
@@ -99,7 +99,7 @@ impl Partitions {
     fn drop_topics(&self, view: &ClusterView, before: &ClusterView, changes: &mut Vec<Change>) -> bool {
         let earlier = before.topics.unshared(&view.topics);
         let names: BTreeSet<&Arc<str>> =
-            earlier.iter().map(|topic| &topic.name).chain(&before.unreadable).collect_btree();
+            earlier.iter().map(|topic| &topic.name).chain(&before.unreadable).collect();
         let mut dropped = Vec::new();
         let mut topics = self.topics.write();
         for name in names.into_iter().filter(|name| !view.unreadable.contains(*name)) {

@@ -4,7 +4,7 @@
 //! log whose disk fails reports that once and is skipped afterwards.
 use super::follow::run_in_parallel;
 use super::{Partitions, Replica};
-use base::{CollectBTree as _, Mutex};
+use base::Mutex;
 use controller::config::BrokerConfig;
 use log::{Checkpoint, LogDir, LogError};
 use std::collections::BTreeMap;
@@ -227,7 +227,7 @@ impl Partitions {
             let named = |(replica, offset): (&Arc<Replica>, &Option<i64>)| {
                 offset.map(|offset| (replica.partition.log().partition().clone(), offset))
             };
-            if let Err(error) = dir.checkpoint(kind, || here.filter_map(named).collect_btree()) {
+            if let Err(error) = dir.checkpoint(kind, || here.filter_map(named).collect()) {
                 tracing::warn!(%error, "a checkpoint cannot be written");
                 is_written = false;
             }

@@ -36,7 +36,7 @@ use crate::source::Source;
 use crate::tiering::Tiering;
 use crate::traffic::PartitionMetrics;
 use crate::znodes::{ZNODES_TOPIC, Znodes};
-use base::{CollectBTree as _, Mutex, RwLock, World};
+use base::{Mutex, RwLock, World};
 use controller::layout::OfflineReplicas;
 use controller::view::{ClusterView, PartitionView};
 use controller::{IsrChange, ReplicaLog};
@@ -335,7 +335,7 @@ impl Partitions {
                 Hosted::Online(replica) => replica.partition.log().offline_reason().is_some(),
                 Hosted::Offline(_) => true,
             });
-            let failed: BTreeSet<i32> = failed.map(|(index, _)| *index).collect_btree();
+            let failed: BTreeSet<i32> = failed.map(|(index, _)| *index).collect();
             if !failed.is_empty() {
                 offline.insert(name.to_string(), failed);
             }

@@ -3,7 +3,6 @@
 //! They belong to the request and the response as a whole, so that a partition that has none costs nothing to encode.
 use super::session::Key;
 use crate::requests::{FetchPartition, FetchedPartition, History, TopicKey};
-use base::CollectBTree as _;
 use bytes::Bytes;
 use kafka_wire::messages::fetch::{self as wire, LogSample, PartitionHistory, PartitionSamples};
 use log::{BatchHeader, SAMPLES_MAX, Sample, WriterSpan};
@@ -29,7 +28,7 @@ pub(super) fn encode_samples((topic_id, partition): Key, samples: Vec<Sample>) -
 #[cold]
 pub fn attach_samples(fields: &[PartitionSamples], partitions: &mut [FetchPartition]) {
     let by_key: BTreeMap<Key, _> =
-        fields.iter().map(|it| ((it.topic_id, it.partition), &it.samples)).collect_btree();
+        fields.iter().map(|it| ((it.topic_id, it.partition), &it.samples)).collect();
     let decode = |sample: &LogSample| Sample {
         offset: sample.offset,
         epoch: sample.leader_epoch,

@@ -8,7 +8,6 @@
 use super::{Tier, Tiering, until_applied};
 use crate::partition::Partition;
 use crate::partitions::Partitions;
-use base::CollectBTree as _;
 use bytes::Bytes;
 use controller::tiering::znodes::Backfill;
 use controller::tiering::{LeaderFence, RemoteLog, TieringError};
@@ -192,7 +191,7 @@ impl Tiering {
                 && id.base_offset < gap.end
                 && id.end_offset <= limit
         });
-        let histories: BTreeSet<u16> = uploads.iter().map(|id| id.history()).collect_btree();
+        let histories: BTreeSet<u16> = uploads.iter().map(|id| id.history()).collect();
         let mut runs = histories.into_iter().rev().map(|history| {
             newest_run(uploads.iter().copied().filter(|id| id.history() == history), gap.start)
         });

@@ -3,7 +3,6 @@
 //! Invariants: each deletion rests on a statement in the current tree, never on the absence of a znode. Objects are
 //! deleted before their znodes, so a new controller finishes the work.
 use super::Tiering;
-use base::CollectBTree as _;
 use controller::ClusterView;
 use controller::tiering::TieringError;
 use remote::{PartitionId, SegmentId, topic_prefix};
@@ -33,8 +32,7 @@ impl Tiering {
             let deadline = now.saturating_add(self.setting(|it| it.delete_delay_ms).unsigned_abs());
             let garbage = self.controller_view().map(|view| garbage(&view)).unwrap_or_default();
             let new = (deadline, self.last_zxid());
-            pending =
-                garbage.into_iter().map(|it| (it, pending.get(&it).copied().unwrap_or(new))).collect_btree();
+            pending = garbage.into_iter().map(|it| (it, pending.get(&it).copied().unwrap_or(new))).collect();
             let mut segments: BTreeMap<PartitionId, Vec<SegmentId>> = BTreeMap::new();
             let due_zxids = pending.values().filter(|(due, _)| *due <= now).map(|(_, zxid)| *zxid);
             let zxid = due_zxids.max().unwrap_or(0);

@@ -1,7 +1,6 @@
 //! Collects the facts of the health model through the Kafka protocol.
 use super::{BrokerClient, Cluster, Kafka, Partition, Quorum, address};
 use crate::Error;
-use base::CollectBTree as _;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use health::{Disk, Member, Metadata, NodeProblem, NodeReport, Partitions, Replication, Survey};
@@ -147,7 +146,7 @@ impl Cluster {
 impl Quorum {
     /// The members according to the leader, without the results of probes.
     pub fn survey(&self, configured_voters: &[i32]) -> Survey {
-        let ids: BTreeSet<i32> = self.replicas.iter().map(|replica| replica.id).collect_btree();
+        let ids: BTreeSet<i32> = self.replicas.iter().map(|replica| replica.id).collect();
         let members = ids.into_iter().map(|id| {
             // After a disk is replaced, the quorum lists the node's old directory and its new one.
             let replicas = || self.replicas.iter().filter(|replica| replica.id == id);

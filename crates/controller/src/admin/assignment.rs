@@ -3,7 +3,7 @@ use super::AdminError;
 use crate::controller::Controller;
 use crate::placement::{self, NewPartitions, PlacementView};
 use crate::view::ClusterView;
-use base::{CollectBTree as _, Mutex};
+use base::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -73,7 +73,7 @@ pub(crate) fn check(
                 "The manual partition assignment of partition {index} includes no replicas."
             ));
         }
-        let distinct: BTreeSet<_> = replicas.iter().collect_btree();
+        let distinct: BTreeSet<_> = replicas.iter().collect();
         if distinct.len() != replicas.len() {
             return refuse(format!(
                 "The manual partition assignment of partition {index} includes a broker more than once."

@@ -5,7 +5,6 @@ use crate::election::{ElectionContext, NextState, NoElection};
 use crate::executor::set;
 use crate::fenced_writes::{Done, FencedSession};
 use crate::view::ClusterView;
-use base::CollectBTree as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -45,7 +44,7 @@ impl Controller {
             Some(named) => named
                 .into_iter()
                 .flat_map(|(topic, indexes)| indexes.into_iter().map(move |index| (topic.clone(), index)))
-                .collect_btree(),
+                .collect(),
             None => all_partitions(&self.view()),
         };
         let mut results: BTreeMap<(Arc<str>, i32), Result<(), AdminError>> = BTreeMap::new();
@@ -121,7 +120,7 @@ fn all_partitions(view: &ClusterView) -> BTreeSet<(Arc<str>, i32)> {
     let topics = view.topics.values().filter(|topic| !view.deleting.contains(&topic.name));
     topics
         .flat_map(|topic| (0..).zip(&topic.partitions).map(|(index, _)| (topic.name.clone(), index)))
-        .collect_btree()
+        .collect()
 }
 
 fn validate(view: &ClusterView, kind: ElectionKind, key: &(Arc<str>, i32)) -> Result<NextState, AdminError> {

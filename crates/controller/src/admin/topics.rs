@@ -9,7 +9,6 @@ use crate::layout::{self, ConfigEntity, TopicAssignment};
 use crate::link::{LinkView, LinkedTopic};
 use crate::reconcile::{assignment_data, create};
 use crate::view::{ClusterView, is_internal_topic};
-use base::CollectBTree as _;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use log::id::{format_id, random_id};
 use std::collections::BTreeMap;
@@ -389,7 +388,7 @@ pub(super) fn check_new(view: &ClusterView, topic: &NewTopic) -> Result<ConfigMa
         return Err(AdminError::NullConfig(nulls.join(",")));
     }
     let given = topic.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
-    let overrides: ConfigMap = given.collect_btree();
+    let overrides: ConfigMap = given.collect();
     validate_topic_config(&view.broker_config, &overrides)?;
     crate::tiering::check_topic(view, &topic.name, &overrides)?;
     Ok(overrides)

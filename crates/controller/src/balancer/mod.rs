@@ -18,7 +18,7 @@ use crate::placement::{
     self, BrokerUsage, DiskUsage, Goal, NodeState, PlacementView, Plan, PlanInput, Usage,
 };
 use crate::view::ClusterView;
-use base::{CollectBTree as _, Mutex};
+use base::Mutex;
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -266,11 +266,9 @@ impl Balancer {
             reports.extend(report.ok().flatten());
         }
         *self.controller.shared.balancer.disks.lock() =
-            reports.iter().map(|(id, report)| (*id, report.disk)).collect_btree();
-        *self.controller.shared.balancer.bucket_errors.lock() = reports
-            .iter()
-            .filter_map(|(id, report)| Some((*id, report.bucket_error.clone()?)))
-            .collect_btree();
+            reports.iter().map(|(id, report)| (*id, report.disk)).collect();
+        *self.controller.shared.balancer.bucket_errors.lock() =
+            reports.iter().filter_map(|(id, report)| Some((*id, report.bucket_error.clone()?))).collect();
         reports
     }
 }

@@ -3,7 +3,6 @@
 //! Invariant: none of it is needed for safety. A new controller starts with an empty tracker.
 use crate::placement::{Cooldown, Goal, Move, MoveReason, PartitionId, PlanInput, Usage};
 use crate::view::ClusterView;
-use base::CollectBTree as _;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -59,7 +58,7 @@ impl Tracker {
         let is_down = |id: &i32| !view.brokers.contains_key(id) && !view.avoids_leadership(*id);
         let down = view.broker_ids().into_iter().filter(is_down);
         self.down_since_ms =
-            down.map(|id| (id, self.down_since_ms.get(&id).copied().unwrap_or(now_ms))).collect_btree();
+            down.map(|id| (id, self.down_since_ms.get(&id).copied().unwrap_or(now_ms))).collect();
     }
 
     /// Records a move that was just written, so that even an immediate cancellation is noticed.
@@ -167,9 +166,8 @@ impl Tracker {
         let timeout_ms = view.broker_config.balancer.node_timeout_ms.unsigned_abs();
         let lost =
             self.down_since_ms.iter().filter(|(_, since)| now_ms.saturating_sub(**since) >= timeout_ms);
-        let cooldowns =
-            self.cooldowns.iter().map(|(id, (cooldown, _))| (id.clone(), *cooldown)).collect_btree();
-        PlanInput { view, usage, goal, lost: lost.map(|(id, _)| *id).collect_btree(), cooldowns }
+        let cooldowns = self.cooldowns.iter().map(|(id, (cooldown, _))| (id.clone(), *cooldown)).collect();
+        PlanInput { view, usage, goal, lost: lost.map(|(id, _)| *id).collect(), cooldowns }
     }
 }
 

@@ -13,7 +13,6 @@
 use super::{ClusterLevel, UNREPORTED_VERSION};
 use crate::layout::BrokerRegistration;
 use crate::view::ClusterView;
-use base::CollectBTree as _;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -120,9 +119,9 @@ impl ClusterView {
 
     fn member_levels_with(&self, probed: &BTreeMap<i32, MemberLevel>) -> BTreeMap<i32, MemberLevel> {
         let former = self.partition(ensemble::ZNODES_TOPIC, 0).into_iter().flat_map(|it| &it.replicas);
-        let ids: BTreeSet<i32> = self.brokers.keys().chain(former).copied().collect_btree();
+        let ids: BTreeSet<i32> = self.brokers.keys().chain(former).copied().collect();
         let mut members: BTreeMap<i32, MemberLevel> =
-            ids.iter().filter_map(|id| Some((*id, self.known_level(*id, probed)?))).collect_btree();
+            ids.iter().filter_map(|id| Some((*id, self.known_level(*id, probed)?))).collect();
         let ran_second_release = members.values().any(|member| member.level == ClusterLevel::TRANSACTIONS)
             || LEVEL_2_TOPICS.iter().any(|topic| self.topic(topic).is_some());
         let evident = if ran_second_release { ClusterLevel::TRANSACTIONS } else { ClusterLevel::BASE };

@@ -6,7 +6,6 @@ use crate::admin::AdminError;
 use crate::controller::Controller;
 use crate::layout::{LINK, desanitized, sanitized};
 use crate::reconcile::create_protected;
-use base::CollectBTree as _;
 use ensemble::Write;
 use std::collections::BTreeSet;
 
@@ -22,13 +21,12 @@ impl Controller {
         names: &BTreeSet<String>,
     ) -> Result<BTreeSet<String>, AdminError> {
         let children = self.coordinator()?.children(&parent(kind)).await?;
-        let known: BTreeSet<String> =
-            children.iter().flatten().filter_map(|it| desanitized(it)).collect_btree();
+        let known: BTreeSet<String> = children.iter().flatten().filter_map(|it| desanitized(it)).collect();
         let missing_parent = (children.is_none() && !names.is_empty()).then(|| parent(kind));
         let paths = missing_parent.into_iter().chain(names.difference(&known).map(|name| path(kind, name)));
         let writes = paths.map(|path| create_protected(path, None)).collect();
         self.write_names(link, writes).await?;
-        Ok(known.difference(names).cloned().collect_btree())
+        Ok(known.difference(names).cloned().collect())
     }
 
     /// Removes recorded names.

@@ -5,7 +5,6 @@
 use super::{DiskUsage, NodeState, PlacementView, Rank, rack_numbers};
 use crate::admin::AdminError;
 use crate::view::{ClusterView, is_internal_topic};
-use base::CollectBTree as _;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;
@@ -73,7 +72,7 @@ pub(crate) fn assign(
         }
     }
     let ids = |replicas: Vec<usize>| replicas.into_iter().map(|broker| candidates[broker].id).collect();
-    Ok(new.indexes.clone().zip(partitions.into_iter().map(ids)).collect_btree())
+    Ok(new.indexes.clone().zip(partitions.into_iter().map(ids)).collect())
 }
 
 /// Chooses all leaders, then all followers, as indexes into `brokers`.

@@ -2,7 +2,6 @@
 use crate::layout;
 use crate::level::ClusterLevel;
 use crate::view::{ClusterView, TopicView};
-use base::CollectBTree as _;
 use ensemble::{Coordinator, CoordinatorError, ZNODES_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,7 +145,7 @@ impl ClusterView {
         let registered = self.partition(ZNODES_TOPIC, 0).into_iter().flat_map(|znodes| &znodes.replicas);
         let drained = self.placement.states.keys().filter(|id| self.knows_broker(**id));
         let ids = self.brokers.keys().chain(registered).chain(drained).chain(self.placement.loads.keys());
-        ids.copied().collect_btree::<BTreeSet<i32>>().into_iter().collect()
+        ids.copied().collect::<BTreeSet<i32>>().into_iter().collect()
     }
 
     /// The topics whose replicas can be reassigned.

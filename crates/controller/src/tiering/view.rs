@@ -4,7 +4,6 @@
 use super::TieringError;
 use super::znodes::{self, PartitionZnode, RemoteOffsets, SegmentZnode, TopicZnode};
 use crate::shared_map::SharedMap;
-use base::CollectBTree as _;
 use ensemble::{Coordinator, CoordinatorError};
 use log::EpochStart;
 use log::id::parse_id;
@@ -118,7 +117,7 @@ impl RemoteLog {
         };
         let mut log = RemoteLog { state, ..RemoteLog::empty(self.partition) };
         let names = coordinator.children(&path).await?.unwrap_or_default();
-        for id in names.iter().filter_map(|name| SegmentId::parse(name)).collect_btree::<BTreeSet<_>>() {
+        for id in names.iter().filter_map(|name| SegmentId::parse(name)).collect::<BTreeSet<_>>() {
             let (generation, segment) = match find(&self.segments, id) {
                 Some(known) => (self.state.generation, known.clone()),
                 None => {

@@ -3,7 +3,6 @@
 //! Invariants: there are at most `group.share.max.share.sessions`. A session has at most the cluster's
 //! partitions plus a few unknown ones, and belongs to the connection that opened it.
 use crate::share::PartitionId;
-use base::CollectBTree as _;
 use controller::ClusterView;
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -76,8 +75,7 @@ impl Sessions {
         view: &ClusterView,
     ) -> Result<Vec<(PartitionId, bool)>, ErrorCode> {
         let Some(Session { partitions, .. }) = self.0.get_mut(key) else { return Ok(Vec::new()) };
-        let added: BTreeSet<PartitionId> =
-            named.filter(|partition| partitions.insert(*partition)).collect_btree();
+        let added: BTreeSet<PartitionId> = named.filter(|partition| partitions.insert(*partition)).collect();
         for partition in forgotten {
             partitions.remove(partition);
         }

@@ -11,7 +11,7 @@ use crate::share::calls::{Outcomes, StateOperations, StateRequest};
 use crate::share::persister::Persister;
 use crate::share::records::ShareKey;
 use crate::share::spans::Span;
-use base::{CollectBTree as _, Mutex};
+use base::Mutex;
 use broker::Partition;
 use broker::Source;
 use broker::TopicKey;
@@ -154,7 +154,7 @@ impl Shares {
         self.sessions.lock().advance(&key, request.epoch)?;
         let begun = self.begin_acknowledging(&request, &may_read);
         let named = request.partitions.keys().map(|partition| (*partition, SharedRecords::default()));
-        Ok(settle(begun, named.collect_btree()).await)
+        Ok(settle(begun, named.collect()).await)
     }
 
     /// ShareFetch: applies the acknowledgements and acquires records of the session's partitions, waiting if necessary.

@@ -9,7 +9,6 @@ use super::coordinator::{Groups, OFFSETS_TOPIC};
 use super::kind::Kind;
 use crate::epoch_ends::epoch_ends;
 use crate::share::{PartitionId, STATE_TOPIC};
-use base::CollectBTree as _;
 use broker::{EpochEndRequest, LinkMode};
 use controller::view::{ClusterView, TopicView};
 use kafka_wire::ErrorCode;
@@ -163,7 +162,7 @@ impl Groups {
     async fn check_share_group(&self, id: &Arc<str>) -> Result<(), ErrorCode> {
         let mut missing = self.share_store.missing(id, self.initialized(id)?).await?;
         // An administrator may have deleted them meanwhile.
-        let still: BTreeSet<PartitionId> = self.initialized(id)?.into_iter().collect_btree();
+        let still: BTreeSet<PartitionId> = self.initialized(id)?.into_iter().collect();
         missing.retain(|partition| still.contains(partition));
         self.share_store.initialize_missing(id, missing).await
     }
@@ -188,5 +187,5 @@ fn changed_topics(before: Option<&ClusterView>, now: &ClusterView) -> BTreeSet<A
         Some(before) => before.topic(&topic.name).is_some_and(|old| !has_same_epochs(old, topic)),
         None => true,
     };
-    now.topics.values().filter(is_changed).map(|topic| topic.name.clone()).collect_btree()
+    now.topics.values().filter(is_changed).map(|topic| topic.name.clone()).collect()
 }

@@ -5,7 +5,6 @@
 use super::kind::Kind;
 use super::records::{GroupRecord, OffsetValue};
 use crate::machine::RecordPosition;
-use base::CollectBTree as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -37,9 +36,7 @@ impl Offsets {
     pub(crate) fn partitions(&self, is_wanted: impl Fn(&Arc<str>) -> bool) -> BTreeSet<(&Arc<str>, i32)> {
         let topics = self.staged.values().chain([&self.committed]).flatten();
         let wanted = topics.filter(|(topic, _)| is_wanted(topic));
-        wanted
-            .flat_map(|(topic, partitions)| partitions.keys().map(move |index| (topic, *index)))
-            .collect_btree()
+        wanted.flat_map(|(topic, partitions)| partitions.keys().map(move |index| (topic, *index))).collect()
     }
 
     /// Whether an open transaction has staged an offset of the partition.

@@ -5,7 +5,6 @@ use super::PartitionId;
 use super::progress::Progress;
 use super::spans::Span;
 use super::state::{ANY_EPOCH, StateOperation, StateResult};
-use base::CollectBTree as _;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
@@ -195,7 +194,7 @@ pub(crate) fn outcomes(response: &Response) -> BTreeMap<PartitionId, Outcome> {
                     ((topic.topic_id, result.partition), outcome)
                 })
             });
-            outcomes.collect_btree()
+            outcomes.collect()
         }};
     }
     match response {

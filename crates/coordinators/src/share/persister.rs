@@ -12,7 +12,7 @@ use crate::Brokers;
 use crate::internal_topics::InternalTopics;
 use crate::shard::{Sweep, TaskRunner};
 use crate::shards::Shards;
-use base::{CollectBTree as _, Counter, Mutex, World};
+use base::{Counter, Mutex, World};
 use broker::Isolation;
 use broker::Partition;
 use broker::Partitions;
@@ -246,7 +246,7 @@ impl Persister {
                 self.carry(group, partitions.map(|it| (it, StateOperation::Summarize)).collect()).await
             }
             // A read-only query does not create the topic.
-            None => partitions.map(|partition| (partition, Ok(StateResult::default()))).collect_btree(),
+            None => partitions.map(|partition| (partition, Ok(StateResult::default()))).collect(),
         };
         let begun =
             found.iter().filter(|(_, found)| found.as_ref().is_ok_and(|it| it.progress.start != NO_START));
@@ -259,7 +259,7 @@ impl Persister {
             });
             (partition, offset)
         });
-        offsets.collect_btree()
+        offsets.collect()
     }
 
     /// Resets the states whose start offsets differ from these, which are lowered to the high watermarks first.

@@ -1,7 +1,6 @@
 //! Records of `__transaction_state`: keys and values in Kafka's own schemas, so that Apache's tools and servers can read them.
 use super::api::{Producer, Status, TransactionState};
 use crate::machine::{Encoded, Record};
-use base::CollectBTree as _;
 use bytes::Bytes;
 use kafka_wire::messages::transaction_log::PartitionsSchema;
 use kafka_wire::messages::{TransactionLogKey, TransactionLogValue};
@@ -89,8 +88,8 @@ fn from_wire(value: TransactionLogValue) -> Result<Option<Status>, String> {
         timeout_ms: value.transaction_timeout_ms,
         state,
         topics: topics
-            .map(|one| (Arc::from(one.topic.as_str()), one.partition_ids.into_iter().collect_btree()))
-            .collect_btree(),
+            .map(|one| (Arc::from(one.topic.as_str()), one.partition_ids.into_iter().collect()))
+            .collect(),
         started_at: value.transaction_start_timestamp_ms,
         updated_at: value.transaction_last_update_timestamp_ms,
         is_v2: value.client_transaction_version >= VERSION_2,

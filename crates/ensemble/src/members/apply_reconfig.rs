@@ -9,7 +9,6 @@ use crate::members::votes::{Step, Votes};
 use crate::members::{Member, Members, Role};
 use crate::replica::LISTENER;
 use crate::serve::call_quorum;
-use base::CollectBTree as _;
 use jute::{ErrorCode, ReconfigRequest};
 use quorum::message::{self, AddVoterRequest, NameVoterRequest, RemoveVoterRequest};
 use quorum::{Endpoint, Millis};
@@ -101,8 +100,7 @@ pub(crate) async fn change(
     // A client always has its address as an identity.
     let is_internal = auth == [AuthId::superuser()];
     let (votes, voters) = (confirmed_votes(core, started).await?, wanted.voters());
-    let observers =
-        actual.iter().filter(|(_, it)| it.role == Role::Observer).map(|(id, _)| id).collect_btree();
+    let observers = actual.iter().filter(|(_, it)| it.role == Role::Observer).map(|(id, _)| id).collect();
     if !if is_internal { votes.have_majority(&voters) } else { votes.permit(&voters, &observers) } {
         return refuse(ErrorCode::NewConfigNoQuorum);
     }

@@ -2,7 +2,6 @@
 //!
 //! Invariant: the format is that of ZooKeeper's `QuorumMaj`: one line per member, then the version in hexadecimal.
 use crate::members::{Member, Role};
-use base::CollectBTree as _;
 use net::{Address, is_unspecified};
 use quorum::{Voter, VoterSet};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +13,7 @@ pub struct Members(pub(super) BTreeMap<i32, Member>);
 
 impl FromIterator<(i32, Member)> for Members {
     fn from_iter<T: IntoIterator<Item = (i32, Member)>>(members: T) -> Members {
-        Members(members.into_iter().collect_btree())
+        Members(members.into_iter().collect())
     }
 }
 
@@ -44,7 +43,7 @@ impl Members {
     /// The IDs of the voters.
     pub fn voters(&self) -> BTreeSet<i32> {
         let votes = |(id, member): (i32, &Member)| (member.role == Role::Participant).then_some(id);
-        self.iter().filter_map(votes).collect_btree()
+        self.iter().filter_map(votes).collect()
     }
 
     /// Parses the znode's text and its version. The super user can write anything there, so invalid lines are skipped.

@@ -2,7 +2,6 @@
 //!
 //! Invariant: one voter changes at a time. If the initial and final sets each have a live majority, so does every intermediate
 //! set.
-use base::CollectBTree as _;
 use quorum::message::DescribeQuorumResponse;
 use quorum::{Millis, ReplicaId};
 use std::collections::BTreeSet;
@@ -66,7 +65,7 @@ impl Votes {
             .chain(others)
             .filter(|(_, is_synced)| *is_synced)
             .map(|(replica, _)| replica.id)
-            .collect_btree()
+            .collect()
     }
 
     /// The next step towards the `wanted` voters. Steps that increase the share of live voters come first, and removing the

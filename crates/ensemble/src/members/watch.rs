@@ -5,7 +5,6 @@ use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::members::config_znode::List;
 use crate::members::{Members, Membership};
-use base::CollectBTree as _;
 use net::Address;
 use quorum::{Voter, VoterSet};
 use std::collections::BTreeMap;
@@ -41,7 +40,7 @@ impl MemberList {
             let endpoint = voter.endpoints.first()?;
             Some((voter.replica.id, Address { host: endpoint.host.clone(), port: endpoint.port }))
         };
-        let advertised = voters.iter().filter_map(address).collect_btree();
+        let advertised = voters.iter().filter_map(address).collect();
         MemberList { members: list.actual, version: list.version, advertised }
     }
 

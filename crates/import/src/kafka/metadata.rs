@@ -4,7 +4,6 @@
 //! retention than it had.
 use super::resources::ResourceImport;
 use crate::error::{ImportError, Result};
-use base::CollectBTree as _;
 use client::Error;
 use client::kafka::{BrokerClient, Kafka, Resource, Setting, Source};
 use controller::config::{BrokerConfig, ConfigMap, validate_topic_config};
@@ -62,8 +61,7 @@ pub(super) async fn fetch(
         }
     }
     ResourceImport { kafka, broker, cluster, left }.run().await?;
-    let users: BTreeSet<String> =
-        cluster.acls.iter().map(|acl| acl.entry.principal.to_string()).collect_btree();
+    let users: BTreeSet<String> = cluster.acls.iter().map(|acl| acl.entry.principal.to_string()).collect();
     left.extend(
         (!users.is_empty()).then(|| {
             format!("passwords, which clients cannot read; set them again for {}", examples(&users))

@@ -14,7 +14,7 @@ mod resources;
 pub use progress::Progress;
 
 use crate::error::{Result, refused};
-use base::{CollectBTree as _, World};
+use base::World;
 use client::kafka::Kafka;
 use controller::config::BrokerConfig;
 use copy::Copy;
@@ -264,7 +264,7 @@ impl Mirror {
         let write = |checkpoint, offset: fn(&Log) -> i64| {
             self.dir.write_checkpoint(
                 checkpoint,
-                &logs.iter().map(|log| (log.partition().clone(), offset(log))).collect_btree(),
+                &logs.iter().map(|log| (log.partition().clone(), offset(log))).collect(),
             )
         };
         write(Checkpoint::RecoveryPoint, Log::flushed_offset)?;

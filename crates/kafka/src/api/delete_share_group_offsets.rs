@@ -1,7 +1,6 @@
 //! DeleteShareGroupOffsets: deletes the state of an empty share group for some topics (KIP-932).
 use super::{Call, keep_first, share};
 use crate::errors::Failure;
-use base::CollectBTree as _;
 use kafka_wire::messages::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic as Topic;
 use kafka_wire::messages::{DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse};
 use kafka_wire::{ErrorCode, Str, Uuid};
@@ -29,7 +28,7 @@ async fn delete(call: &Call<'_>, mut request: DeleteShareGroupOffsetsRequest) ->
     };
     let topics: Vec<(Result<Uuid, ErrorCode>, Str)> =
         request.topics.into_iter().map(|topic| (find(&topic.topic_name), topic.topic_name)).collect();
-    let ids: std::collections::BTreeSet<Uuid> = topics.iter().filter_map(|(id, _)| id.ok()).collect_btree();
+    let ids: std::collections::BTreeSet<Uuid> = topics.iter().filter_map(|(id, _)| id.ok()).collect();
     let mut outcomes = Default::default();
     if !ids.is_empty() || topics.is_empty() {
         let deleted = call.frontend.node.coordinators.groups().delete_share_offsets(&group, &ids).await;

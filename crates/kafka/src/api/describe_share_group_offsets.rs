@@ -1,7 +1,6 @@
 //! DescribeShareGroupOffsets: the start offsets and lag of share groups (KIP-932, KIP-1226).
 use super::{Call, keep_first, share};
 use crate::errors::Failure;
-use base::CollectBTree as _;
 use coordinators::share::{PartitionId, ShareOffset};
 use kafka_wire::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequestTopic as WantedTopic, DescribeShareGroupOffsetsResponseGroup as Group,
@@ -71,7 +70,7 @@ async fn describe_some(
     };
     let partitions =
         wanted.iter().flat_map(|topic| topic.partitions.iter().filter_map(|index| known(topic, *index)));
-    let partitions: std::collections::BTreeSet<PartitionId> = partitions.collect_btree();
+    let partitions: std::collections::BTreeSet<PartitionId> = partitions.collect();
     let offsets = call
         .destination()
         .share_groups(id)

@@ -2,7 +2,6 @@
 use super::metadata::{NO_LEADER, leader_error, leaders, offline};
 use super::{Call, operations};
 use crate::errors::code;
-use base::CollectBTree as _;
 use controller::admin::validate_topic_name;
 use controller::view::{ClusterView, TopicView};
 use kafka_wire::messages::describe_topic_partitions::{
@@ -28,13 +27,10 @@ pub(super) async fn handle(
         *name >= start && permissions.without_denial_log().on_topic(AclOperation::Describe, name)
     };
     let wanted: BTreeSet<&str> = match wants_all {
-        true => view.topics.keys().map(|name| &**name).filter(is_shown).collect_btree(),
-        false => request
-            .topics
-            .iter()
-            .map(|topic| topic.name.as_str())
-            .filter(|name| *name >= start)
-            .collect_btree(),
+        true => view.topics.keys().map(|name| &**name).filter(is_shown).collect(),
+        false => {
+            request.topics.iter().map(|topic| topic.name.as_str()).filter(|name| *name >= start).collect()
+        }
     };
     if let Some(cursor) = &request.cursor
         && !is_valid(cursor, wants_all, &wanted)

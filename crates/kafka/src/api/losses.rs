@@ -6,7 +6,7 @@
 use super::Call;
 use super::create_topics::time_limit_ms;
 use crate::errors::Failure;
-use base::{CollectBTree as _, World};
+use base::World;
 use broker::Partitions;
 use bytes::Bytes;
 use controller::admin::RestoredTopic;
@@ -77,7 +77,7 @@ fn invalid(reason: String) -> Failure {
 }
 
 async fn report_after_acknowledging(call: &Call<'_>, losses: Vec<Loss>) -> Result<Bytes, Failure> {
-    let (node, losses) = (&call.frontend.node, losses.into_iter().collect_btree());
+    let (node, losses) = (&call.frontend.node, losses.into_iter().collect());
     let (world, partitions) = (node.world.clone(), node.broker.partitions().clone());
     let znodes_dir = call.frontend.ensemble.config().dir.join(format!("{}-0", ensemble::ZNODES_TOPIC));
     match node.world.workers.blocking(move || scan(&world, &partitions, znodes_dir, &losses)).await {
@@ -94,7 +94,7 @@ fn scan(
     acknowledged: &BTreeSet<Loss>,
 ) -> io::Result<LossReport> {
     let dirs: BTreeSet<PathBuf> =
-        partitions.partition_directories().into_iter().chain([znodes_dir]).collect_btree();
+        partitions.partition_directories().into_iter().chain([znodes_dir]).collect();
     let mut report = LossReport::default();
     for (dir, notice) in dirs.iter().flat_map(|dir| Notice::ALL.map(|notice| (dir, notice))) {
         let Some(events) = notice.events(world, dir) else { continue };

@@ -1,7 +1,6 @@
 //! ShareGroupHeartbeat: a member joins, stays in or leaves a share group, and receives its assignment (KIP-932).
 use super::{Call, share};
 use crate::errors::Failure;
-use base::CollectBTree as _;
 use coordinators::groups::share::ShareHeartbeat;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::share_group_heartbeat::{Assignment, TopicPartitions};
@@ -37,7 +36,7 @@ async fn beat(
         member_id: share::member(&request.member_id)?,
         epoch: request.member_epoch,
         rack: request.rack_id.as_deref().map(Arc::from),
-        topics: names.map(|names| names.iter().map(|name| Arc::from(&**name)).collect_btree()),
+        topics: names.map(|names| names.iter().map(|name| Arc::from(&**name)).collect()),
         client_id: call.client_id().into(),
         client_host: call.peer.host.clone(),
     };

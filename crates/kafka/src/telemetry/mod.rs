@@ -9,7 +9,7 @@ mod series;
 #[cfg(test)]
 mod tests;
 
-use base::{CollectBTree as _, Mutex, World};
+use base::{Mutex, World};
 use controller::ClusterView;
 use controller::config::{ConfigMap, MetricsSubscription};
 use kafka_wire::ErrorCode;
@@ -227,7 +227,7 @@ impl Telemetry {
         let interval_ms = matching.iter().map(|one| one.interval_ms).min();
         let interval_ms = interval_ms.unwrap_or(MetricsSubscription::DEFAULT_INTERVAL_MS);
         let mut prefixes: BTreeSet<&str> =
-            matching.iter().flat_map(|one| &one.prefixes).map(String::as_str).collect_btree();
+            matching.iter().flat_map(|one| &one.prefixes).map(String::as_str).collect();
         if prefixes.contains("*") {
             prefixes = BTreeSet::from(["*"]);
         }

@@ -4,7 +4,6 @@
 //! unique, and a client cannot override those that identify it. A series has at most [`SERIES_BYTES_MAX`]
 //! bytes of text.
 use super::otlp::{self, Malformed, Point};
-use base::CollectBTree as _;
 use std::collections::BTreeMap;
 
 /// How long the name and the labels of a series may be together.
@@ -74,7 +73,7 @@ fn series(point: &Point<'_, '_>) -> Option<Series> {
     // Prometheus treats a label with an empty value as absent.
     let labels = point.attributes.iter().filter(|(_, value)| !value.is_empty());
     let labels = labels.map(|(name, value)| (plain(name), (*value).to_owned()));
-    let labels: BTreeMap<String, String> = labels.filter(|(name, _)| is_free(name)).collect_btree();
+    let labels: BTreeMap<String, String> = labels.filter(|(name, _)| is_free(name)).collect();
     let name = plain(point.name.strip_prefix("org.apache.kafka.").unwrap_or(point.name));
     Some(Series { name: format!("kafka_client_{name}"), labels: labels.into_iter().collect() })
 }

@@ -7,7 +7,6 @@ use super::run::Run;
 use super::{Driver, DriverError, Result, listed};
 use crate::status;
 use crate::transition::can_keep_transactions;
-use base::CollectBTree as _;
 use client::kafka::list_offsets::{self, EARLIEST, LATEST, Offsets};
 use client::kafka::{Cluster, Kafka};
 use controller::link::{LinkState, LinkView, LinkedTopic, PartitionStatus};
@@ -156,12 +155,7 @@ fn later_starts(link: &LinkView, source_starts: &Cut, partitions: &[PartitionSta
             false => *at_source > here,
         })
     };
-    partitions
-        .iter()
-        .filter(|it| !is_coordinator_topic(&it.topic))
-        .filter(is_later)
-        .map(name_of)
-        .collect_btree()
+    partitions.iter().filter(|it| !is_coordinator_topic(&it.topic)).filter(is_later).map(name_of).collect()
 }
 
 /// The source's high watermarks or log start offsets of these topics.

@@ -6,7 +6,6 @@ use super::run::Run;
 use super::{Driver, DriverError, Result};
 use crate::transition::require;
 use crate::{LinkRuntime, data, status};
-use base::CollectBTree as _;
 use controller::ClusterView;
 use controller::link::{FailoverReport, LinkState, LinkView, NodeRequest, PartitionStatus};
 use std::collections::{BTreeMap, BTreeSet};
@@ -225,7 +224,7 @@ fn shortened(mut report: FailoverReport) -> FailoverReport {
             && report.warnings.len() == 1
         {
             let kept = report.end_offsets.len() / 2;
-            report.end_offsets = report.end_offsets.into_iter().take(kept).collect_btree();
+            report.end_offsets = report.end_offsets.into_iter().take(kept).collect();
         }
         report.incomplete_partitions.truncate(report.incomplete_partitions.len() / 2);
         report.transactions.truncate(report.transactions.len() / 2);

@@ -4,7 +4,6 @@
 //! because it may be a Deny ACL.
 use super::cluster::{Cluster, Partition, Topic};
 use super::fields::Decoded;
-use base::CollectBTree as _;
 use controller::layout::{self, ClusterId, ConfigEntity, PartitionState, ProducerIdBlock, TopicAssignment};
 use controller::tokens::DelegationToken;
 use ensemble::{Chroot, ZNODES_TOPIC};
@@ -70,7 +69,7 @@ impl TreeWriter {
         }
         let lists = |of: fn(&Partition) -> &Vec<i32>| {
             let all = topic.partitions.iter().map(|(index, partition)| (*index, of(partition).clone()));
-            all.filter(|(_, list)| !list.is_empty()).collect_btree()
+            all.filter(|(_, list)| !list.is_empty()).collect()
         };
         let assignment = TopicAssignment {
             version: 3,

@@ -2,7 +2,6 @@
 use super::{Fields, of};
 use crate::four_letter;
 use crate::frontend::Frontend;
-use base::CollectBTree as _;
 use ensemble::{Watches, WatchesSummary};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -55,7 +54,7 @@ pub(super) fn sessions(frontend: &Frontend) -> Fields {
         let tree = view.tree();
         let owners = tree.sessions().filter(|(_, session)| session.ephemeral_count() > 0);
         let paths = |id| tree.ephemerals(id, "").iter().map(ToString::to_string).collect();
-        owners.map(|(id, _)| (id.0, paths(id))).collect_btree::<BTreeMap<i64, Vec<String>>>()
+        owners.map(|(id, _)| (id.0, paths(id))).collect::<BTreeMap<i64, Vec<String>>>()
     });
     of([
         ("expiry_time_to_session_ids", Value::Object(expiry)),

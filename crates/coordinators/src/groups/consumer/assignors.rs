@@ -4,7 +4,6 @@
 //! Invariant: each partition of a subscribed topic goes to exactly one member that subscribes to it.
 use super::TopicId;
 use crate::groups::modern::{Target, Unit};
-use base::CollectBTree as _;
 use kafka_wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -124,7 +123,7 @@ fn pools(members: &[Subscriber], loads: &mut [usize]) -> Vec<Pool> {
     }
     let owned =
         members.iter().enumerate().flat_map(|(at, member)| member.before.iter().map(move |unit| (*unit, at)));
-    let owners: BTreeMap<Unit<TopicId>, usize> = owned.collect_btree();
+    let owners: BTreeMap<Unit<TopicId>, usize> = owned.collect();
     let mut pools = Vec::with_capacity(topics.len());
     for (members, topics) in topics {
         let mut pool = Pool { shares: vec![Vec::new(); members.len()], members, unowned: Vec::new() };
@@ -151,7 +150,7 @@ fn pools(members: &[Subscriber], loads: &mut [usize]) -> Vec<Pool> {
 impl Pool {
     /// Pairs of load and member position, ordered by load.
     fn by_load(&self, loads: &[usize]) -> BTreeSet<(usize, usize)> {
-        self.members.iter().enumerate().map(|(place, member)| (loads[*member], place)).collect_btree()
+        self.members.iter().enumerate().map(|(place, member)| (loads[*member], place)).collect()
     }
 
     /// Assigns each unowned partition to the least loaded member.

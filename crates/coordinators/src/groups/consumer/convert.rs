@@ -10,7 +10,6 @@ use crate::groups::classic::{CONSUMER_PROTOCOL_TYPE, Group, Member, Protocol};
 use crate::groups::modern::{Change, CurrentAssignment, Draft, Refusal, Target, TargetEpoch, Unit, by_key};
 use crate::groups::records::{GroupValue, MemberValue};
 use crate::machine::Context;
-use base::CollectBTree as _;
 use bytes::Bytes;
 use controller::ClusterView;
 use kafka_wire::ErrorCode;
@@ -49,7 +48,7 @@ impl Draft<'_, ConsumerGroup> {
         let epoch = group.generation;
         for member in group.members.values() {
             let (profile, target) = inherit(member, group.protocol.as_deref(), view).map_err(refusal)?;
-            let assigned = target.iter().map(|partition| (*partition, epoch)).collect_btree();
+            let assigned = target.iter().map(|partition| (*partition, epoch)).collect();
             let holding =
                 CurrentAssignment { epoch, previous_epoch: epoch, assigned, ..CurrentAssignment::default() };
             let id = Str::from(&*member.id);
@@ -223,7 +222,7 @@ pub(super) fn named_partitions<'a>(
             .map(|index| (topic.id, *index))
             .collect::<Vec<_>>()
     };
-    known.flat_map(of).collect_btree()
+    known.flat_map(of).collect()
 }
 
 /// Sorted partitions as SyncGroup carries them, in the version of the member's subscription.

@@ -2,7 +2,6 @@
 use super::TopicId;
 use super::record::{ConsumerRecord, Epoch, Matches, Profile};
 use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, Tally, Timers, put, topics_hash};
-use base::CollectBTree as _;
 use controller::ClusterView;
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
@@ -75,8 +74,7 @@ impl Index {
         self.assignors.count(profile.server_assignor.clone(), comes);
         if let Some(classic) = classic(profile) {
             self.classic_members = if comes { self.classic_members + 1 } else { self.classic_members - 1 };
-            let names: BTreeSet<_> =
-                classic.supported_protocols.iter().map(|it| it.name.clone()).collect_btree();
+            let names: BTreeSet<_> = classic.supported_protocols.iter().map(|it| it.name.clone()).collect();
             self.strategies.count(names, comes);
         }
         if let Some(entry) = profile.instance_id.clone().map(|instance| (instance, id.clone())) {

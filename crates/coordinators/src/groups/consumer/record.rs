@@ -4,7 +4,6 @@ use crate::groups::modern::{
     Change, CurrentAssignment, Progress, Target, Unit, by_key, key, read_key, read_value, value, with_epochs,
 };
 use crate::machine::Encoded;
-use base::CollectBTree as _;
 use kafka_wire::messages::consumer_group_heartbeat::TopicPartitions;
 use kafka_wire::messages::consumer_group_records::{
     ConsumerGroupCurrentMemberAssignmentValue as HoldingValue,
@@ -126,10 +125,7 @@ pub(super) fn listed<'a>(partitions: impl IntoIterator<Item = &'a Unit<TopicId>>
 
 /// The partitions that a message lists.
 pub(super) fn partitions(topics: &[TopicPartitions]) -> Target<TopicId> {
-    topics
-        .iter()
-        .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)))
-        .collect_btree()
+    topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect()
 }
 
 fn holding_value(holding: &CurrentAssignment<TopicId>) -> HoldingValue {
@@ -155,7 +151,7 @@ fn holding(value: HoldingValue) -> CurrentAssignment<TopicId> {
     let epoch = value.member_epoch;
     let units = |topics: Vec<HeldPartitions>| {
         let of = |it: HeldPartitions| with_epochs(it.topic_id, it.partitions, it.assignment_epochs, epoch);
-        topics.into_iter().flat_map(of).collect_btree()
+        topics.into_iter().flat_map(of).collect()
     };
     CurrentAssignment {
         epoch,

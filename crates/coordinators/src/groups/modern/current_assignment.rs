@@ -8,7 +8,6 @@
 //!
 //! Invariant: a member is assigned only what no other member owns or is still revoking.
 use super::{JOINING, Refusal, STATIC_LEAVE_EPOCH};
-use base::CollectBTree as _;
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -96,7 +95,7 @@ impl<K: Ord + Clone> CurrentAssignment<K> {
 
     /// What a static member leaves to its successor.
     pub(crate) fn left_behind(&self) -> CurrentAssignment<K> {
-        let assigned = self.assigned.keys().map(|unit| (unit.clone(), JOINING)).collect_btree();
+        let assigned = self.assigned.keys().map(|unit| (unit.clone(), JOINING)).collect();
         CurrentAssignment { epoch: STATIC_LEAVE_EPOCH, assigned, ..CurrentAssignment::default() }
     }
 
@@ -116,8 +115,7 @@ impl<K: Ord + Clone> CurrentAssignment<K> {
         let is_busy = owns_any(&self.revoking);
         let mut assigned = self.assigned.clone();
         let is_revoked = |unit: &Unit<K>| !is_allowed(unit) || !(is_busy || target.contains(unit));
-        let mut revoking: BTreeMap<_, _> =
-            assigned.extract_if(.., |unit, _| is_revoked(unit)).collect_btree();
+        let mut revoking: BTreeMap<_, _> = assigned.extract_if(.., |unit, _| is_revoked(unit)).collect();
         if is_busy {
             revoking.extend(self.revoking.clone());
         }

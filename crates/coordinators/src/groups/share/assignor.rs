@@ -3,7 +3,6 @@
 //! Invariants: a member gets only partitions of topics that it subscribes to, and at least one if there is any. Where all subscribe to the same,
 //! all partitions have equally many members, and the members' numbers of partitions differ by one at most. Members keep what they had as far as
 //! that allows.
-use base::CollectBTree as _;
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
@@ -56,7 +55,7 @@ pub(super) fn assign(members: &[Subscriber<'_>], partitions: &Assignment) -> Vec
             (0..members.len()).filter(|member| members[*member].topics.contains(&topic)).collect();
         let sharing = sharing(subscribers.iter().map(|member| choices[*member]));
         let mut free: BTreeMap<i32, usize> =
-            partitions.iter().map(|partition| (*partition, sharing)).collect_btree();
+            partitions.iter().map(|partition| (*partition, sharing)).collect();
         for &member in &subscribers {
             for partition in members[member].had.get(&topic).into_iter().flatten() {
                 if let Some(places) = free.get_mut(partition).filter(|places| **places > 0) {
@@ -95,8 +94,7 @@ fn sharing(choices: impl Iterator<Item = usize>) -> usize {
 
 /// Moves partitions from the most loaded members to members with at least two fewer, until no move is possible.
 fn balance(drafts: &mut [DraftAssignment], members: &[Subscriber<'_>]) {
-    let mut by_count: BTreeSet<(usize, usize)> =
-        drafts.iter().map(|hand| hand.count).zip(0..).collect_btree();
+    let mut by_count: BTreeSet<(usize, usize)> = drafts.iter().map(|hand| hand.count).zip(0..).collect();
     while let Some((count, donor)) = by_count.pop_last() {
         let found =
             by_count.iter().take_while(|(fewer, _)| fewer + 2 <= count).find_map(|&(fewer, taker)| {

@@ -11,7 +11,6 @@ use crate::effects::Effects;
 use crate::groups::entry::Entry;
 use crate::machine::{Context, Event};
 use crate::share::NO_START;
-use base::CollectBTree as _;
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,9 +117,9 @@ impl ShareGroup {
         if known != Some(&profile) {
             self.record(ShareRecord::Profile(member_id.clone(), Some(profile.clone())), effects);
         }
-        let mut members: BTreeMap<&Arc<str>, &Profile> = self.persisted.profiles.iter().collect_btree();
+        let mut members: BTreeMap<&Arc<str>, &Profile> = self.persisted.profiles.iter().collect();
         members.insert(&member_id, &profile);
-        let names: BTreeSet<&Arc<str>> = members.values().flat_map(|member| &member.topics).collect_btree();
+        let names: BTreeSet<&Arc<str>> = members.values().flat_map(|member| &member.topics).collect();
         let wanted = names.into_iter().filter_map(|name| context.view.topic(name)).map(|topic| &**topic);
         let wanted: Vec<&TopicView> = wanted.filter(|topic| !topic.id.is_nil()).collect();
 
@@ -187,12 +186,12 @@ impl ShareGroup {
                 .iter()
                 .filter_map(|name| context.view.topic(name))
                 .map(|topic| topic.id)
-                .collect_btree(),
+                .collect(),
             had: self.persisted.targets.get(*id).unwrap_or(&nothing),
         };
         let subscribers: Vec<_> = members.iter().map(subscriber).collect();
         let assigned = assignor::assign(&subscribers, &self.persisted.topics.assignable(wanted));
-        let targets: BTreeMap<_, _> = members.keys().map(|id| Arc::clone(id)).zip(assigned).collect_btree();
+        let targets: BTreeMap<_, _> = members.keys().map(|id| Arc::clone(id)).zip(assigned).collect();
         for (id, target) in
             targets.iter().filter(|(id, target)| self.persisted.targets.get(*id) != Some(target))
         {
@@ -265,7 +264,7 @@ impl ShareGroup {
             Event::Loaded => {
                 let until = context.now.plus(context.view.group_config(&self.id).share_session_timeout_ms);
                 self.sessions =
-                    self.persisted.profiles.keys().map(|member| (member.clone(), until)).collect_btree();
+                    self.persisted.profiles.keys().map(|member| (member.clone(), until)).collect();
             }
             Event::Due => {
                 self.sessions.retain(|member, _| self.persisted.profiles.contains_key(member));

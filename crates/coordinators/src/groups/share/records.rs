@@ -2,7 +2,6 @@
 use super::assignor::Assignment;
 use super::topics::{Named, Topics};
 use crate::machine::Encoded;
-use base::CollectBTree as _;
 use bytes::Bytes;
 use kafka_wire::messages::share_group_records::{self as wire, TopicInfo, TopicPartitionsInfo};
 use kafka_wire::{EncodeError, Message, Str, decode_prefixed, encode_prefixed};
@@ -136,7 +135,7 @@ impl ShareRecord {
                     rack: value.rack_id.as_ref().map(shared),
                     client_id: shared(&value.client_id),
                     client_host: shared(&value.client_host),
-                    topics: value.subscribed_topic_names.iter().map(shared).collect_btree(),
+                    topics: value.subscribed_topic_names.iter().map(shared).collect(),
                 })?;
                 (key.group_id, ShareRecord::Profile(shared(&key.member_id), profile))
             }
@@ -207,17 +206,17 @@ fn topics_from_wire(value: wire::ShareGroupStatePartitionMetadataValue) -> Topic
     let named = |info: TopicPartitionsInfo| {
         (
             info.topic_id,
-            Named { name: shared(&info.topic_name), partitions: info.partitions.into_iter().collect_btree() },
+            Named { name: shared(&info.topic_name), partitions: info.partitions.into_iter().collect() },
         )
     };
     Topics {
-        initializing: value.initializing_topics.into_iter().map(named).collect_btree(),
-        initialized: value.initialized_topics.into_iter().map(named).collect_btree(),
+        initializing: value.initializing_topics.into_iter().map(named).collect(),
+        initialized: value.initialized_topics.into_iter().map(named).collect(),
         deleting: value
             .deleting_topics
             .iter()
             .map(|info| (info.topic_id, shared(&info.topic_name)))
-            .collect_btree(),
+            .collect(),
     }
 }
 
@@ -240,7 +239,7 @@ fn listed<T>(assignment: &Assignment, topic: impl Fn(Uuid, Vec<i32>) -> T) -> Ve
 
 fn assignment(topics: impl Iterator<Item = (Uuid, Vec<i32>)>) -> Assignment {
     let topics = topics.filter(|(_, partitions)| !partitions.is_empty());
-    topics.map(|(id, partitions)| (id, partitions.into_iter().collect_btree())).collect_btree()
+    topics.map(|(id, partitions)| (id, partitions.into_iter().collect())).collect()
 }
 
 fn text(text: &Arc<str>) -> Str {

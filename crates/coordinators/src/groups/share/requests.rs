@@ -12,7 +12,6 @@ use crate::groups::entry::Entry;
 use crate::machine::Context;
 use crate::shard::Shard;
 use crate::share::{PartitionId, Persister, ShareOffset, StateOperation};
-use base::CollectBTree as _;
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -129,7 +128,7 @@ impl Groups {
             true => failures.get(id).copied().unwrap_or(ErrorCode::NONE),
             false => ErrorCode::COORDINATOR_NOT_AVAILABLE,
         };
-        Ok(starts.keys().map(|id| (*id, outcome(id))).collect_btree())
+        Ok(starts.keys().map(|id| (*id, outcome(id))).collect())
     }
 
     /// DeleteShareGroupOffsets: an outcome for each of the topics in which the group has states.
@@ -148,7 +147,7 @@ impl Groups {
         });
         let (state_tasks, failures) = deleting.await?;
         let mut outcomes: BTreeMap<_, _> =
-            state_tasks.delete.keys().map(|topic| (*topic, ErrorCode::NONE)).collect_btree();
+            state_tasks.delete.keys().map(|topic| (*topic, ErrorCode::NONE)).collect();
         outcomes.extend(failures.into_iter().map(|((topic, _), error)| (topic, error)));
         Ok(outcomes)
     }

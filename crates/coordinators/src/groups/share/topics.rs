@@ -4,7 +4,6 @@
 //! state leaks. A topic is not initialized while its old state is being deleted.
 use super::assignor::Assignment;
 use crate::share::PartitionId;
-use base::CollectBTree as _;
 use controller::view::{ClusterView, TopicView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,7 +74,7 @@ impl Topics {
     pub(super) fn assignable(&self, topics: &[&TopicView]) -> Assignment {
         let ready =
             |topic: &&TopicView| Some((topic.id, self.initialized.get(&topic.id)?.partitions.clone()));
-        topics.iter().filter_map(ready).collect_btree()
+        topics.iter().filter_map(ready).collect()
     }
 
     /// The partitions of a topic that have no state and no operation in progress.
@@ -117,6 +116,6 @@ impl Topics {
     /// The topics whose states are being deleted, with how many partitions they have.
     pub(super) fn deleting_topics(&self, view: &ClusterView) -> BTreeMap<Uuid, i32> {
         let count = |id| view.topic_by_id(id).map_or(0, |topic| topic.partitions.len() as i32);
-        self.deleting.keys().map(|id| (*id, count(*id))).collect_btree()
+        self.deleting.keys().map(|id| (*id, count(*id))).collect()
     }
 }

@@ -7,7 +7,6 @@ use super::group::StreamsGroup;
 use super::plan::Plan;
 use super::topology::inputs;
 use crate::groups::modern::{Unit, by_key};
-use base::CollectBTree as _;
 use kafka_wire::Str;
 use kafka_wire::messages::streams_group_heartbeat::{
     Endpoint, EndpointToPartitions, Subtopology, TopicPartition,
@@ -37,7 +36,7 @@ impl StreamsGroup {
             return Directory::default();
         }
         let subtopologies: BTreeMap<&Str, &Subtopology> =
-            self.subtopologies().iter().map(|it| (&it.subtopology_id, it)).collect_btree();
+            self.subtopologies().iter().map(|it| (&it.subtopology_id, it)).collect();
         let mut endpoints: BTreeMap<(&Str, u16), Served> = BTreeMap::new();
         for (id, profile) in &self.members {
             let Some(Endpoint { host, port }) = &profile.user_endpoint else { continue };

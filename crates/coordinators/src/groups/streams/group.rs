@@ -6,7 +6,6 @@ use super::topology::{inputs, topics};
 use super::{Role, TaskKey};
 use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, Timers, put, topics_hash};
 use crate::machine::Context;
-use base::CollectBTree as _;
 use controller::ClusterView;
 use kafka_wire::ErrorCode;
 use kafka_wire::Str;
@@ -56,7 +55,7 @@ impl Recorded for StreamsGroup {
                 let read = self.subtopologies().iter().flat_map(|reader| {
                     inputs(reader).map(|topic| (topic.clone(), reader.subtopology_id.clone()))
                 });
-                self.readers = read.collect_btree();
+                self.readers = read.collect();
                 self.plan = None;
                 StreamsRecord::Topology(before)
             }

@@ -3,7 +3,6 @@
 //!
 //! Invariant: a plan has tasks only if every topic exists with the required partitions.
 use super::topology::{inputs, internals};
-use base::CollectBTree as _;
 use kafka_wire::Str;
 use kafka_wire::messages::streams_group_heartbeat::{CopartitionGroup, Status, Subtopology, TopicInfo};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,7 +49,7 @@ impl Plan {
 
     fn make(subtopologies: &[Subtopology], existing: &impl Fn(&str) -> Option<i32>) -> Result<Plan, Status> {
         let sources = || subtopologies.iter().flat_map(|it| &it.source_topics);
-        let absent: BTreeSet<&Str> = sources().filter(|name| existing(name).is_none()).collect_btree();
+        let absent: BTreeSet<&Str> = sources().filter(|name| existing(name).is_none()).collect();
         if !absent.is_empty() {
             return Err(status(
                 MISSING_SOURCE_TOPICS,
@@ -84,7 +83,7 @@ impl Plan {
         }
         let detail = format!(
             "Internal topics are missing: {}",
-            named(missing.iter().map(|topic| &topic.name).collect_btree())
+            named(missing.iter().map(|topic| &topic.name).collect())
         );
         Ok(Plan {
             obstacle: Some(status(MISSING_INTERNAL_TOPICS, detail)),
@@ -106,7 +105,7 @@ pub(super) fn repartition_counts(
 ) -> Result<Counts, String> {
     let read = || subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
     let fixed = read().filter(|topic| topic.partitions != 0);
-    let mut counts: Counts = fixed.map(|topic| (topic.name.clone(), topic.partitions)).collect_btree();
+    let mut counts: Counts = fixed.map(|topic| (topic.name.clone(), topic.partitions)).collect();
     let mut writers: Vec<&Subtopology> = subtopologies.iter().collect();
     loop {
         let before = writers.len();
@@ -143,8 +142,7 @@ fn align(subtopology: &Subtopology, group: &CopartitionGroup, partitions: &mut C
         .filter_map(|at| subtopology.repartition_source_topics.get(place(at)?));
     let (fixed, free): (Vec<_>, Vec<_>) = internal.partition(|topic| topic.partitions != 0);
     let given = sources.chain(fixed.into_iter().map(|topic| &topic.name));
-    let given: BTreeMap<&Str, i32> =
-        given.filter_map(|name| Some((name, *partitions.get(name)?))).collect_btree();
+    let given: BTreeMap<&Str, i32> = given.filter_map(|name| Some((name, *partitions.get(name)?))).collect();
     if given.values().min() != given.values().max() {
         let listed: Vec<String> = given.iter().map(|(name, count)| format!("{name}={count}")).collect();
         return Err(mismatch(format!(

@@ -5,7 +5,6 @@ use crate::groups::modern::{
     Change, CurrentAssignment, Progress, Target, Unit, by_key, key, read_key, read_value, value, with_epochs,
 };
 use crate::machine::Encoded;
-use base::CollectBTree as _;
 use kafka_wire::messages::streams_group_heartbeat::TaskIds;
 use kafka_wire::messages::streams_group_records::{
     HeldTasks, StreamsGroupCurrentMemberAssignmentValue as HoldingValue,
@@ -147,8 +146,7 @@ fn holding(value: HoldingValue) -> CurrentAssignment<TaskKey> {
         };
         lists.into_iter().flat_map(of)
     };
-    let both =
-        |active, standby| units(Role::Active, active).chain(units(Role::Standby, standby)).collect_btree();
+    let both = |active, standby| units(Role::Active, active).chain(units(Role::Standby, standby)).collect();
     CurrentAssignment {
         epoch,
         previous_epoch: value.previous_member_epoch,

@@ -5,7 +5,6 @@
 use super::plan::Tasks;
 use super::{Role, TaskKey};
 use crate::groups::modern::{Target, Unit};
-use base::CollectBTree as _;
 use kafka_wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -70,7 +69,7 @@ impl<'a> WorkerPool<'a> {
             ranks.push(*size);
             *size += 1;
         }
-        let by_load = ranks.iter().enumerate().map(|(member, rank)| (0, *rank, member)).collect_btree();
+        let by_load = ranks.iter().enumerate().map(|(member, rank)| (0, *rank, member)).collect();
         WorkerPool {
             workers,
             before,

@@ -18,7 +18,7 @@ mod queries;
 use super::api::{PartitionName, Producer};
 use super::coordinator::Transactions;
 use crate::groups::OFFSETS_TOPIC;
-use base::{CollectBTree as _, Counter, Mutex};
+use base::{Counter, Mutex};
 use broker::{Appended, Marker, Partition};
 use evidence::{Evidence, OpenTransaction, Resolution, UNKNOWN_MARKER_MS};
 use kafka_wire::ErrorCode;
@@ -167,8 +167,7 @@ impl Transactions {
         if suspects.is_empty() {
             return;
         }
-        let listed =
-            self.list_everywhere(suspects.iter().map(|it| it.open.producer.id).collect_btree()).await;
+        let listed = self.list_everywhere(suspects.iter().map(|it| it.open.producer.id).collect()).await;
         let known = |suspect: &Suspect| listed.by_producer.get(&suspect.open.producer.id);
         suspects
             .retain(|it| !known(it).is_some_and(|(_, status)| it.open.is_live(status)) && it.is_unchanged());
@@ -231,7 +230,7 @@ impl Transactions {
             let previous_marker_ms = self.previous_marker_ms(suspect).await?;
             all_evidence.push(Evidence::new(suspect.open.clone(), previous_marker_ms));
         }
-        let producers: BTreeSet<i64> = suspects.iter().map(|it| it.open.producer.id).collect_btree();
+        let producers: BTreeSet<i64> = suspects.iter().map(|it| it.open.producer.id).collect();
         let mut ids = BTreeSet::new();
         self.read_records(shard, |record, leader_epoch| {
             if record.status.as_ref().is_some_and(|status| producers.contains(&status.producer.id)) {

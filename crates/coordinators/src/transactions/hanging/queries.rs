@@ -8,7 +8,6 @@ use crate::machine::Record;
 use crate::transactions::api::{Producer, Status, TransactionState};
 use crate::transactions::coordinator::{TRANSACTIONS_TOPIC, Transactions};
 use crate::transactions::record::TransactionRecord;
-use base::CollectBTree as _;
 use broker::EpochEndRequest;
 use broker::{Partition, error_code};
 use bytes::Bytes;
@@ -54,7 +53,7 @@ impl Transactions {
     pub(super) async fn list_everywhere(&self, producers: BTreeSet<i64>) -> Listed {
         let view = self.partitions.view();
         let partitions = view.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
-        let leaders: BTreeSet<i32> = partitions.map(|partition| partition.leader).collect_btree();
+        let leaders: BTreeSet<i32> = partitions.map(|partition| partition.leader).collect();
         let mut listed = Listed::default();
         for leader in leaders {
             let found = match leader {
@@ -270,17 +269,15 @@ fn visit_records(
 fn from_description(it: &describe_transactions::TransactionState) -> Result<(Arc<str>, Status), ErrorCode> {
     succeeded(it.error_code)?;
     let state = TransactionState::ALL.into_iter().find(|state| state.name() == it.transaction_state.as_str());
-    let topics = it
-        .topics
-        .iter()
-        .map(|one| (Arc::from(one.topic.as_str()), one.partitions.iter().copied().collect_btree()));
+    let topics =
+        it.topics.iter().map(|one| (Arc::from(one.topic.as_str()), one.partitions.iter().copied().collect()));
     let status = Status {
         producer: Producer { id: it.producer_id, epoch: it.producer_epoch },
         previous_id: None,
         next_id: None,
         timeout_ms: it.transaction_timeout_ms,
         state: state.ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?,
-        topics: topics.collect_btree(),
+        topics: topics.collect(),
         started_at: it.transaction_start_time_ms,
         updated_at: -1,
         is_v2: false,
