@@ -44,7 +44,6 @@ impl Process {
         Ok(Process { child })
     }
 
-    /// The process ID.
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }

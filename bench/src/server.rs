@@ -26,7 +26,6 @@ const TIMEOUT_US: u64 = 120_000_000;
 /// Which server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
-    /// Zoolog.
     Zoolog,
     /// Apache ZooKeeper.
     ZooKeeper,
@@ -80,7 +79,6 @@ pub(crate) struct Context {
     pub(crate) clock: Arc<SystemClock>,
 }
 
-/// One cluster.
 pub(crate) struct Cluster {
     nodes: Vec<Option<Process>>,
     /// The ZooKeeper ensemble of [`Kind::ZooKeeperAndKafka`], whose `nodes` are the Kafka brokers.

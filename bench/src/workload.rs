@@ -66,7 +66,6 @@ pub(crate) struct Baseline {
 /// Drives one cluster for one run.
 pub(crate) type Run = Box<dyn Fn(&mut Cluster, &Plan) -> Result<Vec<Figure>>>;
 
-/// One workload.
 pub(crate) struct Workload {
     /// Such as `zk/create/100B/32x32/1node`; the parts before the second `/` are its group in the report.
     pub(crate) name: String,

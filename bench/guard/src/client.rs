@@ -19,7 +19,6 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Connects.
     pub(crate) async fn connect(address: SocketAddr) -> Result<Client> {
         let stream = TcpStream::connect(address).await.context("connecting to the node")?;
         stream.set_nodelay(true)?;

@@ -40,7 +40,6 @@ impl Position {
     }
 }
 
-/// A consumer.
 pub(super) struct Consumer {
     pub(super) link: Link,
     version: i16,

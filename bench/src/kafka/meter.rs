@@ -74,7 +74,6 @@ pub(crate) fn histogram() -> Result<Histogram<u64>> {
     Ok(Histogram::new_with_max(LATENCY_MAX_US, DIGITS)?)
 }
 
-/// Percentiles.
 pub(crate) fn percentiles(latencies: &Histogram<u64>) -> Result<Vec<Figure>> {
     ensure!(!latencies.is_empty(), "no latency was recorded");
     let at = |quantile| latencies.value_at_quantile(quantile) as f64;

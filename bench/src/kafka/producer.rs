@@ -68,7 +68,6 @@ struct Progress {
     sequence: i32,
 }
 
-/// A producer.
 pub(super) struct Producer {
     pub(super) link: Link,
     version: i16,

@@ -20,14 +20,12 @@ const OPENED_AT_A_TIME: usize = 32;
 const PERMISSIONS_ALL: i32 = 31;
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
-/// One session.
 pub(crate) struct Session {
     stream: TcpStream,
     xid: i32,
 }
 
 impl Session {
-    /// Opens a new session.
     pub(crate) fn open(address: SocketAddr) -> Result<Session> {
         Session::handshake(dial(address, TIMEOUT)?)
     }

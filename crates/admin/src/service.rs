@@ -33,9 +33,6 @@ pub struct RunningAdmin {
 }
 
 /// Binds the port.
-///
-/// # Errors
-/// The address cannot be bound, or the TLS stores are unusable.
 pub async fn bind(config: &AdminConfig) -> io::Result<Port> {
     let limits = if config.is_schema_registry { REGISTRY_LIMITS } else { ADMIN_LIMITS };
     let listener = Listener::bind(config.host.as_deref(), config.port, config.https.as_ref(), limits).await?;
@@ -44,9 +41,6 @@ pub async fn bind(config: &AdminConfig) -> io::Result<Port> {
 }
 
 /// Starts to serve a port.
-///
-/// # Errors
-/// The local address of the socket is unavailable.
 pub fn open(Port { mut config, listener, oidc }: Port, sources: Sources) -> io::Result<RunningAdmin> {
     let address = listener.local_addr()?;
     config.commands_path = format!("/{}", config.commands_path.trim_matches('/'));

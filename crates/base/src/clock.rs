@@ -20,7 +20,6 @@ pub trait Clock: Send + Sync {
     fn monotonic_us(&self) -> u64;
 }
 
-/// The system clock.
 #[derive(Debug)]
 pub struct SystemClock {
     origin: Instant,

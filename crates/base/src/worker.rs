@@ -22,7 +22,6 @@ pub enum Workers {
 pub enum Worker {
     /// An operating-system thread.
     Thread(std::thread::JoinHandle<()>),
-    /// A task.
     Task(JoinHandle<()>),
 }
 

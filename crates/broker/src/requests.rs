@@ -48,7 +48,6 @@ pub enum Isolation {
     ReadCommitted,
 }
 
-/// Produce.
 #[derive(Clone, Debug)]
 pub struct ProduceRequest {
     /// When to respond.
@@ -66,9 +65,7 @@ pub struct ProduceRequest {
 /// One partition of a produce request.
 #[derive(Clone, Debug)]
 pub struct ProducePartition {
-    /// The topic.
     pub topic: TopicKey,
-    /// The partition.
     pub partition: i32,
     /// Exactly one record batch, as received.
     pub records: Bytes,
@@ -77,7 +74,6 @@ pub struct ProducePartition {
 /// One partition of the reply to produce.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducedPartition {
-    /// The error code.
     pub error: ErrorCode,
     /// The offset of the first record; -1 in an error.
     pub base_offset: i64,
@@ -157,9 +153,7 @@ pub struct Replica {
 /// One partition of a fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchPartition {
-    /// The topic.
     pub topic: TopicKey,
-    /// The partition.
     pub partition: i32,
     /// The client's current leader epoch; -1 for none.
     pub current_leader_epoch: i32,
@@ -186,7 +180,6 @@ pub struct History {
     pub is_leader_reverted: bool,
 }
 
-/// The reply to fetch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FetchReply {
     /// The session-level error code.
@@ -215,9 +208,7 @@ pub struct FollowerReply {
 pub struct FetchedPartition {
     /// The topic, identified as in the request.
     pub topic: TopicKey,
-    /// The partition.
     pub partition: i32,
-    /// The error code.
     pub error: ErrorCode,
     /// The high watermark; -1 in an error.
     pub high_watermark: i64,
@@ -266,7 +257,6 @@ impl FetchedPartition {
 pub struct ListOffset {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The client's current leader epoch; -1 for none.
     pub current_leader_epoch: i32,
@@ -277,7 +267,6 @@ pub struct ListOffset {
 /// One partition of the reply to ListOffsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// The error code.
     pub error: ErrorCode,
     /// The timestamp of the record found; -1 for none.
     pub timestamp: i64,
@@ -292,7 +281,6 @@ pub struct ListedOffset {
 pub struct EpochEndRequest {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The client's current leader epoch; -1 for none.
     pub current_leader_epoch: i32,
@@ -303,7 +291,6 @@ pub struct EpochEndRequest {
 /// One partition of the reply to OffsetForLeaderEpoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The error code.
     pub error: ErrorCode,
     /// The largest epoch not above the requested one; -1 if there is none.
     pub leader_epoch: i32,
@@ -316,7 +303,6 @@ pub struct EpochEnd {
 pub struct DeleteRecords {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The new start of the log; -1 for the high watermark.
     pub offset: i64,
@@ -325,7 +311,6 @@ pub struct DeleteRecords {
 /// One partition of the reply to DeleteRecords.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeletedRecords {
-    /// The error code.
     pub error: ErrorCode,
     /// The log's start after the deletion; -1 in an error.
     pub low_watermark: i64,
@@ -346,12 +331,10 @@ pub struct LogDirDescription {
     pub replicas: Vec<ReplicaSize>,
 }
 
-/// The size of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaSize {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The total size of its segments in bytes.
     pub size: i64,

@@ -111,9 +111,7 @@ impl std::ops::AddAssign for TrafficMetrics {
 /// One partition of this node, for monitoring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionMetrics {
-    /// The topic.
     pub topic: std::sync::Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The size on disk in bytes.
     pub size: u64,
@@ -123,7 +121,6 @@ pub struct PartitionMetrics {
     pub log_end_offset: i64,
     /// The offset up to which records are committed.
     pub high_watermark: i64,
-    /// Its traffic.
     pub traffic: TrafficMetrics,
     /// Corruption and truncations of its log.
     pub integrity: log::IntegrityMetrics,

@@ -54,9 +54,6 @@ pub type ZnodeProduced<'a> = Pin<Box<dyn Future<Output = Result<i64, ZnodeFeedEr
 /// The interface to the owner of the znode log.
 pub trait ZnodeFeed: Send + Sync + 'static {
     /// Checks that a client may read or write the topic at all.
-    ///
-    /// # Errors
-    /// The requirement of the ZooKeeper configuration that the client does not meet.
     fn check_access(&self, identities: &Identities) -> Result<(), ensemble::AccessDenied>;
     /// Complete batches below the high watermark, starting with the one that contains `offset`, filtered for `identities`.
     ///

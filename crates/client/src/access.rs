@@ -43,7 +43,6 @@ pub struct KafkaLogin {
     pub mechanism: Mechanism,
     /// The user.
     pub name: String,
-    /// The password.
     pub password: Secret,
 }
 
@@ -54,15 +53,11 @@ pub struct ZooKeeperLogin {
     pub by_sasl: bool,
     /// The user.
     pub name: String,
-    /// The password.
     pub password: Secret,
 }
 
 impl Access<KafkaLogin> {
     /// Reads the `client.properties` of Kafka's tools: `security.protocol`, `ssl.*`, `sasl.mechanism`, `sasl.jaas.config`.
-    ///
-    /// # Errors
-    /// A value is invalid, or a key store or trust store is unusable.
     pub fn for_kafka(properties: &Properties) -> Result<Access<KafkaLogin>, Error> {
         let (tls, has_login) = kafka_protocol(properties)?;
         let login = has_login.then(|| kafka_login(properties)).transpose()?;
@@ -73,9 +68,6 @@ impl Access<KafkaLogin> {
 impl Access<ZooKeeperLogin> {
     /// Reads the properties of ZooKeeper's client: `zookeeper.client.secure`, `zookeeper.ssl.*`, and the section `Client` of the
     /// JAAS file.
-    ///
-    /// # Errors
-    /// A value is invalid, or a key store or trust store is unusable.
     pub fn for_zookeeper(properties: &Properties) -> Result<Access<ZooKeeperLogin>, Error> {
         let is_on = |key| value(properties, key).is_some_and(|it| it.eq_ignore_ascii_case("true"));
         let has_tls = is_on("zookeeper.client.secure") || is_on("zookeeper.ssl.client.enable");
@@ -89,9 +81,6 @@ impl Access<ZooKeeperLogin> {
 }
 
 /// Parses `host:port,host:port`. `port` is the default port.
-///
-/// # Errors
-/// An address is invalid.
 pub fn parse_servers(text: &str, port: u16) -> Result<Vec<Address>, Error> {
     let server = |text: &str| {
         // Kafka's clients accept a listener name as a prefix.

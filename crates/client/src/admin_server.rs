@@ -14,7 +14,6 @@ const PORT_DEFAULT: u16 = 8080;
 pub const BODY_BYTES_MAX: usize = 2 << 30;
 const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
 
-/// One server.
 #[derive(Clone, Debug)]
 pub struct AdminServer {
     address: Address,
@@ -27,7 +26,6 @@ pub struct AdminServer {
 pub struct Response {
     /// The status code.
     pub status: u16,
-    /// The body.
     pub body: Bytes,
     head: String,
 }
@@ -54,18 +52,12 @@ impl Response {
 
 impl AdminServer {
     /// The server at `host`, `host:port` or a URL without a path. `access` decides whether TLS is used.
-    ///
-    /// # Errors
-    /// The address is invalid.
     pub fn new(url: &str, access: Access<Secret>) -> Result<AdminServer, Error> {
         let address = parse_servers(url.trim_end_matches('/'), PORT_DEFAULT)?.swap_remove(0);
         Ok(AdminServer { address, access })
     }
 
     /// The first of `servers` that responds.
-    ///
-    /// # Errors
-    /// None does.
     pub async fn first_available(servers: &[AdminServer]) -> Result<&AdminServer, Error> {
         let probe = |server: &AdminServer| {
             let mut server = server.clone();

@@ -164,9 +164,6 @@ impl Target {
     }
 
     /// Reads the flags, the variables and the file, and prompts for the password if necessary. It does not connect.
-    ///
-    /// # Errors
-    /// They are invalid.
     pub fn connections(self) -> Result<ClusterConnections, String> {
         let mut context = Context::new(self.resolve().map_err(Failure::reason)?, ());
         Ok(ClusterConnections {

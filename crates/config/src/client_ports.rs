@@ -22,7 +22,6 @@ pub enum PortSetting {
 pub struct ClientPorts {
     /// The port for ZooKeeper clients.
     pub zookeeper: PortSetting,
-    /// The port for Kafka clients.
     pub kafka: PortSetting,
 }
 

@@ -8,9 +8,6 @@ use std::{io, ptr};
 const ANY_PORT: u16 = 9;
 
 /// The fully qualified name that the host name resolves to, like Java's canonical host name.
-///
-/// # Errors
-/// The host name does not resolve.
 pub(crate) fn canonical_host_name() -> io::Result<String> {
     let name = rustix::system::uname().nodename().to_owned();
     // SAFETY: an all-zero addrinfo is a valid initial value for hints: every pointer is null and every number is 0.

@@ -14,7 +14,6 @@ use zookeeper::ZooKeeperConfig;
 /// A node's complete startup configuration.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// The node ID.
     pub node_id: i32,
     /// The directory of `__znodes`.
     pub znodes_dir: PathBuf,

@@ -185,7 +185,6 @@ impl Controller {
         self.shared.view.subscribe()
     }
 
-    /// This node's id.
     pub fn node_id(&self) -> i32 {
         self.shared.options.config.node_id
     }

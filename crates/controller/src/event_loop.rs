@@ -48,7 +48,6 @@ pub(crate) type Partitions = Vec<(Arc<str>, i32)>;
 pub(crate) enum Command {
     /// A broker is about to stop.
     ControlledShutdown {
-        /// The broker.
         broker: i32,
         /// Its epoch, or -1 if unspecified.
         epoch: i64,

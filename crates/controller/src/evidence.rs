@@ -44,9 +44,7 @@ pub struct LogReport {
 /// The offsets and leader epochs that a log covers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogExtent {
-    /// The log start offset.
     pub start_offset: i64,
-    /// The log end offset.
     pub end_offset: i64,
     /// The last leader epochs that have records, newest first, each with the offset after its last record.
     pub epochs: Vec<(i32, i64)>,

@@ -23,9 +23,7 @@ const WRITES_IN_FLIGHT: usize = 8;
 /// An ISR change that a partition's leader requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrChange {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The epoch in which this broker leads.
     pub leader_epoch: i32,

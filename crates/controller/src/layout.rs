@@ -121,7 +121,6 @@ pub const BALANCE_REQUEST: &str = "/admin/balance";
 pub const CONTROLLER: &str = "/controller";
 /// The controller's generation, decimal text.
 pub const CONTROLLER_EPOCH: &str = "/controller_epoch";
-/// The cluster's id.
 pub const CLUSTER_ID: &str = "/cluster/id";
 /// The cluster level and the last known level of each member.
 pub const CLUSTER_LEVEL: &str = "/cluster/level";
@@ -174,7 +173,6 @@ pub fn partitions_path(topic: &str) -> String {
     format!("{TOPICS}/{topic}/partitions")
 }
 
-/// The path of one partition.
 pub fn partition_path(topic: &str, partition: i32) -> String {
     format!("{TOPICS}/{topic}/partitions/{partition}")
 }
@@ -485,9 +483,7 @@ pub struct PreferredElectionRequest {
 /// A partition by its topic's name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NamedPartition {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
 }
 
@@ -503,9 +499,7 @@ pub struct ReassignmentRequest {
 /// A partition with the replicas that it is to have.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WantedReplicas {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// The brokers, the preferred leader first.
     pub replicas: Vec<i32>,

@@ -24,7 +24,6 @@ pub enum Lease {
     Unlimited,
     /// The registration with this epoch exists at least until this time.
     Until {
-        /// The broker epoch.
         broker_epoch: i64,
         /// Monotonic milliseconds.
         until_ms: u64,

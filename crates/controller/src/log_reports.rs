@@ -15,9 +15,7 @@ const REPORTS_PER_WRITE: usize = 200;
 /// What a replica knows of its own log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaLog {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The epoch of the state without a leader that the replica has applied, so that its log no longer changes.
     pub leader_epoch: i32,

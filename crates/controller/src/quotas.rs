@@ -10,7 +10,6 @@ use std::sync::Arc;
 /// The entity that a quota applies to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum QuotaEntity {
-    /// A user.
     User(Entity),
     /// A client id of a user.
     UserClient(Entity, Entity),

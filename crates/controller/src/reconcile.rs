@@ -18,44 +18,29 @@ use uuid::Uuid;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     /// The topic was written without an id.
-    AssignTopicId {
-        /// The topic.
-        topic: Arc<str>,
-    },
+    AssignTopicId { topic: Arc<str> },
     /// The partition's state needs to be written.
     Write(NextState),
     /// Deletes the topic, or the deletion request for a topic that does not exist.
-    Delete {
-        /// The topic.
-        topic: Arc<str>,
-    },
+    Delete { topic: Arc<str> },
     /// Deletion is disabled or the topic must stay, so only the request is deleted.
-    RefuseDeletion {
-        /// The topic.
-        topic: Arc<str>,
-    },
+    RefuseDeletion { topic: Arc<str> },
     /// The replicas of the znode log change, because a broker has registered or is drained.
-    AssignZnodes {
-        /// All its replicas.
-        replicas: Vec<i32>,
-    },
+    AssignZnodes { replicas: Vec<i32> },
     /// Partitions are to get other replicas.
     StartReassignments {
-        /// The topic.
         topic: Arc<str>,
         /// The replicas that each partition is to end with.
         targets: BTreeMap<i32, Vec<i32>>,
     },
     /// The partitions of an internal topic get the replicas that its configured replication factor requires.
     RaiseReplicationFactor {
-        /// The topic.
         topic: Arc<str>,
         /// The replicas that each partition is to end with.
         targets: BTreeMap<i32, Vec<i32>>,
     },
     /// Partitions have their new replicas in sync.
     CompleteReassignments {
-        /// The topic.
         topic: Arc<str>,
         /// The partitions.
         completions: Vec<Completion>,

@@ -9,7 +9,6 @@ use std::sync::Arc;
 /// A change copies one leaf, and a copy of the map one pointer for each.
 const LEAF_MAX: usize = 64;
 
-/// The map.
 #[derive(Clone, Debug)]
 pub struct SharedMap<K, V> {
     leaves: Vec<Arc<Vec<(K, V)>>>,

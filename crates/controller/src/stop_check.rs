@@ -13,9 +13,7 @@ const LISTED_MAX: usize = 100;
 /// The state of the quorum according to its leader.
 #[derive(Clone, Debug, Default)]
 pub struct QuorumHealth {
-    /// The voters.
     pub voters: BTreeSet<i32>,
-    /// The observers.
     pub observers: BTreeSet<i32>,
     /// The voters and observers that have not caught up recently.
     pub lagging: BTreeSet<i32>,

@@ -23,9 +23,7 @@ const SOURCE_ID_LEAD_MAX: i64 = 1 << 46;
 /// A replica's last record has a higher leader epoch than the tree knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EpochAhead {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The leader epoch of the record.
     pub epoch: i32,

@@ -10,10 +10,8 @@ use security::{Principal, TokenSecret};
 use serde::{Deserialize, Serialize};
 use std::sync::OnceLock;
 
-/// A delegation token.
 #[derive(Debug)]
 pub struct DelegationToken {
-    /// Its id.
     pub id: String,
     /// The principal that it authenticates as.
     pub owner: Principal,

@@ -34,7 +34,6 @@ pub struct ClusterView {
     /// The version of `/brokers/ids`, which every registration increments. While it is unchanged, the view has missed no
     /// registration.
     pub registrations: i32,
-    /// The topics.
     pub topics: SharedMap<Arc<str>, Arc<TopicView>>,
     /// Topic names by id.
     pub topic_names: SharedMap<Uuid, Arc<str>>,
@@ -77,7 +76,6 @@ impl ClusterView {
         self.topics.get(name)
     }
 
-    /// A topic by id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<TopicView>> {
         self.topic_names.get(&id).and_then(|name| self.topics.get(name))
     }
@@ -126,7 +124,6 @@ pub struct GroupView {
 /// A live broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokerView {
-    /// Its id.
     pub id: i32,
     /// Its epoch: the czxid of its registration.
     pub epoch: i64,
@@ -162,20 +159,15 @@ impl BrokerView {
 pub struct Endpoint {
     /// The listener's name.
     pub listener: String,
-    /// The host.
     pub host: String,
-    /// The port.
     pub port: u16,
     /// The security protocol, such as `PLAINTEXT`.
     pub protocol: String,
 }
 
-/// A topic.
 #[derive(Clone, Debug)]
 pub struct TopicView {
-    /// Its name.
     pub name: Arc<str>,
-    /// Its id.
     pub id: Uuid,
     /// Its partitions by number, from 0 without gaps.
     pub partitions: Vec<PartitionView>,
@@ -199,7 +191,6 @@ impl TopicView {
     }
 }
 
-/// A partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionView {
     /// The brokers that hold it, the preferred leader first.

@@ -63,7 +63,6 @@ impl Coordinators {
         &self.shares
     }
 
-    /// The group coordinator.
     pub fn groups(&self) -> &Arc<Groups> {
         &self.groups
     }
@@ -74,9 +73,6 @@ impl Coordinators {
     }
 
     /// The groups of this node, or the local groups of a standby; see [`Groups::list_with_offsets`].
-    ///
-    /// # Errors
-    /// Those of that function.
     pub fn groups_with_offsets(&self) -> Result<Vec<(ListedGroup, Vec<FetchedOffset>)>, ErrorCode> {
         let mut groups = self.groups.list_with_offsets()?;
         // During a move, both coordinators can have a group.
@@ -86,7 +82,6 @@ impl Coordinators {
         Ok(groups)
     }
 
-    /// The transaction coordinator.
     pub fn transactions(&self) -> &Arc<Transactions> {
         &self.transactions
     }

@@ -37,9 +37,6 @@ pub(crate) struct Copies {
 
 impl Coordinators {
     /// The start offsets and the markers since `since_ms` of the linked partitions that this node leads.
-    ///
-    /// # Errors
-    /// A partition is not ready.
     pub async fn copy_evidence(&self, broker: &Broker, since_ms: i64) -> Result<CopyEvidence, String> {
         let link = broker.partitions().view().link.clone().ok_or("there is no cluster link")?;
         let mut evidence = CopyEvidence::default();

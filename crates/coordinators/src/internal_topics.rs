@@ -7,7 +7,6 @@ use std::pin::Pin;
 /// A topic to be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
     pub name: &'static str,
     /// How many partitions it gets.
     pub partitions: i32,

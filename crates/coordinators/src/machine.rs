@@ -77,15 +77,9 @@ pub(crate) trait Record: Sized + Send {
     fn entity(&self) -> Arc<str>;
 
     /// The record's key and value.
-    ///
-    /// # Errors
-    /// A string that is longer than the schema allows.
     fn encode(&self) -> Result<Encoded, EncodeError>;
 
     /// Reads a record. None if it is of a kind that this version does not know.
-    ///
-    /// # Errors
-    /// The bytes do not match the schema of their version.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, String>;
 }
 

@@ -12,9 +12,6 @@ pub type ProducerIdBlock<'a> = Pin<Box<dyn Future<Output = Result<RangeInclusive
 /// Allocates blocks of producer ids. Implemented by the controller.
 pub trait ProducerIdBlocks: Send + Sync + 'static {
     /// A block that no other broker has or ever had. It is not empty.
-    ///
-    /// # Errors
-    /// Why there is none now.
     fn next_block(&self) -> ProducerIdBlock<'_>;
 }
 
@@ -27,7 +24,6 @@ impl ProducerIdBlocks for controller::Controller {
     }
 }
 
-/// InitProducerId.
 #[derive(Clone, Debug, Default)]
 pub struct InitProducerId {
     /// The producer's transactional id; none for a merely idempotent one.

@@ -2,9 +2,6 @@
 use log::{BatchHeader, Log, LogEntry, ReadLimits, Scratch};
 
 /// Visits every offset of a log, committed or not, reading `max_bytes` at a time.
-///
-/// # Errors
-/// Why the log cannot be read to its end.
 pub(crate) fn scan(log: &Log, max_bytes: usize, mut visit: impl FnMut(LogEntry<'_>)) -> Result<(), String> {
     scan_from(log, log.log_start_offset(), max_bytes, |_, entry| visit(entry))
 }

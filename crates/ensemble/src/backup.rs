@@ -46,9 +46,6 @@ impl TreeStream {
     }
 
     /// Up to about `max_bytes` of whole batches, which may be empty; none at the end. It blocks on the disk.
-    ///
-    /// # Errors
-    /// The log is corrupt, or retention has removed the offset.
     pub fn read(&mut self, max_bytes: usize) -> io::Result<Option<Bytes>> {
         if self.has_patches {
             return Err(io::Error::other(crate::log::patches::NOT_COMPACTED));

@@ -63,9 +63,6 @@ pub fn is_encrypted(identities: &[AuthId]) -> bool {
 
 impl ClientPolicy {
     /// Checks a client whose identities include its address and its [transport](with_transport).
-    ///
-    /// # Errors
-    /// A requirement that the client does not meet.
     pub fn check(&self, identities: &[AuthId]) -> Result<(), AccessDenied> {
         if tree::is_super(identities) {
             return Ok(());
@@ -93,9 +90,6 @@ impl ClientPolicy {
     }
 
     /// Checks an unauthenticated plaintext client on another host.
-    ///
-    /// # Errors
-    /// A requirement that such a client does not meet.
     pub fn check_anonymous(&self) -> Result<(), AccessDenied> {
         self.check(&[AuthId::new("ip", "0.0.0.0")])
     }

@@ -53,7 +53,6 @@ pub enum Write {
         path: String,
         /// Its data; `None` is null data.
         data: Option<Bytes>,
-        /// Its create mode.
         mode: CreateMode,
         /// Its ACL. `None` selects the client's default for the path, which is `world:anyone:cdrwa` unless the client was given
         /// another.
@@ -61,36 +60,26 @@ pub enum Write {
     },
     /// Sets a znode's data.
     Set {
-        /// The path.
         path: String,
-        /// The new data.
         data: Option<Bytes>,
         /// The version that the znode must have, or -1.
         version: i32,
     },
     /// Deletes a znode.
     Delete {
-        /// The path.
         path: String,
         /// The version that the znode must have, or -1.
         version: i32,
     },
     /// Sets a znode's ACL.
     SetAcl {
-        /// The path.
         path: String,
-        /// The new ACL.
         acl: AclList,
         /// The version that the znode's ACL must have, or -1.
         version: i32,
     },
     /// Fails the multi unless the znode has this version.
-    Check {
-        /// The path.
-        path: String,
-        /// The version.
-        version: i32,
-    },
+    Check { path: String, version: i32 },
 }
 
 /// The result of one write.

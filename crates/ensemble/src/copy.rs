@@ -12,9 +12,6 @@ const PIECES: usize = 4_096;
 impl Ensemble {
     /// Passes every znode and session to `take`, and returns the zxid of the copy. Blocks, and waits for a snapshot that is in
     /// progress.
-    ///
-    /// # Errors
-    /// The node is stopping or is installing another node's snapshot.
     pub fn copy_tree(&self, take: impl FnMut(View<'_>)) -> Result<Zxid, String> {
         self.core.with_snapshot_lock(|| {
             tasks::compact_patches(&self.core)?;
@@ -49,9 +46,6 @@ impl Ensemble {
 
     /// Writes a snapshot to the data directory unless the newest one is current, and returns its last zxid and size in bytes.
     /// Blocks.
-    ///
-    /// # Errors
-    /// The reason why the snapshot could not be written.
     pub fn write_snapshot(&self) -> Result<(Zxid, u64), String> {
         let core = &self.core;
         core.with_snapshot_lock(|| core.timed(&core.measures().snapshot_ms, || tasks::write_snapshot(core)))?;

@@ -469,7 +469,6 @@ pub struct Session {
 }
 
 impl Session {
-    /// The session's id.
     pub fn id(&self) -> SessionId {
         self.id
     }

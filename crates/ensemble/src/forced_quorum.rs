@@ -33,18 +33,12 @@ pub struct DataSummary {
 
 impl ForcedQuorum {
     /// Opens the log as at startup: a torn tail is truncated, and corruption is an error because no other replica can repair it.
-    ///
-    /// # Errors
-    /// The log is unreadable or corrupt.
     pub fn open(world: World, config: EnsembleConfig) -> Result<ForcedQuorum, StartError> {
         let (log, voters) = read(&world, &config).map_err(|source| failed(&config, source))?;
         Ok(ForcedQuorum { world, config, log, voters })
     }
 
     /// Summarizes the node's data.
-    ///
-    /// # Errors
-    /// The log is unreadable.
     pub fn remains(&self) -> Result<DataSummary, StartError> {
         let voter = |voter: &Voter| {
             let at = voter.endpoints.first().map(|at| Address { host: at.host.clone(), port: at.port });

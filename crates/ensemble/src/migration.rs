@@ -211,9 +211,6 @@ pub struct StoppedReplica {
 
 impl StoppedReplica {
     /// Reads the log and the vote.
-    ///
-    /// # Errors
-    /// The log or the vote cannot be read.
     pub fn read(world: &World, config: &EnsembleConfig) -> Result<StoppedReplica, StartError> {
         let (disk, dir) = (&*world.disk, config.dir.join(DIR));
         let failed = |source| StartError::Log { dir: config.dir.display().to_string(), source };

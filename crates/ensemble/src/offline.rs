@@ -29,9 +29,6 @@ pub struct Head {
 impl Head {
     /// Durably writes a log with this head into an empty directory. The offsets of `records` must increase from 1 and stay below
     /// `end`.
-    ///
-    /// # Errors
-    /// A disk operation failed, or a record cannot be encoded.
     pub fn write<'a>(
         self,
         disk: &dyn Disk,
@@ -60,17 +57,11 @@ impl Head {
 }
 
 /// Encodes a patch, which continues a [`Head`] of the same epoch by one offset.
-///
-/// # Errors
-/// A record cannot be encoded.
 pub fn encode_patch(offset: i64, epoch: i32, time_ms: i64, edits: &[tree::Edit]) -> io::Result<log::Batch> {
     crate::log::patches::encode(LogOffset::new(offset, epoch), time_ms, edits).map_err(io::Error::other)
 }
 
 /// Loads the tree of a stopped node. The log is opened as at startup: a torn tail is truncated, and corruption is an error.
-///
-/// # Errors
-/// The log is unreadable or corrupt.
 pub fn stored_tree(world: World, config: &EnsembleConfig) -> Result<Tree, StartError> {
     let (log, tree) = open_with_tree(world, config)?;
     let failed =

@@ -19,7 +19,6 @@ pub struct Loss {
     pub kind: String,
     /// The partition, as `TOPIC-INDEX`.
     pub partition: String,
-    /// Its directory.
     pub directory: String,
     /// What happened, oldest first.
     pub events: Vec<String>,
@@ -35,7 +34,6 @@ pub struct StrayPartition {
     pub topic_id: Option<String>,
     /// The partition's index.
     pub partition: i32,
-    /// The directory.
     pub directory: String,
 }
 

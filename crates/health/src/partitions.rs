@@ -21,7 +21,6 @@ pub struct Replication<'a> {
     pub leader: i32,
     /// The assigned replicas.
     pub replicas: &'a [i32],
-    /// The ISR.
     pub isr: &'a [i32],
     /// `min.insync.replicas`; 0 if it is unknown or does not apply.
     pub min_isr: usize,

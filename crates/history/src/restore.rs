@@ -104,9 +104,6 @@ impl Restore {
 
     /// Finds in the node's history the counters of the znodes that have been deleted since the snapshot. It blocks.
     /// Returns the start of the history if that is after the snapshot and such znodes exist.
-    ///
-    /// # Errors
-    /// The history cannot be read.
     pub fn read_history(&mut self, ensemble: &Ensemble) -> Result<Option<Zxid>, String> {
         let log = ensemble.retained_log(&|| Ok(())).map_err(|error| error.to_string())?;
         let is_same = |path: &str, live: &RawStat| {

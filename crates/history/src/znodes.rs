@@ -15,7 +15,6 @@ pub const QUOTA: &str = "/zookeeper/quota";
 /// The last path element of the znode that holds a quota's usage.
 pub const QUOTA_STATS: &str = "/zookeeper_stats";
 
-/// One znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Znode {
     /// None is null, which is not empty.

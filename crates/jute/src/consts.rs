@@ -27,7 +27,6 @@ macro_rules! codes {
                 self as i32
             }
 
-            /// The name.
             pub fn name(self) -> &'static str {
                 match self {
                     $($type::$variant => stringify!($variant),)*
@@ -76,9 +75,7 @@ codes! {
         CheckWatches = 17,
         /// Remove watches of the session.
         RemoveWatches = 18,
-        /// Create a container.
         CreateContainer = 19,
-        /// Delete a container.
         DeleteContainer = 20,
         /// Create a node with a time to live.
         CreateTtl = 21,
@@ -102,7 +99,6 @@ codes! {
         WhoAmI = 107,
         /// Open a session; internal.
         CreateSession = -10,
-        /// Close the session.
         CloseSession = -11,
         /// Read or restore an earlier state of the tree; a Zoolog extension.
         History = 9000,
@@ -150,7 +146,6 @@ codes! {
         BadArguments = -8,
         /// The client library is in the wrong state.
         InvalidState = -9,
-        /// The session is unknown.
         UnknownSession = -12,
         /// No quorum of the new configuration is connected.
         NewConfigNoQuorum = -13,
@@ -166,7 +161,6 @@ codes! {
         BadVersion = -103,
         /// The parent is ephemeral.
         NoChildrenForEphemerals = -108,
-        /// The node exists.
         NodeExists = -110,
         /// The node has children.
         NotEmpty = -111,
@@ -192,7 +186,6 @@ codes! {
         ReconfigDisabled = -123,
         /// The session needs SASL.
         SessionClosedRequireSaslAuth = -124,
-        /// A quota is exceeded.
         QuotaExceeded = -125,
         /// The server is overloaded.
         ThrottledOp = -127,
@@ -208,7 +201,6 @@ codes! {
         NodeCreated = 1,
         /// The node was deleted.
         NodeDeleted = 2,
-        /// The node's data changed.
         NodeDataChanged = 3,
         /// A child was created or deleted.
         NodeChildrenChanged = 4,
@@ -249,9 +241,7 @@ codes! {
 
 /// The reserved xids.
 pub mod xid {
-    /// A watch event.
     pub const WATCH_EVENT: i32 = -1;
-    /// A ping.
     pub const PING: i32 = -2;
     /// An auth packet.
     pub const AUTH: i32 = -4;

@@ -151,7 +151,6 @@ impl Wire for Point {
 }
 
 records! {
-    /// The request.
     HistoryRequest {
         /// What to do.
         operation: Operation,
@@ -207,11 +206,9 @@ records! {
 
     /// A znode at one point.
     ZnodeState {
-        /// Its data.
         data: Option<Bytes>,
         /// Its ACL, masked as by getACL.
         acl: Vec<Acl>,
-        /// Its stat.
         stat: Stat,
     }
 

@@ -19,7 +19,6 @@ records! {
         limit: i32,
     }
 
-    /// filteredList.
     FilteredListRequest {
         /// The parent.
         path: Text,
@@ -35,11 +34,9 @@ records! {
 pub enum KeeperOp {
     /// An operation that ZooKeeper also accepts in a multi or multiRead.
     Standard(MultiOp),
-    /// exists.
     Exists(PathWatchRequest),
     /// filteredList, or getChildren2, which has no filter.
     FilteredList(FilteredListRequest),
-    /// listWithStatsAndData.
     ListWithStatsAndData {
         /// The children to return.
         list: FilteredListRequest,
@@ -48,25 +45,16 @@ pub enum KeeperOp {
         /// Whether to return their data.
         with_data: bool,
     },
-    /// listRecursive.
     ListRecursive(PathLimitRequest),
-    /// checkNotExists.
     CheckNotExists(PathVersionRequest),
-    /// createIfNotExists.
     CreateIfNotExists(CreateRequest),
-    /// removeRecursive.
     RemoveRecursive(PathLimitRequest),
-    /// checkStat.
     CheckStat(PathVersionRequest, Box<Stat>),
-    /// tryRemove.
     TryRemove(PathVersionRequest),
 }
 
 impl KeeperOp {
     /// Decodes the body of one operation.
-    ///
-    /// # Errors
-    /// The body is malformed, or the operation cannot be part of a multi or multiRead.
     pub fn decode(op: OpCode, input: &mut Bytes) -> Result<KeeperOp, DecodeError> {
         Ok(match op {
             OpCode::Exists => KeeperOp::Exists(Wire::decode(input)?),

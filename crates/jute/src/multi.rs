@@ -17,17 +17,12 @@ const END: MultiHeader = MultiHeader { op: -1, done: true, err: -1 };
 pub enum MultiOp {
     /// create.
     Create(CreateRequest),
-    /// create2.
     Create2(CreateRequest),
-    /// createContainer.
     CreateContainer(CreateRequest),
     /// createTTL.
     CreateTtl(CreateTtlRequest),
-    /// delete.
     Delete(PathVersionRequest),
-    /// setData.
     SetData(SetDataRequest),
-    /// check.
     Check(PathVersionRequest),
     /// getChildren; the watch flag means nothing.
     GetChildren(PathWatchRequest),
@@ -36,7 +31,6 @@ pub enum MultiOp {
 }
 
 impl MultiOp {
-    /// The op's code.
     pub fn op_code(&self) -> OpCode {
         match self {
             MultiOp::Create(_) => OpCode::Create,
@@ -138,15 +132,10 @@ pub enum MultiResult {
     Create(PathResponse),
     /// create2, createContainer, createTTL.
     Create2(PathStatResponse),
-    /// delete.
     Delete,
-    /// setData.
     SetData(Stat),
-    /// check.
     Check,
-    /// getChildren.
     GetChildren(ChildrenResponse),
-    /// getData.
     GetData(DataResponse),
     /// A failed op of a multiRead, or any op of a failed multi: an [`ErrorCode`].
     Error(i32),

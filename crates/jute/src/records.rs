@@ -50,9 +50,7 @@ records! {
 
     /// An identity in the response to whoAmI.
     ClientInfo {
-        /// The scheme.
         auth_scheme: Text,
-        /// The user.
         user: Text,
     }
 
@@ -98,7 +96,6 @@ records! {
     AuthPacket {
         /// Always 0.
         auth_type: i32,
-        /// The scheme.
         scheme: Text,
         /// The credentials, such as `user:password`.
         auth: Option<Bytes>,
@@ -108,9 +105,7 @@ records! {
     CreateRequest {
         /// The path, without a sequential suffix.
         path: Text,
-        /// The data.
         data: Option<Bytes>,
-        /// The ACL.
         acl: Vec<Acl>,
         /// The create mode, 0 to 6.
         flags: i32,
@@ -120,9 +115,7 @@ records! {
     CreateTtlRequest {
         /// The path, without a sequential suffix.
         path: Text,
-        /// The data.
         data: Option<Bytes>,
-        /// The ACL.
         acl: Vec<Acl>,
         /// The create mode, 5 or 6.
         flags: i32,
@@ -152,11 +145,9 @@ records! {
         path: Text,
     }
 
-    /// setData.
     SetDataRequest {
         /// The node.
         path: Text,
-        /// The new data.
         data: Option<Bytes>,
         /// The expected data version, or -1 for any.
         version: i32,
@@ -166,13 +157,11 @@ records! {
     SetAclRequest {
         /// The node.
         path: Text,
-        /// The new ACL.
         acl: Vec<Acl>,
         /// The expected ACL version, or -1 for any.
         version: i32,
     }
 
-    /// reconfig.
     ReconfigRequest {
         /// Servers to add, in the syntax of zoo.cfg.
         joining_servers: Option<Text>,
@@ -192,7 +181,6 @@ records! {
         watcher_type: i32,
     }
 
-    /// addWatch.
     AddWatchRequest {
         /// The node.
         path: Text,
@@ -200,7 +188,6 @@ records! {
         mode: i32,
     }
 
-    /// setWatches.
     SetWatchesRequest {
         /// The last transaction that the client has seen.
         relative_zxid: i64,
@@ -212,7 +199,6 @@ records! {
         child_watches: Vec<Text>,
     }
 
-    /// setWatches2.
     SetWatches2Request {
         /// The last transaction that the client has seen.
         relative_zxid: i64,
@@ -228,7 +214,6 @@ records! {
         persistent_recursive_watches: Vec<Text>,
     }
 
-    /// getEphemerals.
     GetEphemeralsRequest {
         /// What the paths must begin with; null, empty and `/` mean all.
         prefix_path: Option<Text>,
@@ -262,13 +247,11 @@ records! {
 
     /// getData; also reconfig.
     DataResponse {
-        /// The data.
         data: Option<Bytes>,
         /// The node's stat.
         stat: Stat,
     }
 
-    /// getChildren.
     ChildrenResponse {
         /// Names, in no particular order.
         children: Vec<Text>,
@@ -284,7 +267,6 @@ records! {
 
     /// getACL.
     AclResponse {
-        /// The ACL.
         acl: Vec<Acl>,
         /// The node's stat.
         stat: Stat,
@@ -296,7 +278,6 @@ records! {
         total_number: i32,
     }
 
-    /// getEphemerals.
     EphemeralsResponse {
         /// Paths, in no particular order.
         ephemerals: Vec<Text>,

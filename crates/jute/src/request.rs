@@ -58,68 +58,42 @@ macro_rules! bodies {
 bodies! {
     /// A client's request, without its header.
     Request {
-        /// ping.
         Ping,
-        /// whoAmI.
         WhoAmI,
-        /// closeSession.
         CloseSession,
         ;
         /// create.
         Create(CreateRequest),
-        /// create2.
         Create2(CreateRequest),
-        /// createContainer.
         CreateContainer(CreateRequest),
         /// createTTL.
         CreateTtl(CreateTtlRequest),
-        /// delete.
         Delete(PathVersionRequest),
-        /// deleteContainer.
         DeleteContainer(PathRequest),
-        /// exists.
         Exists(PathWatchRequest),
-        /// getData.
         GetData(PathWatchRequest),
-        /// setData.
         SetData(SetDataRequest),
         /// getACL.
         GetAcl(PathRequest),
         /// setACL.
         SetAcl(SetAclRequest),
-        /// getChildren.
         GetChildren(PathWatchRequest),
-        /// getChildren2.
         GetChildren2(PathWatchRequest),
-        /// getAllChildrenNumber.
         GetAllChildrenNumber(PathRequest),
-        /// getEphemerals.
         GetEphemerals(GetEphemeralsRequest),
-        /// sync.
         Sync(PathRequest),
         /// check; rejected outside of a multi.
         Check(PathVersionRequest),
-        /// multi.
         Multi(MultiRequest),
-        /// multiRead.
         MultiRead(MultiRequest),
-        /// reconfig.
         Reconfig(ReconfigRequest),
-        /// history.
         History(Box<crate::history::HistoryRequest>),
-        /// checkWatches.
         CheckWatches(PathWatcherTypeRequest),
-        /// removeWatches.
         RemoveWatches(PathWatcherTypeRequest),
-        /// addWatch.
         AddWatch(AddWatchRequest),
-        /// setWatches.
         SetWatches(SetWatchesRequest),
-        /// setWatches2.
         SetWatches2(SetWatches2Request),
-        /// auth.
         Auth(AuthPacket),
-        /// sasl.
         Sasl(SaslToken),
     }
 }
@@ -127,68 +101,43 @@ bodies! {
 bodies! {
     /// A successful response, without its header.
     Response {
-        /// ping.
         Ping,
-        /// delete.
         Delete,
-        /// deleteContainer.
         DeleteContainer,
-        /// checkWatches.
         CheckWatches,
-        /// removeWatches.
         RemoveWatches,
-        /// setWatches.
         SetWatches,
-        /// setWatches2.
         SetWatches2,
-        /// auth.
         Auth,
-        /// closeSession.
         CloseSession,
         ;
         /// A watch event.
         Notification(WatcherEvent),
         /// create.
         Create(PathResponse),
-        /// create2.
         Create2(PathStatResponse),
-        /// createContainer.
         CreateContainer(PathStatResponse),
         /// createTTL.
         CreateTtl(PathStatResponse),
-        /// exists.
         Exists(StatResponse),
-        /// getData.
         GetData(DataResponse),
-        /// setData.
         SetData(StatResponse),
         /// getACL.
         GetAcl(AclResponse),
         /// setACL.
         SetAcl(StatResponse),
-        /// getChildren.
         GetChildren(ChildrenResponse),
-        /// getChildren2.
         GetChildren2(ChildrenStatResponse),
-        /// getAllChildrenNumber.
         GetAllChildrenNumber(TotalNumberResponse),
-        /// getEphemerals.
         GetEphemerals(EphemeralsResponse),
-        /// sync.
         Sync(PathResponse),
-        /// multi.
         Multi(MultiResponse),
-        /// multiRead.
         MultiRead(MultiResponse),
-        /// reconfig.
         Reconfig(DataResponse),
-        /// history.
         History(Box<crate::history::HistoryResponse>),
         /// addWatch: an error code, 0, even in success.
         AddWatch(ErrorResponse),
-        /// whoAmI.
         WhoAmI(WhoAmIResponse),
-        /// sasl.
         Sasl(SaslToken),
     }
 }

@@ -63,9 +63,6 @@ macro_rules! apis {
 
         impl Request {
             /// Reads a request from the decoder's position on. Bytes may be left: see [`Decoder::finish`].
-            ///
-            /// # Errors
-            /// If the version is unsupported or the request is malformed.
             pub fn decode(api: ApiKey, version: i16, d: &mut Decoder) -> Result<Request, DecodeError> {
                 match api {
                     $( ApiKey::$name => $request::decode(d, version).map(Request::$name), )+
@@ -73,16 +70,12 @@ macro_rules! apis {
             }
 
             /// Appends the request without its header.
-            ///
-            /// # Errors
-            /// If the request does not fit the version.
             pub fn encode(&self, e: &mut Encoder, version: i16) -> Result<(), EncodeError> {
                 match self {
                     $( Request::$name(message) => message.encode(e, version), )+
                 }
             }
 
-            /// The API that the request is for.
             pub const fn api(&self) -> ApiKey {
                 match self {
                     $( Request::$name(_) => ApiKey::$name, )+
@@ -109,9 +102,6 @@ macro_rules! apis {
 
         impl Response {
             /// Reads a response from the decoder's position on. Bytes may be left: see [`Decoder::finish`].
-            ///
-            /// # Errors
-            /// If the version is unsupported or the response is malformed.
             pub fn decode(api: ApiKey, version: i16, d: &mut Decoder) -> Result<Response, DecodeError> {
                 match api {
                     $( ApiKey::$name => $response::decode(d, version).map(Response::$name), )+
@@ -119,16 +109,12 @@ macro_rules! apis {
             }
 
             /// Appends the response without its header.
-            ///
-            /// # Errors
-            /// If the response does not fit the version.
             pub fn encode(&self, e: &mut Encoder, version: i16) -> Result<(), EncodeError> {
                 match self {
                     $( Response::$name(message) => message.encode(e, version), )+
                 }
             }
 
-            /// The API that the response is of.
             pub const fn api(&self) -> ApiKey {
                 match self {
                     $( Response::$name(_) => ApiKey::$name, )+

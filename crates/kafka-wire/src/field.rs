@@ -22,30 +22,18 @@ pub trait Field: Sized {
     fn min_size(shape: Shape) -> usize;
 
     /// Reads a value; `nullable` says whether this version allows null, which only matters to `Option`.
-    ///
-    /// # Errors
-    /// If the bytes are not a valid value of this type.
     fn read(d: &mut Decoder, nullable: bool) -> Result<Self, DecodeError>;
 
     /// Writes the value; `nullable` as in [`Field::read`].
-    ///
-    /// # Errors
-    /// If the value does not fit the version.
     fn write(&self, e: &mut Encoder, nullable: bool) -> Result<(), EncodeError>;
 
     /// Reads a value that may be null. Structures have a byte in front that is negative for null; types with
     /// a length override this.
-    ///
-    /// # Errors
-    /// If the bytes are not a valid value of this type.
     fn read_nullable(d: &mut Decoder) -> Result<Option<Self>, DecodeError> {
         if i8::from_be_bytes(d.array()?) < 0 { Ok(None) } else { Self::read(d, false).map(Some) }
     }
 
     /// Writes a value that may be null, in the form of [`Field::read_nullable`].
-    ///
-    /// # Errors
-    /// If the value does not fit the version.
     fn write_nullable(value: Option<&Self>, e: &mut Encoder) -> Result<(), EncodeError> {
         match value {
             Some(value) => {

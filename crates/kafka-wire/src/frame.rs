@@ -21,9 +21,6 @@ pub fn read_request(frame: Bytes) -> Result<(RequestHeader, Decoder), DecodeErro
 }
 
 /// Decodes a request without its header. It must fill `body`.
-///
-/// # Errors
-/// If the version is unsupported, the request is malformed, or bytes are left.
 pub fn decode_request(api: ApiKey, version: i16, body: Bytes) -> Result<Request, DecodeError> {
     let mut d = Decoder::new(body);
     let request = Request::decode(api, version, &mut d)?;
@@ -32,9 +29,6 @@ pub fn decode_request(api: ApiKey, version: i16, body: Bytes) -> Result<Request,
 }
 
 /// Decodes a response frame (without its size prefix) into its correlation id and the response, which must fill it.
-///
-/// # Errors
-/// If the version is unsupported, the response is malformed, or bytes are left.
 pub fn decode_response(api: ApiKey, version: i16, frame: Bytes) -> Result<(i32, Response), DecodeError> {
     let mut d = Decoder::new(frame);
     let correlation_id = decode_response_header(&mut d, api, version)?;
@@ -44,17 +38,11 @@ pub fn decode_response(api: ApiKey, version: i16, frame: Bytes) -> Result<(i32, 
 }
 
 /// Encodes a request frame: size prefix, header, message, as chunks for one vectored write.
-///
-/// # Errors
-/// If the message does not fit the header's version, or a length does not fit the protocol.
 pub fn encode_request<M: Message>(header: &RequestHeader, message: &M) -> Result<Vec<Bytes>, EncodeError> {
     request_frame(header, |e| message.encode(e, header.version))
 }
 
 /// Encodes a response frame: size prefix, header, message, as chunks for one vectored write.
-///
-/// # Errors
-/// If the message does not fit the version, or a length does not fit the protocol.
 pub fn encode_response<M: Message>(
     api: ApiKey,
     version: i16,
@@ -120,9 +108,6 @@ fn response_frame(
 }
 
 /// Encodes a message alone, without size and header, in one piece.
-///
-/// # Errors
-/// If the message does not fit the version, or a length does not fit the protocol.
 pub fn encode_body<M: Message>(message: &M, version: i16) -> Result<Bytes, EncodeError> {
     let mut e = Encoder::new();
     message.encode(&mut e, version)?;
@@ -130,9 +115,6 @@ pub fn encode_body<M: Message>(message: &M, version: i16) -> Result<Bytes, Encod
 }
 
 /// Encodes a message as the keys and values of Kafka's internal topics hold it: two bytes of version, then the message.
-///
-/// # Errors
-/// If the message does not fit the version, or a length does not fit the protocol.
 pub fn encode_prefixed<M: Message>(message: &M, version: i16) -> Result<Bytes, EncodeError> {
     let mut e = Encoder::new();
     version.write(&mut e, false)?;
@@ -141,9 +123,6 @@ pub fn encode_prefixed<M: Message>(message: &M, version: i16) -> Result<Bytes, E
 }
 
 /// Decodes a message in the form of [`encode_prefixed`] into its version and the message, which must fill `bytes`.
-///
-/// # Errors
-/// If the version is unsupported, the message is malformed, or bytes are left.
 pub fn decode_prefixed<M: Message>(bytes: Bytes) -> Result<(i16, M), DecodeError> {
     let mut d = Decoder::new(bytes);
     let version = i16::read(&mut d, false)?;

@@ -7,7 +7,6 @@ use crate::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Str};
 /// instead of 1), but the client id stays in the classic form.
 #[derive(Debug, Clone, PartialEq)]
 pub struct RequestHeader {
-    /// The API that the request is for.
     pub api: ApiKey,
     /// The request's version. Not validated, because an ApiVersions request of an unknown version still needs a response.
     pub version: i16,
@@ -35,9 +34,6 @@ impl RequestHeader {
     }
 
     /// Appends the header.
-    ///
-    /// # Errors
-    /// If the client id is too long for the protocol.
     pub fn encode(&self, e: &mut Encoder) -> Result<(), EncodeError> {
         e.set_shape(Shape::default());
         self.api.key().write(e, false)?;

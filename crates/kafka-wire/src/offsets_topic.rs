@@ -25,9 +25,6 @@ pub enum OffsetsTopicKey {
 
 impl OffsetsTopicKey {
     /// Decodes a record's key. Returns `None` for other record types, such as those of consumer, share and streams groups.
-    ///
-    /// # Errors
-    /// The key has one of these two types but is malformed.
     pub fn decode(key: Bytes) -> Result<Option<OffsetsTopicKey>, DecodeError> {
         Ok(match key.first_chunk().copied().map(i16::from_be_bytes) {
             Some(0..=OFFSET_KEY_VERSION) => Some(OffsetsTopicKey::Offset(decode_prefixed(key)?.1)),
@@ -37,9 +34,6 @@ impl OffsetsTopicKey {
     }
 
     /// Encodes a record's key.
-    ///
-    /// # Errors
-    /// A name is too long.
     pub fn encode(&self) -> Result<Bytes, EncodeError> {
         match self {
             OffsetsTopicKey::Offset(key) => encode_prefixed(key, OFFSET_KEY_VERSION),
@@ -50,9 +44,6 @@ impl OffsetsTopicKey {
 
 impl OffsetCommitValue {
     /// Encodes a record's value. A commit with an expiry time loses its leader epoch, because no version has both.
-    ///
-    /// # Errors
-    /// The metadata is too long.
     pub fn to_record_value(&self) -> Result<Bytes, EncodeError> {
         match self.expire_timestamp {
             -1 => encode_prefixed(self, OFFSET_VALUE_VERSION),
@@ -63,9 +54,6 @@ impl OffsetCommitValue {
 
 impl GroupMetadataValue {
     /// Encodes a record's value.
-    ///
-    /// # Errors
-    /// A field is too long.
     pub fn to_record_value(&self) -> Result<Bytes, EncodeError> {
         encode_prefixed(self, GROUP_VALUE_VERSION)
     }

@@ -20,7 +20,6 @@ pub trait BatchFile: AsFd + Send + Sync {
 /// A range of record batches in a file.
 #[derive(Clone)]
 pub struct FileRange {
-    /// The file.
     pub file: Arc<dyn BatchFile>,
     /// Where the range begins.
     pub position: u64,

@@ -93,9 +93,6 @@ impl DynamicSasl {
     }
 
     /// Rejects a change of this broker's configuration that leaves a listener without a usable SASL configuration.
-    ///
-    /// # Errors
-    /// The reason for the rejection.
     pub(crate) fn validate(&self, stored: &BrokerConfig, wanted: &BrokerConfig) -> Result<(), String> {
         let login =
             self.inter_node.listener(&stored.inter_broker_listener_name).and_then(|it| it.login.as_ref());

@@ -113,9 +113,6 @@ impl DynamicTls {
     }
 
     /// Checks a change of this broker's configuration.
-    ///
-    /// # Errors
-    /// The reason for rejecting it.
     pub(crate) async fn validate(
         &self,
         stored: &BrokerConfig,

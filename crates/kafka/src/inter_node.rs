@@ -55,9 +55,6 @@ pub(crate) struct Account {
 
 impl InterNode {
     /// Reads the configuration. A node that `is_standalone` connects to no other, so it needs no account.
-    ///
-    /// # Errors
-    /// This node could not connect to the others.
     pub fn new(
         config: &BrokerConfig,
         file: Option<&JaasFile>,

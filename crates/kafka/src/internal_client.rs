@@ -80,7 +80,6 @@ pub enum InternalClientError {
     Unreachable {
         /// Its node ID.
         node: i32,
-        /// The reason.
         reason: String,
     },
     /// The request or its response is malformed.
@@ -165,9 +164,6 @@ impl InternalConnector {
 
     /// The credentials for a password that a node has verified earlier. `None` unless a listener that satisfies `reaches` would accept
     /// that password now: its credential is unchanged, and its mechanism is enabled.
-    ///
-    /// # Errors
-    /// This node has not loaded the stored credentials.
     pub fn resume_login(
         &self,
         name: &str,

@@ -32,7 +32,6 @@ pub(crate) struct Limits {
     by_listener: HashMap<String, ListenerLimits>,
 }
 
-/// The limits of one listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ListenerLimits {
     /// `max.connections`

@@ -114,9 +114,7 @@ pub enum LoginsError {
     /// A mechanism is unknown or incompletely configured.
     #[error("cannot enable {mechanism} on the listener {listener} (sasl.enabled.mechanisms): {reason}")]
     Mechanism {
-        /// The listener.
         listener: String,
-        /// The mechanism.
         mechanism: String,
         /// The reason, and how to fix it.
         reason: String,
@@ -155,7 +153,6 @@ pub enum LoginsError {
          org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";"
     )]
     NoPasswords {
-        /// The listener.
         listener: String,
         /// The key that is missing.
         key: String,
@@ -170,9 +167,6 @@ impl LoginsError {
 
 impl Logins {
     /// Reads the settings.
-    ///
-    /// # Errors
-    /// The error of the first listener with an unusable configuration.
     pub fn new(sources: &Sources<'_>) -> Result<Logins, LoginsError> {
         let with_logins = sources.config.listeners.iter().filter(|listener| listener.protocol.has_logins());
         let by_listener = with_logins.map(|listener| {

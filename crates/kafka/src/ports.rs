@@ -51,7 +51,6 @@ pub struct BoundListener {
 }
 
 impl BoundListener {
-    /// The listener's name.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -65,17 +64,11 @@ impl BoundListener {
     }
 
     /// The bound address, with the assigned port if port 0 was configured.
-    ///
-    /// # Errors
-    /// The kernel cannot report the socket's address.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.sockets.first().local_addr()
     }
 
     /// Makes the listener accept both TLS and plaintext connections, regardless of its protocol.
-    ///
-    /// # Errors
-    /// Its configured keys and certificates are unusable.
     pub fn unify(&mut self, config: &BrokerConfig) -> Result<(), TlsError> {
         self.tls_mode = TlsMode::Either(tls::server(config, &self.name)?);
         Ok(())
@@ -99,9 +92,6 @@ impl ExtraPorts {
 
     /// Binds `port` for the listener that is configured with `configured_port`, with the same host and security.
     /// The returned future accepts connections until the front end closes.
-    ///
-    /// # Errors
-    /// No listener has that port, or the new one cannot be bound.
     pub async fn open(
         &self,
         configured_port: u16,
@@ -119,9 +109,6 @@ impl ExtraPorts {
 }
 
 /// Binds the ports of all `listeners`, in order, without serving them yet.
-///
-/// # Errors
-/// The error of the first listener whose port cannot be bound or whose keys and certificates are unusable.
 pub async fn bind(config: &BrokerConfig) -> Result<Vec<BoundListener>, BindError> {
     let mut bound = Vec::with_capacity(config.listeners.len());
     for listener in &config.listeners {

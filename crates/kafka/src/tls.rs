@@ -4,9 +4,6 @@ use net::{ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsMode
 use std::sync::Arc;
 
 /// A listener's TLS mode, determined by its protocol.
-///
-/// # Errors
-/// The configured keys and certificates are unusable.
 pub(crate) fn tls_mode(config: &BrokerConfig, listener: &str) -> Result<TlsMode, TlsError> {
     match is_encrypted(config, listener) {
         true => server(config, listener).map(TlsMode::Tls),
@@ -21,9 +18,6 @@ pub(crate) fn server(config: &BrokerConfig, listener: &str) -> Result<Arc<TlsSer
 
 /// The TLS client for connections to other nodes on a listener; `None` for plaintext. Without a trust store, their certificates
 /// are verified against this node's key store.
-///
-/// # Errors
-/// The configured keys and certificates are unusable.
 pub(crate) fn between_nodes(
     config: &BrokerConfig,
     listener: &str,

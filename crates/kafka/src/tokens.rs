@@ -25,9 +25,6 @@ pub(crate) fn token_secret(config: &BrokerConfig) -> Option<TokenSecret> {
 }
 
 /// The token settings, if the client may make token requests.
-///
-/// # Errors
-/// Tokens are disabled, or the client is anonymous or authenticated with a token.
 pub(crate) fn settings_for(call: &Call<'_>) -> Result<TokenSettings, ErrorCode> {
     let subject = &call.peer.subject;
     if *subject.principal() == Principal::anonymous() || subject.is_token_authenticated() {

@@ -12,12 +12,9 @@ use std::path::Path;
 pub(crate) const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
 const VERSION: &str = "0";
 
-/// A topic partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
 }
 

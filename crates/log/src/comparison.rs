@@ -17,7 +17,6 @@ pub const SAMPLES_MAX: usize = EPOCHS_SAMPLED + 1;
 /// What a log knows about the record at one offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sample {
-    /// The offset.
     pub offset: i64,
     /// Its leader epoch.
     pub epoch: i32,
@@ -63,9 +62,6 @@ impl Log {
     }
 
     /// The first of another log's samples that contradicts this log. It may block on the disk.
-    ///
-    /// # Errors
-    /// The batch that differs is corrupt in this log.
     pub fn find_conflict(&self, samples: &[Sample]) -> Result<Option<Conflict>, LogError> {
         let end = self.log_end_offset();
         for sample in samples.iter().take(SAMPLES_MAX).filter(|sample| (0..end).contains(&sample.offset)) {

@@ -59,9 +59,6 @@ impl Codec {
     }
 
     /// Decompresses `input`. Returns `None` if the result exceeds `bytes_max`.
-    ///
-    /// # Errors
-    /// The input is not valid for this codec.
     pub fn expand(self, input: &[u8], bytes_max: u64) -> Result<Option<Vec<u8>>, RecordFault> {
         let mut output = Vec::new();
         let mut limited = reader(self, input)?.take(bytes_max.saturating_add(1));
@@ -85,7 +82,6 @@ impl Codec {
 /// A codec with the level to write at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compression {
-    /// The codec.
     pub codec: Codec,
     /// The codec's own level; `None` is its default. Snappy has no levels.
     pub level: Option<i32>,

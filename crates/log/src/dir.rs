@@ -48,7 +48,6 @@ pub enum LogDirError {
 pub enum Checkpoint {
     /// Flushed offsets.
     RecoveryPoint,
-    /// High watermarks.
     HighWatermark,
     /// Log start offsets.
     LogStart,
@@ -59,7 +58,6 @@ pub enum Checkpoint {
 }
 
 impl Checkpoint {
-    /// The file's name.
     pub fn file_name(self) -> &'static str {
         match self {
             Checkpoint::RecoveryPoint => "recovery-point-offset-checkpoint",
@@ -76,7 +74,6 @@ impl Checkpoint {
 pub struct FoundLog {
     /// The partition directory.
     pub dir: PathBuf,
-    /// The partition.
     pub partition: TopicPartition,
     /// The topic ID from `partition.metadata`, if that file exists. Nil, which no topic has, if the file is corrupt.
     pub topic_id: Option<uuid::Uuid>,

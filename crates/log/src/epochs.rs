@@ -11,7 +11,6 @@ pub const UNDEFINED_OFFSET: i64 = -1;
 /// An epoch and the offset of its first batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochStart {
-    /// The epoch.
     pub epoch: i32,
     /// Its first offset.
     pub start_offset: i64,

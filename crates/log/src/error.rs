@@ -54,7 +54,6 @@ pub enum LogError {
     TooLarge {
         /// The batch's size.
         size: u64,
-        /// The limit.
         limit: u64,
     },
     /// A producer's sequence leaves a gap (error 45).
@@ -62,7 +61,6 @@ pub enum LogError {
         "out-of-order sequence number for producer {producer_id} at offset {offset}: received {got}, expected {expected}"
     )]
     OutOfOrderSequence {
-        /// The producer.
         producer_id: i64,
         /// The offset that the batch would have had.
         offset: i64,
@@ -74,7 +72,6 @@ pub enum LogError {
     /// A producer's epoch is older than one that this partition has seen (error 47).
     #[error("producer {producer_id} has epoch {current}, but the batch has epoch {got}")]
     InvalidProducerEpoch {
-        /// The producer.
         producer_id: i64,
         /// The received epoch.
         got: i16,
@@ -83,16 +80,12 @@ pub enum LogError {
     },
     /// A batch would begin a transaction that was not verified, or that has ended since (error 48).
     #[error("producer {producer_id} has no open transaction that includes this partition")]
-    NotInTransaction {
-        /// The producer.
-        producer_id: i64,
-    },
+    NotInTransaction { producer_id: i64 },
     /// A non-transactional batch arrived while its producer has an open transaction (error 48).
     #[error(
         "producer {producer_id} has a transaction open since offset {first_offset}, and sent a batch outside of it"
     )]
     InTransaction {
-        /// The producer.
         producer_id: i64,
         /// Where the transaction began.
         first_offset: i64,
@@ -100,7 +93,6 @@ pub enum LogError {
     /// A marker comes from a coordinator that has been replaced (error 52).
     #[error("the coordinator of producer {producer_id} has epoch {current}, but the marker has epoch {got}")]
     CoordinatorFenced {
-        /// The producer.
         producer_id: i64,
         /// The received coordinator epoch.
         got: i32,

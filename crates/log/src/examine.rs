@@ -48,7 +48,6 @@ pub enum Trust {
 /// The first position at which a log is unreadable although more data follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// The file.
     pub file: PathBuf,
     /// The position in the file.
     pub position: u64,

@@ -21,9 +21,7 @@ pub struct Guard(u64);
 /// A batch that is about to be verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// Its producer.
     pub producer_id: i64,
-    /// The producer's epoch.
     pub producer_epoch: i16,
     /// The sequence of its first record.
     pub first_sequence: i32,
@@ -31,7 +29,6 @@ pub struct Candidate {
     pub is_v2: bool,
 }
 
-/// An issued guard.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IssuedGuard {
     pub(crate) guard: Guard,

@@ -35,9 +35,6 @@ pub struct Identity {
 impl Identity {
     /// Reads the identity of the directories and assigns IDs to new ones. If an adoption was interrupted, the last directory
     /// takes precedence.
-    ///
-    /// # Errors
-    /// The directories belong to different nodes or clusters, or an I/O error.
     pub fn establish(
         random: &dyn Random,
         node_id: i32,
@@ -75,9 +72,6 @@ impl Identity {
     }
 
     /// The validation of [`Identity::establish`], without locking or writing.
-    ///
-    /// # Errors
-    /// The directories belong to different nodes or clusters, or cannot be read.
     pub fn check(disk: &dyn base::Disk, dirs: &[&Path]) -> Result<(), LogDirError> {
         let found = dirs.iter().map(|dir| Ok((*dir, MetaProperties::read(disk, dir)?)));
         let found = found.collect::<Result<Vec<_>, LogDirError>>()?;
@@ -111,9 +105,6 @@ impl Identity {
     }
 
     /// Writes the identity to all directories once the node has found its cluster, with the cluster ID if there is one.
-    ///
-    /// # Errors
-    /// An I/O error.
     pub fn settle(&mut self, cluster_id: Option<&str>) -> Result<(), LogDirError> {
         if let Some(cluster_id) = cluster_id {
             self.members.iter_mut().for_each(|member| member.meta.cluster_id = Some(cluster_id.to_owned()));
@@ -124,9 +115,6 @@ impl Identity {
     }
 
     /// Drops the former node IDs, once nothing refers to the data by them.
-    ///
-    /// # Errors
-    /// An I/O error.
     pub fn forget_former_node_ids(&mut self) -> Result<(), LogDirError> {
         self.members.iter_mut().for_each(|member| member.meta.former_node_ids.clear());
         self.write()

@@ -17,7 +17,6 @@ const FORMER: &str = "zoolog.former.node.ids";
 /// The identity of a data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetaProperties {
-    /// The cluster.
     pub cluster_id: Option<String>,
     /// The node: `node.id`, or `broker.id` in version 0.
     pub node_id: Option<i32>,

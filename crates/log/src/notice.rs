@@ -59,9 +59,6 @@ impl Notice {
     }
 
     /// Deletes the notice in `dir`, if it exists, and clears its problem.
-    ///
-    /// # Errors
-    /// The file cannot be deleted.
     pub fn acknowledge(self, world: &World, dir: &Path) -> io::Result<()> {
         match world.disk.remove_file(&self.path(dir)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

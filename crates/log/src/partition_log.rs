@@ -70,7 +70,6 @@ pub struct AppendInfo {
     pub log_end_offset: i64,
     /// The log append time, or -1 if the records keep their own timestamps.
     pub log_append_time: i64,
-    /// Log start offset.
     pub log_start_offset: i64,
     /// Whether the batch is a duplicate (idempotence), in which case nothing was written.
     pub duplicate: bool,
@@ -165,7 +164,6 @@ impl Log {
         &self.dir
     }
 
-    /// The partition.
     pub fn partition(&self) -> &TopicPartition {
         &self.partition
     }
@@ -399,9 +397,6 @@ impl Log {
 
     /// Returns `None` if the batch's transaction is already open in this partition. Otherwise returns a guard, to be passed to
     /// [`Log::append_guarded`] once the coordinator has verified the transaction.
-    ///
-    /// # Errors
-    /// The producer has a newer epoch.
     pub fn guard(&self, candidate: Candidate) -> Result<Option<Guard>, LogError> {
         let mut writer = self.writer.lock();
         self.check_open()?;

@@ -20,7 +20,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// The minimum size in bytes for zero-copy. Below it, copying is cheaper than an additional system call.
 const ZERO_COPY_BYTES_MIN: usize = 16 << 10;
 
-/// The limits of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {
     /// The maximum number of bytes.

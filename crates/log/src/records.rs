@@ -39,7 +39,6 @@ pub enum RecordFault {
     TooLarge,
 }
 
-/// One header of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader<'a> {
     /// The name, UTF-8 by convention only.
@@ -55,7 +54,6 @@ pub struct RecordView<'a> {
     pub offset: i64,
     /// Milliseconds since the Unix epoch; the batch's append time if it uses log append time.
     pub timestamp: i64,
-    /// The key.
     pub key: Option<&'a [u8]>,
     /// The value; null in a compacted topic is a tombstone.
     pub value: Option<&'a [u8]>,

@@ -12,7 +12,6 @@ use std::sync::Arc;
 pub struct TimestampOffset {
     /// The record's timestamp.
     pub timestamp: i64,
-    /// Its offset.
     pub offset: i64,
     /// Epoch of the leader that appended it, or -1.
     pub leader_epoch: i32,

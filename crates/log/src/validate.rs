@@ -67,12 +67,7 @@ pub enum BatchError {
     Corrupt(String),
     /// Larger than the topic allows (10, MESSAGE_TOO_LARGE).
     #[error("a record batch of {size} bytes exceeds max.message.bytes ({limit})")]
-    TooLarge {
-        /// The batch's size.
-        size: u64,
-        /// The limit.
-        limit: u64,
-    },
+    TooLarge { size: u64, limit: u64 },
     /// The batch as a whole breaks a rule (87, INVALID_RECORD).
     #[error("invalid record batch: {0}")]
     Invalid(String),
@@ -81,7 +76,6 @@ pub enum BatchError {
     InvalidRecords {
         /// The error message for the whole batch.
         message: String,
-        /// The records.
         records: Vec<RecordError>,
     },
     /// Timestamps are too far from the broker's clock (32, INVALID_TIMESTAMP).
@@ -89,7 +83,6 @@ pub enum BatchError {
     InvalidTimestamp {
         /// The error message for the whole batch.
         message: String,
-        /// The records.
         records: Vec<RecordError>,
     },
     /// The codec is unknown or the payload doesn't decode (-1, UNKNOWN_SERVER_ERROR, as in Kafka).

@@ -7,7 +7,6 @@ use crate::records::{RecordFault, RecordView, Scratch};
 pub enum LogEntry<'a> {
     /// A data record.
     Record {
-        /// The record.
         record: RecordView<'a>,
         /// Set if the record is part of a transaction. The next marker of this producer decides its outcome.
         producer_id: Option<i64>,

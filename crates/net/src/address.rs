@@ -9,7 +9,6 @@ pub const LOCAL_HOST: &str = "localhost";
 pub struct Address {
     /// A host name or an address.
     pub host: String,
-    /// The port.
     pub port: u16,
 }
 

@@ -23,9 +23,6 @@ impl<S> From<S> for Sockets<S> {
 
 impl<S> Sockets<S> {
     /// Binds a port on `host`, or on all interfaces. `address` returns a socket's local address.
-    ///
-    /// # Errors
-    /// The port can't be bound on any of the host's addresses.
     pub async fn open(
         host: Option<&str>,
         port: u16,
@@ -56,9 +53,6 @@ impl<S> Sockets<S> {
     }
 
     /// Binds a port on both addresses of `localhost`. `address` returns a socket's local address.
-    ///
-    /// # Errors
-    /// The port can't be bound on the first of the two addresses that this host has.
     fn at_localhost(
         port: u16,
         open: impl Fn(SocketAddr) -> io::Result<S>,

@@ -9,9 +9,6 @@ const FIXED_BYTES: usize = 4 << 20;
 
 impl Stream {
     /// Removes the send buffer size that the socket has inherited from its listener.
-    ///
-    /// # Errors
-    /// The kernel rejects the change.
     pub fn grow_send_buffer(&self) -> io::Result<()> {
         match self.plain().or_else(|| self.tls().map(|tls| tls.socket())) {
             Some(socket) if !resume_automatic_sizing(socket) => {

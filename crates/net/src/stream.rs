@@ -100,9 +100,6 @@ impl Stream {
     }
 
     /// Waits for any readiness in `interest`. Cancel safe.
-    ///
-    /// # Errors
-    /// The connection has failed.
     pub async fn ready(&self, interest: Interest) -> io::Result<Ready> {
         match self {
             Stream::Plain(socket) => socket.ready(interest).await,
@@ -112,9 +109,6 @@ impl Stream {
     }
 
     /// Waits until the connection may be readable. Cancel safe.
-    ///
-    /// # Errors
-    /// The connection has failed.
     pub async fn readable(&self) -> io::Result<()> {
         match self {
             Stream::Plain(socket) => socket.readable().await,
@@ -124,9 +118,6 @@ impl Stream {
     }
 
     /// Waits until the connection may be writable. Cancel safe.
-    ///
-    /// # Errors
-    /// The connection has failed.
     pub async fn writable(&self) -> io::Result<()> {
         match self {
             Stream::Plain(socket) => socket.writable().await,
@@ -172,9 +163,6 @@ impl Stream {
     }
 
     /// Waits for data and reads it. Returns 0 at end of stream. Cancel safe.
-    ///
-    /// # Errors
-    /// The connection has failed.
     pub async fn read_buf(&self, room: &mut impl BufMut) -> io::Result<usize> {
         loop {
             self.readable().await?;
@@ -186,9 +174,6 @@ impl Stream {
     }
 
     /// Writes all of the bytes.
-    ///
-    /// # Errors
-    /// The connection has failed.
     pub async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
             match self.try_write(bytes) {
@@ -201,9 +186,6 @@ impl Stream {
     }
 
     /// Sends any buffered data and shuts down the write direction, within a short timeout. The connection remains readable.
-    ///
-    /// # Errors
-    /// The connection has failed, or the peer does not read.
     pub async fn finish(&self) -> io::Result<()> {
         if let Stream::Tls(stream) = self {
             tokio::time::timeout(FINISH_TIMEOUT, stream.finish()).await??;
@@ -256,9 +238,6 @@ pub enum Writer {
 
 impl Reader {
     /// Waits for any readiness in `interest`. Cancel safe.
-    ///
-    /// # Errors
-    /// The connection has failed.
     pub async fn ready(&self, interest: Interest) -> io::Result<Ready> {
         match self {
             Reader::Plain(half) => half.ready(interest).await,
@@ -284,9 +263,6 @@ impl Reader {
     }
 
     /// Puts the halves together again.
-    ///
-    /// # Errors
-    /// They belong to different connections.
     pub fn reunite(self, writer: Writer) -> io::Result<Stream> {
         match (self, writer) {
             (Reader::Plain(reader), Writer::Plain(writer)) => {

@@ -22,9 +22,6 @@ pub enum TlsMode {
 
 impl TlsMode {
     /// Sets up an accepted connection. If the client may choose, this waits for its first byte, without a timeout.
-    ///
-    /// # Errors
-    /// The client disconnected, or the handshake failed.
     pub async fn greet(&self, socket: TcpStream) -> io::Result<Stream> {
         let mut first = [0];
         match self {

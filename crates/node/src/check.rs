@@ -15,9 +15,6 @@ pub fn check_authentication(disk: &dyn Disk, settings: &Settings) -> Vec<StartEr
 }
 
 /// Validates the content of the data directories, without locking or changing them.
-///
-/// # Errors
-/// A start would reject them.
 pub fn check_directories(disk: &dyn Disk, settings: &Settings) -> Result<(), StartError> {
     let (directories, znodes) = (crate::directories_of(settings), &settings.ensemble.dir);
     if directories.is_takeover_due(disk)? {

@@ -83,9 +83,6 @@ pub struct Export {
 
 impl Export {
     /// Reads the tree.
-    ///
-    /// # Errors
-    /// The directories have no znodes, are in use, or are corrupt.
     pub fn open(world: World, settings: &Settings) -> Result<Export, StartError> {
         DataDirectories::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
         let dirs = DataDirectories::open(&world, settings)?;
@@ -119,9 +116,6 @@ impl Export {
     }
 
     /// Writes a `dataDir` for Apache ZooKeeper. The files get the owner of that directory if it exists, or else of the old server's.
-    ///
-    /// # Errors
-    /// The target directory is not empty, or the disk fails.
     pub fn to_zookeeper(&self, target: &Path) -> Result<Report, StartError> {
         let Export { world, node_id, tree, zxid, place, .. } = self;
         let last = zxid.unwrap_or(tree.last_zxid());
@@ -136,9 +130,6 @@ impl Export {
     }
 
     /// Writes a log directory for Apache Kafka. Returns `None` if this cluster has never had a broker.
-    ///
-    /// # Errors
-    /// The target directory is not empty, the metadata is invalid, or the disk fails.
     pub fn to_kafka(&self, target: &Path) -> Result<Option<Report>, StartError> {
         let Export { world, node_id, dirs, tree, place, .. } = self;
         let export = |place| takeover::export_kafka(world, tree, place, &dirs.logs, *node_id, target);

@@ -95,7 +95,6 @@ pub enum StartError {
         "cannot listen for HTTP on port {port}: {error}; choose another admin.serverPort, or set admin.enableServer=false"
     )]
     AdminPort {
-        /// The port.
         port: u16,
         /// The cause.
         #[source]

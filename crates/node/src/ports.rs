@@ -55,9 +55,6 @@ impl Ports {
     }
 
     /// The names of the Kafka listeners with their bound addresses, in configuration order.
-    ///
-    /// # Errors
-    /// The kernel does not report a socket's address.
     pub fn listeners(&self) -> io::Result<Vec<(String, SocketAddr)>> {
         self.kafka.iter().map(|port| Ok((port.name().to_owned(), port.local_addr()?))).collect()
     }

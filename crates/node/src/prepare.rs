@@ -23,9 +23,6 @@ pub(crate) const EXIT_DELAY: Duration = Duration::from_millis(5);
 
 /// Waits until the server on this node's directories and ports has stopped, and converts its data. Returns at once if no
 /// server is running.
-///
-/// # Errors
-/// The data cannot be converted.
 pub fn prepare_beside_server<'a>(
     world: &'a World,
     settings: &'a Settings,

@@ -18,9 +18,6 @@ pub struct Recovery {
 
 impl Recovery {
     /// Opens the node's data.
-    ///
-    /// # Errors
-    /// The directories have no znodes, are in use, or are corrupt.
     pub fn open(world: World, settings: &Settings) -> Result<Recovery, StartError> {
         DataDirectories::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
         let dirs = DataDirectories::open(&world, settings)?;
@@ -42,9 +39,6 @@ impl Recovery {
     }
 
     /// The voters and the extent of the log.
-    ///
-    /// # Errors
-    /// The log cannot be read.
     pub fn remains(&self) -> Result<DataSummary, StartError> {
         Ok(self.survivor.remains()?)
     }

@@ -101,9 +101,6 @@ impl Settings {
     }
 
     /// The TLS configuration and the accounts for connections between nodes.
-    ///
-    /// # Errors
-    /// This node could not connect to the others.
     pub fn inter_node(&self, random: &dyn base::Random) -> Result<kafka::InterNode, kafka::LoginsError> {
         let quorum = crate::peer_transports::quorum_listener(self);
         kafka::InterNode::new(&self.broker, self.jaas.as_ref(), quorum, self.is_standalone(), random)

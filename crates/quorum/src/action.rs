@@ -21,7 +21,6 @@ pub enum Action {
     AppendControl {
         /// The leader epoch of the batch.
         epoch: i32,
-        /// Its records.
         records: Vec<ControlRecord>,
     },
     /// Append the entries of the fetch response that is being handled, then report `Event::Appended`, and
@@ -49,14 +48,12 @@ pub enum Action {
         to: Peer,
         /// The core's correlation ID, which is returned in `Event::Response` or `Event::RequestFailed`.
         correlation: u64,
-        /// The request.
         request: Request,
     },
     /// Respond to a request.
     Reply {
         /// The correlation ID of the `Event::Request`.
         correlation: u64,
-        /// The response.
         response: Response,
     },
     /// This replica is now the leader. Client entries may be appended in this epoch, after the control batch that was just
@@ -104,9 +101,7 @@ pub enum Fatal {
          watermark {high_watermark}"
     )]
     TruncationBelowHighWatermark {
-        /// The leader.
         leader: i32,
-        /// Its epoch.
         epoch: i32,
         /// Where to truncate to.
         offset: i64,

@@ -75,7 +75,6 @@ pub enum Event {
     Request {
         /// The shell's correlation ID for the request.
         correlation: u64,
-        /// The request.
         request: Request,
     },
     /// The response to a request from [`crate::Action::Send`].
@@ -84,7 +83,6 @@ pub enum Event {
         from: Peer,
         /// The correlation ID of the `Send`.
         correlation: u64,
-        /// The response.
         response: Response,
     },
     /// A request from [`crate::Action::Send`] will get no response.

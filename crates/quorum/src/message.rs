@@ -95,7 +95,6 @@ pub struct VoteRequest {
     pub voter: ReplicaId,
     /// The candidate's epoch: already raised for a vote, its current one for a pre-vote.
     pub epoch: i32,
-    /// The candidate.
     pub candidate: ReplicaId,
     /// Where the candidate's log ends.
     pub last: LogOffset,
@@ -110,7 +109,6 @@ pub struct VoteRequest {
 /// election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct VoteResponse {
-    /// The error code.
     pub error: ErrorCode,
     /// The voter's known leader and epoch.
     pub leader: CurrentLeader,
@@ -127,9 +125,7 @@ pub struct VoteResponse {
 pub struct BeginQuorumEpochRequest {
     /// The recipient, as the leader knows it.
     pub voter: ReplicaId,
-    /// The leader.
     pub leader_id: i32,
-    /// Its epoch.
     pub leader_epoch: i32,
 }
 
@@ -138,7 +134,6 @@ pub struct BeginQuorumEpochRequest {
 pub struct EndQuorumEpochRequest {
     /// The leader that resigns.
     pub leader_id: i32,
-    /// The epoch that ends.
     pub leader_epoch: i32,
     /// The preferred successors, most caught-up first (`PreferredCandidates`).
     pub preferred_successors: Vec<ReplicaId>,
@@ -147,7 +142,6 @@ pub struct EndQuorumEpochRequest {
 /// The response to BeginQuorumEpoch and EndQuorumEpoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QuorumEpochResponse {
-    /// The error code.
     pub error: ErrorCode,
     /// The responder's known leader and epoch.
     pub leader: CurrentLeader,
@@ -196,7 +190,6 @@ pub struct RecordRange {
 /// The response to a [`FetchRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FetchResponse {
-    /// The error code.
     pub error: ErrorCode,
     /// The responder's known leader and epoch.
     pub leader: CurrentLeader,
@@ -220,7 +213,6 @@ pub struct FetchSnapshotRequest {
     pub replica: ReplicaId,
     /// The epoch the fetcher is in.
     pub current_leader_epoch: i32,
-    /// The snapshot.
     pub snapshot_id: LogOffset,
     /// The position of the first requested byte.
     pub position: u64,
@@ -231,11 +223,9 @@ pub struct FetchSnapshotRequest {
 /// The response to a [`FetchSnapshotRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FetchSnapshotResponse {
-    /// The error code.
     pub error: ErrorCode,
     /// The responder's known leader and epoch.
     pub leader: CurrentLeader,
-    /// The snapshot.
     pub snapshot_id: LogOffset,
     /// Its size in bytes.
     pub size: u64,
@@ -248,7 +238,6 @@ pub struct FetchSnapshotResponse {
 /// A replica's progress, as the leader sees it (`DescribeQuorumResponse.ReplicaState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ReplicaState {
-    /// The replica.
     pub replica: ReplicaId,
     /// Its flushed log end, -1 when unknown.
     pub log_end_offset: i64,
@@ -261,13 +250,11 @@ pub struct ReplicaState {
 /// The response to DescribeQuorum (55), whose request has no fields that the core needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DescribeQuorumResponse {
-    /// The error code.
     pub error: ErrorCode,
     /// The responder's known leader and epoch.
     pub leader: CurrentLeader,
     /// The leader's high watermark; -1 until an entry of its epoch is committed.
     pub high_watermark: i64,
-    /// The voters.
     pub voters: Vec<ReplicaState>,
     /// The other replicas that fetched recently.
     pub observers: Vec<ReplicaState>,
@@ -278,7 +265,6 @@ pub struct DescribeQuorumResponse {
 pub struct AddVoterRequest {
     /// The observer that becomes a voter.
     pub voter: ReplicaId,
-    /// Its endpoints.
     pub endpoints: Vec<Endpoint>,
     /// How long the leader may wait for it to catch up and for the change to be committed.
     pub timeout_ms: u64,
@@ -304,11 +290,9 @@ pub struct RemoveVoterRequest {
 /// UpdateRaftVoter (82): a voter makes its endpoints, and its directory when that is not known yet, part of the set.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct UpdateVoterRequest {
-    /// The epoch the voter is in.
     pub current_leader_epoch: i32,
     /// The voter, or an observer that reports its configured voters.
     pub voter: ReplicaId,
-    /// Its endpoints.
     pub endpoints: Vec<Endpoint>,
     /// The voters in its configuration files; empty if the files do not define the voters.
     pub named: Vec<i32>,
@@ -319,7 +303,6 @@ pub struct UpdateVoterRequest {
 /// The response to a voter change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MembershipResponse {
-    /// The error code.
     pub error: ErrorCode,
     /// An error message for an operator; empty on success.
     pub message: String,
@@ -330,17 +313,11 @@ pub struct MembershipResponse {
 /// A request between replicas, or from an operator's tool.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Request {
-    /// Vote.
     Vote(VoteRequest),
-    /// BeginQuorumEpoch.
     BeginQuorumEpoch(BeginQuorumEpochRequest),
-    /// EndQuorumEpoch.
     EndQuorumEpoch(EndQuorumEpochRequest),
-    /// Fetch.
     Fetch(FetchRequest),
-    /// FetchSnapshot.
     FetchSnapshot(FetchSnapshotRequest),
-    /// DescribeQuorum.
     DescribeQuorum,
     /// AddRaftVoter.
     AddVoter(AddVoterRequest),
@@ -355,17 +332,11 @@ pub enum Request {
 /// The response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Response {
-    /// To Vote.
     Vote(VoteResponse),
-    /// To BeginQuorumEpoch.
     BeginQuorumEpoch(QuorumEpochResponse),
-    /// To EndQuorumEpoch.
     EndQuorumEpoch(QuorumEpochResponse),
-    /// To Fetch.
     Fetch(FetchResponse),
-    /// To FetchSnapshot.
     FetchSnapshot(FetchSnapshotResponse),
-    /// To DescribeQuorum.
     DescribeQuorum(DescribeQuorumResponse),
     /// To AddRaftVoter, with or without a replica.
     AddVoter(MembershipResponse),

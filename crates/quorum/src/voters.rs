@@ -47,14 +47,12 @@ pub struct Endpoint {
     pub listener: String,
     /// The host name or address.
     pub host: String,
-    /// The port.
     pub port: u16,
 }
 
 /// One member of a [`VoterSet`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Voter {
-    /// The replica.
     pub replica: ReplicaId,
     /// Its endpoints, which the core only passes on.
     pub endpoints: Vec<Endpoint>,

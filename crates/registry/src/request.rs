@@ -120,9 +120,6 @@ fn decode(text: &str) -> Result<String> {
 
 impl Request {
     /// Routes a request. `target` is its path with the query. HEAD has the routes of GET.
-    ///
-    /// # Errors
-    /// There is no such route, or a part of the path is invalid.
     pub fn new(method: &str, target: &str, body: Bytes) -> Result<Request> {
         let method = if method == "HEAD" { "GET" } else { method };
         let all = Vec::from_iter(segments(target.split('?').next().unwrap_or_default()));
@@ -180,9 +177,6 @@ impl Request {
 
     /// The method, target and body of a change, for another registry. The path is built from the authorized subject, because
     /// that registry could parse the client's path differently.
-    ///
-    /// # Errors
-    /// The body is not JSON, or the subject cannot be a path segment.
     pub fn to_parts(&self) -> Result<(&'static str, String, Option<serde_json::Value>)> {
         let has_subject = !self.subject.is_empty();
         let route =

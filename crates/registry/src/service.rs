@@ -79,9 +79,6 @@ impl Registry {
     }
 
     /// Executes a request and returns the response body.
-    ///
-    /// # Errors
-    /// The errors of the REST API.
     pub async fn handle(self: &Arc<Self>, request: Request, access: &Access) -> Result<String> {
         let is_by_id = matches!(request.operation, Operation::Schema | Operation::SchemaText);
         if is_by_id && let Some(response) = queries::cached(&self.state.read(), &request, access) {
@@ -116,9 +113,6 @@ impl Registry {
     }
 
     /// Reserves the memory for a request body that is longer than [`crate::UNCOUNTED_BODY_BYTES`].
-    ///
-    /// # Errors
-    /// The registry is overloaded.
     pub async fn reserve_body(&self, length: usize) -> Result<BodyMemory> {
         self.memory.reserve_body(length, Instant::now() + LEADER_TIMEOUT).await
     }

@@ -43,7 +43,6 @@ impl RemoteError {
 /// An entry of a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectInfo {
-    /// The key.
     pub key: String,
     /// The size.
     pub bytes: u64,

@@ -93,7 +93,6 @@ pub struct SegmentMetadata {
     pub topic: String,
     /// What the segment's znode holds.
     pub segment: RemoteSegment,
-    /// The index.
     pub index: SegmentIndex,
     /// The producers at the segment's end. A transaction that is open here committed unless the index lists it.
     #[serde(skip)]

@@ -17,17 +17,11 @@ use std::time::Duration;
 pub(crate) type Environment = BTreeMap<String, String>;
 
 /// The bucket of a node. Without a URL this starts no thread.
-///
-/// # Errors
-/// What is wrong with the configuration.
 pub fn open(config: &BrokerConfig) -> Result<Store, String> {
     open_in(config, &process_environment(), None)
 }
 
 /// The bucket for a restore, which retries temporary failures for minutes and reports them and its progress.
-///
-/// # Errors
-/// What is wrong with the configuration.
 pub fn open_for_restore(config: &BrokerConfig, reporter: Reporter) -> Result<Store, String> {
     open_in(config, &process_environment(), Some(reporter))
 }

@@ -29,7 +29,6 @@ impl Owner {
 /// The first zxid and epoch of a restored cluster. The next restore begins above them, even from the same backup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestorePosition {
-    /// The zxid.
     pub zxid: i64,
     /// The epoch of the quorum, the controller and all partitions.
     pub epoch: i32,

@@ -13,9 +13,7 @@ use uuid::Uuid;
 /// A partition of one incarnation of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionId {
-    /// The topic ID.
     pub topic_id: Uuid,
-    /// The partition index.
     pub index: i32,
 }
 

@@ -49,7 +49,6 @@ pub struct Reference {
     pub name: String,
     /// Its subject, relative to the context of the referring schema.
     pub subject: String,
-    /// Its version.
     pub version: i32,
 }
 
@@ -62,7 +61,6 @@ pub struct Definition {
     /// The schemas that it uses directly.
     #[serde(default, deserialize_with = "default_if_null", skip_serializing_if = "Vec::is_empty")]
     pub references: Vec<Reference>,
-    /// The text.
     #[serde(rename = "schema", serialize_with = "write_text", deserialize_with = "read_text")]
     pub text: Arc<str>,
 }

@@ -5,9 +5,7 @@ use std::fmt;
 /// The key or the value of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Part {
-    /// The key.
     Key,
-    /// The value.
     Value,
 }
 

@@ -41,9 +41,6 @@ impl From<Vec<u8>> for Encoded {
 
 impl Schema {
     /// Parses a schema. It accepts faults that do not affect decoding, because other registries have stored such schemas.
-    ///
-    /// # Errors
-    /// The schema is malformed or exceeds a limit.
     pub fn parse(format: Format, text: &str, dependencies: &[Dependency]) -> Result<Schema> {
         ensure!(text.len() <= SCHEMA_BYTES_MAX, "the schema exceeds {SCHEMA_BYTES_MAX} bytes");
         ensure!(!text.trim().is_empty(), "the schema is empty");
@@ -70,7 +67,6 @@ impl Schema {
         self.source_bytes
     }
 
-    /// Its format.
     pub fn format(&self) -> Format {
         match self.parsed {
             Parsed::Avro(_) => Format::Avro,

@@ -38,9 +38,6 @@ pub struct LoginModule {
 
 impl LoginModule {
     /// Reads a value of `sasl.jaas.config`.
-    ///
-    /// # Errors
-    /// A text that isn't exactly one login module.
     pub fn parse(text: &str) -> Result<LoginModule, JaasError> {
         let mut reader = Reader { text, at: 0 };
         let module = reader.module(None)?;
@@ -93,7 +90,6 @@ impl LoginModule {
     }
 }
 
-/// A JAAS file.
 #[derive(Clone, Debug, Default)]
 pub struct JaasFile(BTreeMap<String, Vec<LoginModule>>);
 
@@ -108,9 +104,6 @@ impl JaasFile {
 
     /// Reads the sections that `is_needed` selects. `${name}` in their values is replaced by `property`, as Java does with system
     /// properties. Of other sections only the syntax is checked.
-    ///
-    /// # Errors
-    /// A syntax error, or a needed section that refers to an unset property.
     pub fn parse_sections(
         text: &str,
         is_needed: &dyn Fn(&str) -> bool,

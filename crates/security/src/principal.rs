@@ -63,9 +63,6 @@ impl FromStr for Principal {
 }
 
 /// The value of `super.users`: principals with `;` between them, because a certificate's name has commas.
-///
-/// # Errors
-/// An element is not a valid principal.
 pub fn parse_super_users(text: &str) -> Result<HashSet<Principal>, ParsePrincipalError> {
     text.split(';').map(str::trim).filter(|part| !part.is_empty()).map(str::parse).collect()
 }

@@ -18,16 +18,12 @@ pub enum Proof {
     },
     /// A name and its password, which the server has seen (SASL PLAIN).
     Password {
-        /// The name.
         name: String,
         /// The ZooKeeper digest identity that the password also yields.
         digest: Id,
     },
     /// A name, by another mechanism of SASL.
-    Sasl {
-        /// The name.
-        name: String,
-    },
+    Sasl { name: String },
     /// A Kerberos principal (SASL GSSAPI).
     Kerberos {
         /// What `sasl.kerberos.principal.to.local.rules` make of it.
@@ -36,10 +32,7 @@ pub enum Proof {
         principal: String,
     },
     /// A delegation token, which acts for its owner.
-    Token {
-        /// The owner.
-        owner: Principal,
-    },
+    Token { owner: Principal },
 }
 
 /// The settings by which a [`Proof`] becomes a [`Subject`].

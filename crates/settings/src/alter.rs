@@ -19,11 +19,8 @@ pub const CONFIG_VALUE_BYTES_MAX: usize = 32_767;
 /// What kind of resource is changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AlteredResource {
-    /// A topic.
     Topic,
-    /// A group.
     Group,
-    /// This broker.
     Broker,
     /// The defaults of all brokers.
     ClusterDefault,
@@ -60,7 +57,6 @@ impl AlterOperation {
 /// One incremental change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Alteration<'a> {
-    /// The key.
     pub key: &'a str,
     /// What to do.
     pub operation: AlterOperation,

@@ -65,7 +65,6 @@ pub struct BrokerConfig {
     pub balancer: BalancerSettings,
     /// Tiered storage.
     pub remote: RemoteSettings,
-    /// Groups.
     pub groups: GroupSettings,
     /// The settings of a group that has none of its own.
     pub group_defaults: GroupConfig,
@@ -75,11 +74,9 @@ pub struct BrokerConfig {
     pub transactions: TransactionSettings,
     /// Share groups.
     pub share: ShareSettings,
-    /// The quorum.
     pub quorum: QuorumSettings,
     /// Quotas of clients.
     pub quotas: QuotaSettings,
-    /// The schema registry.
     pub schema_registry: SchemaRegistrySettings,
     /// The broker's own ZooKeeper session.
     pub zookeeper: ZooKeeperSettings,

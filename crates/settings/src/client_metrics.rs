@@ -17,7 +17,6 @@ pub const CLIENT_PROPERTIES: [&str; 6] = [
     "client_source_port",
 ];
 
-/// A subscription.
 #[derive(Clone, Debug)]
 pub struct MetricsSubscription {
     /// `metrics`
@@ -33,9 +32,6 @@ impl MetricsSubscription {
     pub const DEFAULT_INTERVAL_MS: i32 = 300_000;
 
     /// The subscription that these settings make.
-    ///
-    /// # Errors
-    /// An unknown key or an invalid value.
     pub fn new(configs: &ConfigMap) -> Result<MetricsSubscription, ConfigError> {
         let mut subscription = MetricsSubscription {
             prefixes: Vec::new(),

@@ -8,7 +8,6 @@ pub enum ConfigError {
     /// The value is not of the key's type or not among the allowed ones.
     #[error("Invalid value {value} for configuration {key}: {allowed}")]
     InvalidValue {
-        /// The key.
         key: String,
         /// The value as it was given.
         value: String,
@@ -20,7 +19,6 @@ pub enum ConfigError {
     UnknownKey {
         /// `topic`, `group` or `client metrics`.
         scope: &'static str,
-        /// The key.
         key: String,
     },
     /// Each value is fine, but not together with another one.
@@ -29,7 +27,6 @@ pub enum ConfigError {
     /// Kafka allows it, but this server does not do it, so it does not accept it.
     #[error("Invalid value {value} for configuration {key}: {reason}")]
     NotSupported {
-        /// The key.
         key: String,
         /// The value as it was given.
         value: String,
@@ -41,25 +38,17 @@ pub enum ConfigError {
     NotAList {
         /// `APPEND` or `SUBTRACT`.
         operation: &'static str,
-        /// The key.
         key: String,
     },
     /// A value is needed.
     #[error("Null value not supported for : {key}")]
-    NullValue {
-        /// The key.
-        key: String,
-    },
+    NullValue { key: String },
     /// A request names a key twice.
     #[error("Error due to duplicate config keys: {key}")]
-    DuplicateKey {
-        /// The key.
-        key: String,
-    },
+    DuplicateKey { key: String },
     /// The value is longer than a stored configuration may be.
     #[error("The value of configuration {key} has {bytes} bytes; at most {bytes_max} are stored")]
     TooLong {
-        /// The key.
         key: String,
         /// The length of the value.
         bytes: usize,
@@ -68,24 +57,15 @@ pub enum ConfigError {
     },
     /// The broker key is read at start only.
     #[error("Cannot update these configs dynamically: [{key}]")]
-    NotDynamic {
-        /// The key.
-        key: String,
-    },
+    NotDynamic { key: String },
     /// The security key belongs to a listener.
     #[error(
         "These security configs can be dynamically updated only per-listener using the listener prefix: [{key}]"
     )]
-    NeedsListenerPrefix {
-        /// The key.
-        key: String,
-    },
+    NeedsListenerPrefix { key: String },
     /// The broker key cannot be a default of all brokers.
     #[error("Cannot update these configs at default cluster level, broker id must be specified: [{key}]")]
-    PerBrokerOnly {
-        /// The key.
-        key: String,
-    },
+    PerBrokerOnly { key: String },
     /// The broker rejects a dynamic update; the text is that of the rejection.
     #[error("{0}")]
     DynamicUpdate(Box<ConfigError>),

@@ -61,7 +61,6 @@ settings! {
 }
 
 settings! {
-    /// The schema registry.
     SchemaRegistrySettings {
         listeners: Vec<String> = "schema.registry.listeners",
         url: Option<String> = "schema.registry.url",

@@ -86,7 +86,6 @@ impl fmt::Display for Listener {
 pub struct QuorumVoter {
     /// The voter's node.id.
     pub id: i32,
-    /// Its host.
     pub host: String,
     /// The port of its Kafka-protocol listener.
     pub port: u16,

@@ -26,7 +26,6 @@ pub enum TopicCompression {
     Uncompressed,
     /// By gzip with this level, 1 to 9; -1 is the library's choice.
     Gzip(i32),
-    /// By snappy.
     Snappy,
     /// By lz4 with this level, 1 to 17.
     Lz4(i32),

@@ -10,7 +10,6 @@ pub enum TakeoverError {
     Io {
         /// The failed operation.
         action: &'static str,
-        /// Its path.
         path: PathBuf,
         /// The cause.
         #[source]

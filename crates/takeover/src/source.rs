@@ -114,9 +114,6 @@ pub struct Directories {
 
 impl Directories {
     /// Whether there is data to migrate.
-    ///
-    /// # Errors
-    /// A directory cannot be read, or the ZooKeeper and Kafka data do not belong together.
     pub fn is_takeover_due(&self, disk: &dyn Disk) -> Result<bool> {
         if disk.exists(&self.znodes.join(ZNODES_DIR)) {
             return Ok(false);
@@ -136,9 +133,6 @@ impl Directories {
 
     /// Like [`Directories::take_over`], but completes a conversion that began while the server was running. Returns its snapshot
     /// if it was still current.
-    ///
-    /// # Errors
-    /// The same.
     pub fn take_over_prepared(
         &self,
         world: &World,
@@ -206,9 +200,6 @@ impl Directories {
 
     /// Like [`check_import`], for a node's own directories and chroot. `more` can add the ZooKeeper data that a broker depends
     /// on.
-    ///
-    /// # Errors
-    /// What would stop the start, or directories without any data.
     pub fn dry_run(&self, disk: &dyn Disk, more: &[PathBuf]) -> Result<DryRun> {
         // A start creates missing directories.
         let mut dirs: Vec<PathBuf> = self.all().into_iter().filter(|dir| disk.exists(dir)).collect();
@@ -305,9 +296,6 @@ impl Directories {
 
 /// Reports what a migration of one server's directories would and would not include. Nothing is written or locked, so the server
 /// may be running.
-///
-/// # Errors
-/// What would refuse the start.
 pub fn check_import(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<DryRun> {
     dry_run(disk, dirs, None)
 }

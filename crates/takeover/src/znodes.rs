@@ -23,9 +23,6 @@ pub struct Incomplete {
 /// Does what Apache's server does at startup, and removes what differs between servers with the same history. Ephemerals without
 /// a session are deleted, quotas are recounted, and the member list is cleared for the next leader to write. Returns notices for
 /// the user.
-///
-/// # Errors
-/// A znode that no tree can have.
 pub fn settle(znodes: &mut Znodes) -> Result<Vec<String>, Incomplete> {
     let sessions = &znodes.sessions;
     let is_orphan = |node: &Znode| node.session().is_some_and(|id| !sessions.contains_key(&id));

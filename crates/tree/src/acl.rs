@@ -173,7 +173,6 @@ impl AclList {
         self.0.is_none()
     }
 
-    /// The entries.
     pub fn entries(&self) -> &[Acl] {
         self.0.as_deref().unwrap_or_else(|| &*OPEN)
     }

@@ -97,7 +97,6 @@ impl<K: Hash + Eq, V> DenseMap<K, V> {
         self.entries.iter_mut().map(|(key, value)| (&*key, value))
     }
 
-    /// All values.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.entries.iter().map(|(_, value)| value)
     }

@@ -24,7 +24,6 @@ impl fmt::Debug for Zxid {
     }
 }
 
-/// A session ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct SessionId(pub i64);
 

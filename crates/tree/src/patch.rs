@@ -18,14 +18,7 @@ pub enum Edit {
     /// Adds or updates a znode or a session. An existing znode keeps its owner.
     Put(Image),
     /// Updates a znode whose children have changed.
-    Children {
-        /// Its path.
-        path: ZnodePath,
-        /// Its new cversion.
-        cversion: i32,
-        /// Its new pzxid.
-        pzxid: Zxid,
-    },
+    Children { path: ZnodePath, cversion: i32, pzxid: Zxid },
     /// Deletes a znode without children.
     Delete(ZnodePath),
     /// Deletes a session without ephemeral znodes.

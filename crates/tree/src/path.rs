@@ -2,7 +2,6 @@
 
 use crate::error::TreeError;
 
-/// The root.
 pub(crate) const ROOT: &str = "/";
 /// The server's own subtree.
 pub(crate) const ZOOKEEPER: &str = "/zookeeper";

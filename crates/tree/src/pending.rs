@@ -41,7 +41,6 @@ pub(crate) struct NodeState {
 pub(crate) enum DataState {
     /// The data is in the tree and has this length.
     Applied(usize),
-    /// In flight.
     InFlight(Option<Bytes>),
 }
 

@@ -70,7 +70,6 @@ pub enum Request {
     Op(Op),
     /// Several operations that are applied atomically, with one zxid.
     Multi(Vec<Op>),
-    /// A new session.
     OpenSession {
         /// Its ID, which must not be in use.
         id: SessionId,
@@ -81,21 +80,14 @@ pub enum Request {
     },
     /// Changes the timeout of an open session, whose client reconnected with a different one.
     RenewSession {
-        /// Its ID.
         id: SessionId,
         /// Its negotiated timeout in milliseconds.
         timeout_ms: i32,
     },
     /// Closes a session and deletes its ephemeral nodes.
-    CloseSession {
-        /// Its ID.
-        id: SessionId,
-    },
+    CloseSession { id: SessionId },
     /// The server's removal of an empty container or an expired TTL node. It is validated again against the in-flight changes.
-    Reap {
-        /// Its path.
-        path: ZnodePath,
-    },
+    Reap { path: ZnodePath },
     /// The server's own list of the ensemble's members for `/zookeeper/config`.
     Configure {
         /// The lines `server.N`, each with its end. The version follows them.
@@ -137,29 +129,22 @@ pub enum Op {
     Create(Create),
     /// Deletes a childless node.
     Delete {
-        /// Its path.
         path: ZnodePath,
         /// The expected data version, or [`ANY_VERSION`].
         version: i32,
     },
     /// Deletes a childless container or TTL node for a client. Unlike Apache's, it requires DELETE permission on the parent and
     /// does not delete other kinds of nodes.
-    DeleteContainer {
-        /// Its path.
-        path: ZnodePath,
-    },
+    DeleteContainer { path: ZnodePath },
     /// Replaces a node's data.
     SetData {
-        /// Its path.
         path: ZnodePath,
-        /// The new data.
         data: Option<Bytes>,
         /// The expected data version, or [`ANY_VERSION`].
         version: i32,
     },
     /// Replaces a node's ACL.
     SetAcl {
-        /// Its path.
         path: ZnodePath,
         /// The new ACL as the client sent it.
         acl: AclList,
@@ -168,7 +153,6 @@ pub enum Op {
     },
     /// Fails unless the node has this data version. Only valid in a multi; on its own it is unimplemented, as in ZooKeeper.
     Check {
-        /// Its path.
         path: ZnodePath,
         /// The expected data version, or [`ANY_VERSION`] to check only that the node exists.
         version: i32,
@@ -176,7 +160,6 @@ pub enum Op {
     /// Raises a node's counters for a restore or an undo; higher ones stay. No client can send it. It needs one of
     /// [`crate::COUNTER_PERMS`], unless it changes nothing or the same transaction has created the node.
     RaiseCounters {
-        /// Its path.
         path: ZnodePath,
         /// The minimum data version.
         version: i32,
@@ -187,17 +170,9 @@ pub enum Op {
     },
     /// A producer's record with a value: sets the node's data, or creates it as a persistent node with the open ACL. The parent
     /// must exist.
-    Put {
-        /// Its path.
-        path: ZnodePath,
-        /// The new data.
-        data: Option<Bytes>,
-    },
+    Put { path: ZnodePath, data: Option<Bytes> },
     /// A producer's tombstone: deletes the childless node, regardless of its version.
-    Remove {
-        /// Its path.
-        path: ZnodePath,
-    },
+    Remove { path: ZnodePath },
     /// An operation of ClickHouse Keeper.
     Extension(Box<ExtensionOp>),
 }
@@ -209,14 +184,12 @@ pub enum ExtensionOp {
     CreateIfNotExists(Create),
     /// Fails if the znode exists with this version.
     CheckNotExists {
-        /// Its path.
         path: ZnodePath,
         /// The expected data version, or [`ANY_VERSION`].
         version: i32,
     },
     /// Fails unless the znode has this version and stat.
     CheckStat {
-        /// Its path.
         path: ZnodePath,
         /// The expected data version, or [`ANY_VERSION`].
         version: i32,
@@ -225,14 +198,12 @@ pub enum ExtensionOp {
     },
     /// Deletes a znode if it exists, has this version and has no children.
     TryRemove {
-        /// Its path.
         path: ZnodePath,
         /// The expected data version, or [`ANY_VERSION`].
         version: i32,
     },
     /// Deletes a znode and its descendants, if it exists.
     RemoveRecursive {
-        /// Its path.
         path: ZnodePath,
         /// The maximum size of the subtree, including its root.
         limit: u32,

@@ -22,15 +22,12 @@ use crate::znode_path::ZnodePath;
 /// The complete stored state of a znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeImage {
-    /// Its path.
     pub path: ZnodePath,
     /// Its data; none is null, which is not empty.
     pub data: Option<Bytes>,
-    /// Its ACL.
     pub acl: AclList,
     /// What determines its lifetime.
     pub owner: Owner,
-    /// Its stat.
     pub stat: RawStat,
     /// The offset of its last record.
     pub last_offset: i64,
@@ -39,7 +36,6 @@ pub struct NodeImage {
 /// The complete stored state of an open session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionImage {
-    /// Its ID.
     pub id: SessionId,
     /// Its timeout in milliseconds.
     pub timeout_ms: i32,
@@ -52,15 +48,12 @@ pub struct SessionImage {
 /// A borrowed [`NodeImage`], as a snapshot emits it.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeView<'a> {
-    /// Its path.
     pub path: &'a str,
     /// Its data; none is null, which is not empty.
     pub data: Option<&'a [u8]>,
-    /// Its ACL.
     pub acl: &'a AclList,
     /// What determines its lifetime.
     pub owner: Owner,
-    /// Its stat.
     pub stat: RawStat,
     /// The offset of its last record.
     pub last_offset: i64,
@@ -93,7 +86,6 @@ impl NodeImage {
 pub enum View<'a> {
     /// A znode.
     Node(NodeView<'a>),
-    /// A session.
     Session(&'a SessionImage),
 }
 
@@ -102,7 +94,6 @@ pub enum View<'a> {
 pub enum Image {
     /// A znode.
     Node(NodeImage),
-    /// A session.
     Session(SessionImage),
 }
 

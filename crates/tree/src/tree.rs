@@ -473,7 +473,6 @@ impl<'a> NodeRef<'a> {
         self.node.raw_stat()
     }
 
-    /// The ACL.
     pub fn acl(&self) -> &'a AclList {
         self.tree.acls.get(self.node.acl())
     }
@@ -516,7 +515,6 @@ impl<'a> NodeRef<'a> {
         self.node.last_offset()
     }
 
-    /// The path.
     pub fn path(&self) -> ZnodePath {
         self.tree.path_of(self.id)
     }

@@ -54,16 +54,13 @@ pub enum Change {
     },
     /// A znode's data changes.
     SetData {
-        /// Its path.
         path: ZnodePath,
-        /// The new data.
         data: Option<Bytes>,
         /// The new data version.
         version: i32,
     },
     /// A znode's ACL changes. Its data version and mzxid stay.
     SetAcl {
-        /// Its path.
         path: ZnodePath,
         /// The new ACL, expanded.
         acl: AclList,
@@ -79,14 +76,12 @@ pub enum Change {
     SetUsage {
         /// The path of the `zookeeper_stats` node.
         path: ZnodePath,
-        /// Its new data.
         data: Bytes,
         /// The node's unchanged mzxid.
         mzxid: Zxid,
     },
     /// A restore sets a znode's counters. No time or mzxid changes and no watch fires.
     SetCounters {
-        /// Its path.
         path: ZnodePath,
         /// The new data version.
         version: i32,
@@ -98,13 +93,9 @@ pub enum Change {
         mzxid: Zxid,
     },
     /// A znode is deleted.
-    Delete {
-        /// Its path.
-        path: ZnodePath,
-    },
+    Delete { path: ZnodePath },
     /// A session is opened, or an open session gets a new timeout.
     OpenSession {
-        /// Its ID.
         id: SessionId,
         /// Its negotiated timeout in milliseconds.
         timeout_ms: i32,
@@ -112,10 +103,7 @@ pub enum Change {
         password_sha256: PasswordDigest,
     },
     /// A session closes. The deletions of its ephemeral nodes precede this change in the same transaction.
-    CloseSession {
-        /// Its ID.
-        id: SessionId,
-    },
+    CloseSession { id: SessionId },
 }
 
 impl Change {

@@ -22,9 +22,6 @@ impl ClientPort {
     }
 
     /// Listens on another address. Without a host it listens on all interfaces.
-    ///
-    /// # Errors
-    /// The address cannot be bound, or the server has stopped.
     pub async fn rebind(&self, host: Option<String>, port: u16) -> io::Result<()> {
         let (done, result) = oneshot::channel();
         self.0.send(Rebind { host, port, done }).await.map_err(|_| io::ErrorKind::NotConnected)?;

@@ -338,7 +338,6 @@ impl Connection {
         self.outbox.lock().stage.session()
     }
 
-    /// Sets its session.
     pub(crate) fn set_session(&self, session: SessionInfo) {
         self.outbox.lock().stage = Stage::Served(session);
     }

@@ -147,9 +147,6 @@ pub struct RunningFrontend {
 }
 
 /// Attaches a server to an open listener. Until it serves, clients are disconnected so that they try another server.
-///
-/// # Errors
-/// The poller for idle sockets cannot be created.
 pub async fn open(
     startup_listener: StartupListener,
     config: ZooKeeperConfig,

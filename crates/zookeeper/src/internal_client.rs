@@ -54,7 +54,6 @@ pub struct AuthorizedView<'a> {
 /// A client that is connected to this node.
 #[derive(Clone, Copy, Debug)]
 pub struct Client {
-    /// Its session.
     pub session: SessionId,
     /// That session's timeout.
     pub timeout_ms: i32,
@@ -346,9 +345,6 @@ impl InternalClient {
 
 impl<'a> AuthorizedView<'a> {
     /// A znode whose data and children the client may read.
-    ///
-    /// # Errors
-    /// The znode does not exist, or the client lacks permission.
     pub fn node(&self, path: &str) -> Result<NodeRef<'a>, TreeError> {
         permitted(self.tree, path, self.identities, Perms::READ, self.options).map_err(|error| match error {
             ErrorCode::NoAuth => TreeError::NoAuth,

@@ -146,7 +146,6 @@ impl Listeners {
         Ok(())
     }
 
-    /// The addresses of the listeners.
     pub(crate) fn addresses(&self) -> io::Result<Addresses> {
         let address = |port: &Option<(Sockets<TcpListener>, TlsMode)>| {
             port.as_ref().map(|(sockets, _)| sockets.first().local_addr()).transpose()

@@ -59,9 +59,6 @@ struct Shared {
 
 impl Relay {
     /// Starts to listen.
-    ///
-    /// # Errors
-    /// Another process has opened the port, or the TLS configuration is invalid.
     pub fn start(
         port: BoundPort,
         config: &ZooKeeperConfig,

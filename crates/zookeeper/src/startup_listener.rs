@@ -38,9 +38,6 @@ pub struct StartupListener {
 }
 
 /// Opens a port before the server has started. [`crate::open`] takes it over.
-///
-/// # Errors
-/// Another process has opened the same port, or the server's TLS key is unusable.
 pub fn listen(port: BoundPort, config: &ZooKeeperConfig, world: &World) -> io::Result<StartupListener> {
     let listener = port.listen(config)?;
     let addresses = listener.addresses()?;

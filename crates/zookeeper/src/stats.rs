@@ -20,7 +20,6 @@ pub(crate) struct ReplyInfo {
     pub(crate) operation: Option<OpCode>,
     /// The request's xid.
     pub(crate) xid: i64,
-    /// The reply's zxid.
     pub(crate) zxid: i64,
     /// Monotonic milliseconds at which the request arrived.
     pub(crate) arrived_ms: u64,
@@ -143,7 +142,6 @@ impl Default for OperationCounts {
 }
 
 impl ServerStats {
-    /// Records a reply.
     pub(crate) fn record_reply(&self, reply_info: &ReplyInfo) {
         let latency = reply_info.now_ms.saturating_sub(reply_info.arrived_ms);
         self.latency.add(latency);

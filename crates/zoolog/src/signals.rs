@@ -9,7 +9,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// A shell reports a process that a signal killed with this exit code plus the signal's number.
 const SIGNAL_EXIT_BASE: u8 = 128;
 
-/// A request to stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StopRequest {
     /// The signal's name.

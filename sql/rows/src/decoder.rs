@@ -36,7 +36,6 @@ impl From<ArrowError> for Halt {
 /// A record that doesn't match the layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
-    /// Its row.
     pub row: usize,
     /// What is wrong with it.
     pub reason: String,
@@ -60,7 +59,6 @@ pub enum Scope {
 /// Rows of one partition.
 #[derive(Debug)]
 pub struct Decoded {
-    /// The rows.
     pub rows: RecordBatch,
     /// The offset of each, and its other attributes if the decoder keeps them.
     pub origins: Origins,
@@ -96,9 +94,6 @@ struct Rows {
 
 impl Decoder {
     /// A decoder of these columns of [`Layout::schema`], each once.
-    ///
-    /// # Errors
-    /// A column does not exist, or the layout's Avro schema is invalid.
     pub fn new(layout: &Layout, columns: &[usize]) -> Result<Decoder, ArrowError> {
         let schema = Arc::new(layout.schema().project(columns)?);
         let is_wanted = |(_, field): &(usize, &Field)| schema.column_with_name(&field.name).is_some();

@@ -127,9 +127,6 @@ fn decode_declared(
 }
 
 /// How many more values match a schema only with a schema ID than only without one.
-///
-/// # Errors
-/// A batch is corrupt.
 pub fn evidence_of_ids(schema: &Schema, batches: &[Batch]) -> Result<i64, Halt> {
     let (mut balance, mut json) = (0, Vec::new());
     each_record(batches, &(0..i64::MAX), |record| {

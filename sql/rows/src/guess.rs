@@ -57,9 +57,6 @@ enum Shape {
 
 impl Sample {
     /// Adds the records within `offsets`.
-    ///
-    /// # Errors
-    /// A batch is corrupt.
     pub fn add(&mut self, batches: &[Batch], offsets: &Range<i64>) -> Result<(), Halt> {
         each_record(batches, offsets, |record| {
             self.records += 1;

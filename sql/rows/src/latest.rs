@@ -67,9 +67,6 @@ impl Latest {
     }
 
     /// Adds the next records of a partition.
-    ///
-    /// # Errors
-    /// A batch is corrupt.
     pub fn add(&mut self, partition: i32, batches: &[Batch], offsets: &Range<i64>) -> Result<(), Halt> {
         each_record(batches, offsets, |record| {
             match (record.key, record.value) {

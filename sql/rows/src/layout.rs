@@ -83,7 +83,6 @@ pub enum Kind {
 /// A field of a value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Field {
-    /// Its name.
     pub name: String,
     /// Its type.
     #[serde(rename = "type")]
@@ -132,7 +131,6 @@ pub enum Format {
     Avro(Option<String>),
     /// Avro, Protobuf or JSON Schema with a schema ID.
     Framed {
-        /// The name of the format.
         name: String,
         /// The Avro schema of all records, instead of those in the registry.
         declared: Option<String>,

@@ -46,9 +46,6 @@ use arrow::error::ArrowError;
 use std::sync::Arc;
 
 /// A batch of `count` rows with unnamed columns, which compiled expressions access by index.
-///
-/// # Errors
-/// A column has another length.
 pub fn nameless(columns: Vec<ArrayRef>, count: usize) -> Result<RecordBatch, ArrowError> {
     let fields = columns.iter().map(|it| arrow::datatypes::Field::new("", it.data_type().clone(), true));
     let schema = Arc::new(Schema::new(fields.collect::<Vec<_>>()));

@@ -35,9 +35,6 @@ pub struct Objects<'a> {
 
 impl<'a> Objects<'a> {
     /// A writer of columns with these names. With `is_legacy`, NaN and infinity are null, and zoned times keep their offset.
-    ///
-    /// # Errors
-    /// A type has no JSON representation.
     pub fn new<'b>(
         columns: impl Iterator<Item = (&'b String, &'a ArrayRef)>,
         is_legacy: bool,

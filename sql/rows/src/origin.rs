@@ -115,9 +115,6 @@ impl Rows {
     }
 
     /// The same rows with other columns.
-    ///
-    /// # Errors
-    /// A column has another length.
     pub fn with_columns(&self, columns: Vec<ArrayRef>) -> Result<Rows, ArrowError> {
         Ok(Rows { data: nameless(columns, self.count())?, ..self.clone() })
     }
@@ -133,9 +130,6 @@ impl Rows {
     }
 
     /// The rows at these indices.
-    ///
-    /// # Errors
-    /// The result exceeds the limits of an Arrow array.
     pub fn take(&self, indices: Vec<u32>) -> Result<Rows, ArrowError> {
         let ids = UInt32Array::from_iter_values(indices.iter().map(|row| self.ids.value(*row as usize)));
         let indices = UInt32Array::from(indices);
@@ -149,9 +143,6 @@ impl Rows {
     }
 
     /// The rows for which a condition is true.
-    ///
-    /// # Errors
-    /// The mask has another length.
     pub fn filter(&self, mask: &BooleanArray) -> Result<Rows, ArrowError> {
         use arrow::array::AsArray as _;
         Ok(Rows {

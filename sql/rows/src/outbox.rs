@@ -33,9 +33,6 @@ impl Outbox {
     }
 
     /// Adds a record. Those without a key stay in order with the others from their partition `origin`.
-    ///
-    /// # Errors
-    /// It is larger than a batch can be.
     pub fn put(
         &mut self,
         origin: i32,
@@ -69,9 +66,6 @@ impl Outbox {
     }
 
     /// Adds copies of the records at some offsets of a partition, each with its text in the header `error`.
-    ///
-    /// # Errors
-    /// A batch is corrupt.
     pub fn put_rejected(
         &mut self,
         origin: i32,

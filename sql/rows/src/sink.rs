@@ -39,9 +39,6 @@ pub struct Sink {
 
 impl Sink {
     /// A sink of these columns.
-    ///
-    /// # Errors
-    /// The columns cannot form a record.
     pub fn new(schema: &Schema, options: SinkOptions) -> Result<Sink, String> {
         let place = |name: &str| schema.index_of(name).ok();
         let columns = || schema.fields().iter().enumerate();
@@ -102,9 +99,6 @@ impl Sink {
     }
 
     /// Writes rows that come from `partition` to an outbox. Returns the rows that cannot be written, with the reasons.
-    ///
-    /// # Errors
-    /// A column has a type that cannot be written.
     pub fn write(
         &self,
         rows: &Rows,

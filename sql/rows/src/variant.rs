@@ -77,9 +77,6 @@ fn texts(values: &dyn Array) -> impl Iterator<Item = Option<Cow<'_, str>>> {
 }
 
 /// Converts a column of any type to JSON.
-///
-/// # Errors
-/// The type has no JSON representation.
 pub fn from_column(column: &ArrayRef) -> Result<ArrayRef, ArrowError> {
     let mut objects = Objects::new([(&String::new(), column)].into_iter(), false)?;
     Ok(collect((0..column.len()).map(|row| objects.value(row, 0))))
@@ -98,9 +95,6 @@ pub fn parse(column: &StringArray) -> (ArrayRef, Option<String>) {
 }
 
 /// Converts JSON values to a type. Values that do not match become NULL; the first one is returned.
-///
-/// # Errors
-/// The result exceeds the limits of an Arrow array.
 pub fn to_column(
     values: &dyn Array,
     name: &str,

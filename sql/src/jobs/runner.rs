@@ -22,7 +22,6 @@ use tokio::task::JoinSet;
 
 /// How often the status is checked for changes.
 const REPORT: Duration = Duration::from_millis(200);
-/// The shutdown timeout.
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The read permission, the only one that allows no changes.
 const READ: i32 = 1;

@@ -44,7 +44,6 @@ pub enum CoveragePoint {
     SnapshotInstalled,
     /// A replica that had lost flushed entries has everything again.
     Repair,
-    /// A flush failed.
     FailedFlush,
     /// A follower acknowledged entries while later ones were unflushed.
     PartialAcknowledgement,

@@ -59,9 +59,7 @@ impl Invariant {
 /// An invariant that an action violated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Violation {
-    /// The invariant.
     pub invariant: Invariant,
-    /// How.
     pub how: String,
 }
 

@@ -34,7 +34,6 @@ impl Disk {
 /// A node with its process.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Node {
-    /// Its disk.
     pub disk: Disk,
     /// The core.
     pub quorum: Quorum,
@@ -50,7 +49,6 @@ impl Node {
         Self { disk, quorum, leads: None, download: Vec::new(), replica }
     }
 
-    /// The node ID.
     pub fn id(&self) -> i32 {
         self.replica.id
     }

@@ -3,7 +3,6 @@
 //! [`node`] starts nodes and ensembles in the test's process, and [`process`] runs the binary. [`kafka`] and
 //! [`zookeeper`] have clients that expose every frame. Ports and directories are chosen at run time.
 //! Every function panics on failure, and every wait ends after [`TIMEOUT`].
-#![allow(missing_docs, reason = "request builders and fields are named after what they hold")]
 
 pub mod kafka;
 pub mod node;

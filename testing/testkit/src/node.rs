@@ -35,7 +35,6 @@ impl Running {
         self.node.places().kafka[0]
     }
 
-    /// A Kafka client.
     pub async fn kafka_client(&self) -> crate::kafka::Client {
         crate::kafka::Client::connect(self.kafka()).await
     }

@@ -81,7 +81,6 @@ calls! {
     read "locks" => locks::list;
 }
 
-/// A worker permit.
 type WorkerPermit<'a> = Result<Option<tokio::sync::SemaphorePermit<'a>>, Problem>;
 
 async fn at_once<'a>(_: &RequestContext<'a>) -> WorkerPermit<'a> {

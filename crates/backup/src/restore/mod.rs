@@ -26,9 +26,6 @@ use takeover::Directories;
 
 impl BucketRestore<'_> {
     /// Reports what a restore would do. It writes nothing.
-    ///
-    /// # Errors
-    /// The bucket is unavailable or has no usable backup.
     pub async fn dry_run(&self) -> Result<RestoreReport> {
         Ok(Plan::read(self, None).await?.report)
     }

@@ -31,7 +31,6 @@ const COLD_WAIT: Duration = Duration::from_millis(100);
 /// How often a fetch without any record repeats that wait. Clients expect existing records even with `max_wait_ms=0`.
 const COLD_WAITS_MAX: usize = 100;
 
-/// The limits of a fetch.
 #[derive(Clone, Debug)]
 pub(crate) struct FetchLimits {
     pub(crate) max_wait: Duration,

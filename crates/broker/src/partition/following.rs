@@ -106,9 +106,6 @@ impl Partition {
 
     /// Appends the leader's batches unchanged, and adopts its high watermark and log start offset. Returns false if the replica's
     /// position or leader epoch has changed since the fetch.
-    ///
-    /// # Errors
-    /// The batches are corrupt or do not continue the log, or the disk fails.
     pub(crate) fn copy(&self, copied: FetchedData) -> Result<bool, LogError> {
         let before = (self.log.high_watermark(), self.log.log_start_offset());
         let done = self.as_follower(copied.leader_epoch, || {
@@ -190,9 +187,6 @@ impl Partition {
     /// Handles a diverging epoch from the leader. `offset` is the fetch offset. `epoch` is the leader's latest epoch that is not
     /// above this log's last one, and it ends at `end`. Truncates what the leader cannot have, and returns the new log end
     /// offset. The remainder may diverge again further back.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(crate) fn diverge(
         &self,
         leader_epoch: i32,
@@ -221,9 +215,6 @@ impl Partition {
 
     /// Handles a fetch offset that is out of the leader's range, depending on where the leader's log starts and ends. Returns the
     /// new log end offset.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(crate) fn restart_within(
         &self,
         leader_epoch: i32,

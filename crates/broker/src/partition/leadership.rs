@@ -19,11 +19,9 @@ const IDLE_SHARE: u64 = 8;
 pub(crate) struct Role {
     /// The leader; -1 for none.
     pub(crate) leader: i32,
-    /// Its epoch.
     pub(crate) leader_epoch: i32,
     /// All replicas, the preferred leader first.
     pub(crate) replicas: Vec<i32>,
-    /// The ISR.
     pub(crate) isr: Vec<i32>,
     /// The partition epoch of this state.
     pub(crate) partition_epoch: i32,

@@ -141,12 +141,10 @@ impl Partition {
         &self.topic
     }
 
-    /// The partition index.
     pub fn index(&self) -> i32 {
         self.index
     }
 
-    /// The ID of the topic.
     pub fn topic_id(&self) -> Uuid {
         self.topic_id
     }

@@ -32,7 +32,6 @@ impl crate::requests::ListOffset {
 /// The kind of reader.
 #[derive(Clone, Debug)]
 pub enum Reader {
-    /// A consumer.
     Consumer {
         /// Which records it sees.
         isolation: Isolation,

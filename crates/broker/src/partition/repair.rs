@@ -31,9 +31,6 @@ impl Partition {
     }
 
     /// Handles the leader's response to a corrupt replica's fetch at `offset`. Returns false if the replica must wait and retry.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(crate) fn repair(&self, leader_epoch: i32, offset: i64, leader_start: i64) -> Result<bool, LogError> {
         if self.leadership.read().role.isr.contains(&self.peer_brokers.node_id()) {
             self.propose();

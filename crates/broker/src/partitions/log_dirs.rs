@@ -95,9 +95,6 @@ pub(crate) struct LogDirectories {
 
 impl LogDirectories {
     /// Reads the checkpoints and lists the partition directories.
-    ///
-    /// # Errors
-    /// A log directory cannot be read.
     pub(crate) fn open(
         world: World,
         dirs: Vec<Arc<LogDir>>,
@@ -148,9 +145,6 @@ impl LogDirectories {
 
     /// Opens the partition's log where it was found, or creates one in `fresh`. It is durable after [`LogDirectories::settle`]. A
     /// new directory is not yet marked with its topic ID ([`Log::write_partition_metadata`]).
-    ///
-    /// # Errors
-    /// The disk fails, or files cannot be read.
     pub(crate) fn open_log(&self, wanted: &LogSpec, fresh: &Arc<LogDirectory>) -> Result<Opened, LogError> {
         for directory in &self.all {
             let Some(found) = directory.found.lock().remove(&wanted.partition) else { continue };
@@ -222,9 +216,6 @@ impl LogDirectories {
     }
 
     /// Opens an empty future log in another log directory.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(super) fn open_copy(
         &self,
         directory: &LogDirectory,
@@ -246,9 +237,6 @@ impl LogDirectories {
     }
 
     /// Reopens a future log that was closed and renamed to its final name.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(super) fn open_moved(
         &self,
         directory: &LogDirectory,
@@ -324,9 +312,6 @@ impl LogDirectories {
     }
 
     /// Makes created and renamed partition directories durable.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(crate) fn settle(&self, dir: &LogDirectory) -> Result<(), LogError> {
         let path = dir.dir.path();
         self.world.disk.sync_dir(path).map_err(|source| LogError::Io {
@@ -461,9 +446,6 @@ impl LogDirectory {
     }
 
     /// Writes a checkpoint unless it is unchanged. A later caller always writes newer offsets.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(crate) fn checkpoint(
         &self,
         kind: Checkpoint,

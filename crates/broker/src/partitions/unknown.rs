@@ -98,9 +98,6 @@ impl LogDirectories {
     }
 
     /// Gives the directory of an unknown partition the name of the wanted one, if there is such a directory.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(super) fn take_unknown(
         &self,
         wanted: &LogSpec,

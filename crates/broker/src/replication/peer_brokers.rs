@@ -173,7 +173,6 @@ impl PeerBrokers {
         places
     }
 
-    /// This node's ID.
     pub fn node_id(&self) -> i32 {
         self.node_id
     }

@@ -32,7 +32,6 @@ pub struct SessionPartition {
 pub struct Delta {
     /// The session ID, or 0.
     pub session_id: i32,
-    /// The session epoch.
     pub session_epoch: i32,
     /// The partitions that are new or changed.
     pub topics: Vec<FetchTopic>,

@@ -61,7 +61,6 @@ pub struct RemoteMetrics {
 /// A tiered partition that this node leads.
 #[derive(Clone, Debug)]
 pub struct RemoteLogStatus {
-    /// The topic.
     pub topic: Arc<str>,
     /// Its segments in the bucket.
     pub log: Arc<RemoteLog>,

@@ -73,9 +73,6 @@ impl Tiering {
     }
 
     /// The bucket, for a write. Call this again before each.
-    ///
-    /// # Errors
-    /// This cluster may not write, or that cannot be checked.
     pub async fn owned_store(&self) -> Result<&Store, TieringError> {
         self.permit().await.map(|_| &self.store)
     }

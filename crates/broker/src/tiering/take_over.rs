@@ -58,9 +58,6 @@ impl Difference {
 
 impl Tiering {
     /// Compares the tree with the bucket, and makes this cluster the owner. It can be repeated after a failure.
-    ///
-    /// # Errors
-    /// The bucket is unavailable or belongs to an unrelated cluster, or this node may only read.
     pub async fn take_over(&self, options: TakeOver) -> Result<TakeOverReport, TieringError> {
         let level = self.controller.view().level.require(ClusterLevel::TIMELINES, "Take-overs of a bucket");
         level.map_err(TieringError::NotOwner)?;

@@ -36,17 +36,11 @@ pub enum BalancerQuery {
 
 impl Kafka {
     /// Sends a request to the controller, with retries.
-    ///
-    /// # Errors
-    /// The cluster rejects it or has no balancer.
     pub async fn alter_balancer(&self, action: BalancerAction) -> Result<(), Error> {
         self.with_retries(|| async { self.at(self.controller().await?).alter_balancer(action).await }).await
     }
 
     /// The controller's report, as JSON.
-    ///
-    /// # Errors
-    /// The cluster rejects the request or has no balancer.
     pub async fn query_balancer(&self, query: BalancerQuery) -> Result<Bytes, Error> {
         let mut result = self
             .with_retries(|| async { self.at(self.controller().await?).query_balancer(query).await })

@@ -9,18 +9,12 @@ use kafka_wire::messages::alter_partition_reassignments::bucket_take_over::{
 
 impl Kafka {
     /// Requests that the controller take over the bucket. Returns its report as JSON.
-    ///
-    /// # Errors
-    /// The cluster rejects the request or does not know it.
     pub async fn take_over_bucket(&self, is_dry_run: bool, allows_missing: bool) -> Result<Bytes, Error> {
         let flag = |is_set, flag| if is_set { flag } else { 0 };
         self.call_bucket(REQUESTED | flag(is_dry_run, DRY_RUN) | flag(allows_missing, ALLOW_MISSING)).await
     }
 
     /// The keys that the retained backups need, as JSON.
-    ///
-    /// # Errors
-    /// The cluster rejects the request or does not know it.
     pub async fn backup_keys(&self) -> Result<Bytes, Error> {
         self.call_bucket(LIST_KEYS).await
     }

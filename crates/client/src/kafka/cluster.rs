@@ -9,7 +9,6 @@ use net::Address;
 /// A cluster at one moment.
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// Its id.
     pub id: Option<String>,
     /// The broker that handles administrative requests; -1 while there is none.
     pub controller: i32,
@@ -22,18 +21,14 @@ pub struct Cluster {
 /// A live broker.
 #[derive(Clone, Debug)]
 pub struct Broker {
-    /// Its ID.
     pub id: i32,
     /// Where this client reaches it.
     pub address: Address,
-    /// Its rack.
     pub rack: Option<String>,
 }
 
-/// A topic.
 #[derive(Clone, Debug)]
 pub struct Topic {
-    /// Its name.
     pub name: String,
     /// Its id; nil on servers that have none.
     pub id: Uuid,
@@ -43,7 +38,6 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
 }
 
-/// A partition.
 #[derive(Clone, Debug)]
 pub struct Partition {
     /// Its number.
@@ -63,18 +57,12 @@ impl Cluster {
     }
 
     /// A topic by its name.
-    ///
-    /// # Errors
-    /// It is not among the topics.
     pub fn topic(&self, name: &str) -> Result<&Topic, Error> {
         let place = self.topics.binary_search_by(|topic| topic.name.as_str().cmp(name));
         place.map(|place| &self.topics[place]).map_err(|_| Error::Missing(format!("topic {name}")))
     }
 
     /// The address of a partition's leader.
-    ///
-    /// # Errors
-    /// There is no such partition, or it has no leader at the moment.
     pub fn leader(&self, topic: &str, index: i32) -> Result<&Address, Error> {
         let partitions = &self.topic(topic)?.partitions;
         let place = partitions.binary_search_by_key(&index, |partition| partition.index);
@@ -89,17 +77,11 @@ impl Cluster {
 
 impl Kafka {
     /// The cluster with all topics that this client may see.
-    ///
-    /// # Errors
-    /// No broker responds.
     pub async fn cluster(&self) -> Result<Cluster, Error> {
         self.with_retries(|| self.fetch_metadata(None, false)).await
     }
 
     /// The cluster with these topics.
-    ///
-    /// # Errors
-    /// No broker responds, or one of the topics is missing or forbidden.
     pub async fn cluster_with(&self, topics: &[&str]) -> Result<Cluster, Error> {
         self.with_retries(|| self.fetch_metadata(Some(topics), false)).await
     }

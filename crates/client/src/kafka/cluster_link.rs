@@ -8,17 +8,11 @@ use serde_json::Value;
 
 impl Kafka {
     /// The status of the link, or `null` if there is none.
-    ///
-    /// # Errors
-    /// The cluster rejects the request or does not know it.
     pub async fn link_status(&self) -> Result<Value, Error> {
         self.with_retries(|| async { self.at(self.controller().await?).link_status().await }).await
     }
 
     /// Sends a link request to the controller, with retries. All link requests are idempotent.
-    ///
-    /// # Errors
-    /// The cluster rejects the request or does not know it.
     pub async fn alter_link(&self, request: &Value) -> Result<Value, Error> {
         let json = Bytes::from(request.to_string());
         self.with_retries(|| async { self.at(self.controller().await?).alter_link(json.clone()).await }).await

@@ -12,13 +12,10 @@ use std::fmt;
 /// A configurable resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
-    /// A topic.
     Topic(&'a str),
-    /// One broker.
     Broker(i32),
     /// All brokers that have no value of their own.
     Cluster,
-    /// A group.
     Group(&'a str),
     /// The log levels of one broker.
     Loggers(i32),
@@ -27,7 +24,6 @@ pub enum Resource<'a> {
 /// A key with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// The key.
     pub key: String,
     /// The value; none if there is none, or it is secret.
     pub value: Option<String>,
@@ -89,17 +85,11 @@ impl Resource<'_> {
 
 impl Kafka {
     /// All settings of a resource, sorted by key.
-    ///
-    /// # Errors
-    /// The resource does not exist, or this client may not see them.
     pub async fn settings(&self, of: Resource<'_>) -> Result<Vec<Setting>, Error> {
         self.with_retries(|| async { self.at(self.config_broker(of).await?).settings(of, false).await }).await
     }
 
     /// Sets keys, all or none. A key without a value gets its default back.
-    ///
-    /// # Errors
-    /// The resource does not exist, or a key or value is rejected.
     pub async fn change_settings(
         &self,
         of: Resource<'_>,

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 /// A request that this client can send.
 pub trait Call: Message + Clone + Into<Request> {
-    /// Its API.
     const API: ApiKey;
     /// The highest version that is used. Later ones have other fields, mostly ids in place of names.
     const VERSION_MAX: i16;

@@ -26,7 +26,6 @@ pub type GroupOffsets = BTreeMap<(String, i32), i64>;
 /// A group in the list of all.
 #[derive(Clone, Debug)]
 pub struct ListedGroup {
-    /// Its name.
     pub name: String,
     /// `classic`, `consumer`, `share` or `streams`.
     pub kind: String,
@@ -45,18 +44,15 @@ pub struct Group {
     pub state: String,
     /// How partitions are assigned, such as `range`.
     pub assignor: String,
-    /// Its members.
     pub members: Vec<Member>,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// Its id.
     pub id: String,
     /// Its client id.
     pub client: String,
-    /// Its host.
     pub host: String,
     /// Its assigned partitions.
     pub partitions: Vec<(String, i32)>,
@@ -69,15 +65,11 @@ pub struct Member {
 pub struct Committed {
     /// The next offset that it reads.
     pub offset: i64,
-    /// The metadata committed with it.
     pub metadata: String,
 }
 
 impl Kafka {
     /// All groups, by their names.
-    ///
-    /// # Errors
-    /// One of the brokers does not respond.
     pub async fn groups(&self) -> Result<Vec<ListedGroup>, Error> {
         self.with_retries(|| async {
             let brokers = self.fetch_metadata(Some(&[]), false).await?.brokers.into_iter();
@@ -90,9 +82,6 @@ impl Kafka {
     }
 
     /// A group with its members.
-    ///
-    /// # Errors
-    /// There is no such group, or its coordinator does not respond.
     pub async fn group(&self, name: &str) -> Result<Group, Error> {
         self.with_retries(|| async {
             let coordinator = self.coordinator(name).await?;
@@ -131,17 +120,11 @@ impl Kafka {
     }
 
     /// A group's committed offsets, by topic and partition.
-    ///
-    /// # Errors
-    /// Its coordinator does not respond, or returns an error.
     pub async fn committed(&self, group: &str) -> Result<BTreeMap<(String, i32), Committed>, Error> {
         self.with_retries(|| async { self.at(self.coordinator(group).await?).committed(group).await }).await
     }
 
     /// Commits offsets for a group without members.
-    ///
-    /// # Errors
-    /// It has members, or its coordinator does not respond.
     pub async fn commit(
         &self,
         group: &str,
@@ -152,18 +135,12 @@ impl Kafka {
     }
 
     /// Deletes a group without members, and its offsets.
-    ///
-    /// # Errors
-    /// There is no such group, it has members, or its coordinator does not respond.
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         self.with_retries(|| async { self.at(self.coordinator(group).await?).delete_group(group).await })
             .await
     }
 
     /// Deletes a group's committed offsets in partitions of a topic.
-    ///
-    /// # Errors
-    /// There is no such group, or a member subscribes to the topic.
     pub async fn delete_offsets(&self, group: &str, topic: &str, partitions: &[i32]) -> Result<(), Error> {
         let partitions =
             partitions.iter().map(|&partition_index| OffsetDeleteRequestPartition { partition_index });
@@ -181,17 +158,11 @@ impl Kafka {
     }
 
     /// The address of a group's coordinator. The lookup is not retried.
-    ///
-    /// # Errors
-    /// The group has none at the moment, or is forbidden.
     pub async fn coordinator(&self, group: &str) -> Result<Address, Error> {
         self.find_coordinator(group, 0, "group").await
     }
 
     /// The same for a transactional id.
-    ///
-    /// # Errors
-    /// It has none at the moment, or is forbidden.
     pub async fn transaction_coordinator(&self, id: &str) -> Result<Address, Error> {
         self.find_coordinator(id, 1, "transactional id").await
     }

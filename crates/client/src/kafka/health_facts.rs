@@ -22,9 +22,6 @@ impl Kafka {
     /// The survey of the best-informed node, which then also receives this client's requests for metadata. A node without a quorum
     /// may be on the minority side of a network partition, so the other nodes are queried too. Apache Kafka and Zoolog before 0.3.0
     /// have no survey.
-    ///
-    /// # Errors
-    /// No server responds.
     pub async fn survey(&self) -> Result<Option<Survey>, Error> {
         let client = self
             .with_own_connections(SURVEY_CLIENT_ID)

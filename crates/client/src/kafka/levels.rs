@@ -16,7 +16,6 @@ pub struct Levels {
 /// A member of the cluster.
 #[derive(Clone, Debug)]
 pub struct NodeLevel {
-    /// Its id.
     pub id: i32,
     /// The highest level that it supports.
     pub level: i16,

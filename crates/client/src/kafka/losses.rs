@@ -6,9 +6,6 @@ use kafka_wire::messages::{AlterPartitionReassignmentsRequest, ListPartitionReas
 
 impl BrokerClient<'_> {
     /// The broker's losses and stray partitions.
-    ///
-    /// # Errors
-    /// The broker rejects the request or does not know it.
     pub async fn losses(&self) -> Result<LossReport, Error> {
         let request = ListPartitionReassignmentsRequest {
             include_losses: true,
@@ -21,9 +18,6 @@ impl BrokerClient<'_> {
     }
 
     /// Acknowledges losses or restores a topic. Returns what the broker reports afterwards.
-    ///
-    /// # Errors
-    /// The broker rejects the request or does not know it.
     pub async fn resolve_losses(&self, action: &LossAction) -> Result<LossReport, Error> {
         let request = AlterPartitionReassignmentsRequest {
             loss_action_json: serde_json::to_vec(action).expect("an action is text and numbers").into(),

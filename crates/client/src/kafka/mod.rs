@@ -219,9 +219,6 @@ impl Kafka {
     }
 
     /// Sends a request to the controller, with retries.
-    ///
-    /// # Errors
-    /// That of the last attempt.
     pub async fn on_controller<T>(
         &self,
         request: impl AsyncFn(BrokerClient<'_>) -> Result<T, Error>,
@@ -230,9 +227,6 @@ impl Kafka {
     }
 
     /// Whether a broker supports a request.
-    ///
-    /// # Errors
-    /// It can't be reached.
     pub async fn offers<C: Call>(&self, to: &Address) -> Result<bool, Error> {
         if let Some(source) = &self.source {
             return Ok(source.connect(to).await?.version(C::API, C::VERSION_MAX).is_ok());
@@ -244,9 +238,6 @@ impl Kafka {
     }
 
     /// Retries until success, a permanent error or the timeout.
-    ///
-    /// # Errors
-    /// That of the last try.
     pub async fn with_retries<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
@@ -298,9 +289,6 @@ impl Kafka {
 }
 
 /// Converts a response's error code to a result.
-///
-/// # Errors
-/// The code is an error.
 pub fn check(code: ErrorCode, message: Option<&Str>, subject: impl Display) -> Result<(), Error> {
     if !code.is_error() {
         return Ok(());

@@ -30,9 +30,6 @@ pub enum Isolation {
 
 impl Kafka {
     /// The offsets of partitions of a topic at a moment, by partition.
-    ///
-    /// # Errors
-    /// One of them is missing or has no leader.
     pub async fn offsets(
         &self,
         topic: &str,
@@ -56,9 +53,6 @@ impl Kafka {
     }
 
     /// Deletes the records of a partition before an offset, and returns the new start offset.
-    ///
-    /// # Errors
-    /// The partition has no leader, or the leader rejects the request.
     pub async fn delete_records(&self, topic: &str, partition: i32, offset: i64) -> Result<i64, Error> {
         let partitions = vec![DeleteRecordsPartition { partition_index: partition, offset }];
         let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];

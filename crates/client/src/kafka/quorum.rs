@@ -50,9 +50,6 @@ pub struct Replica {
 
 impl Kafka {
     /// The quorum; none where a ZooKeeper keeps the metadata.
-    ///
-    /// # Errors
-    /// It has no leader, or this client may not see it.
     pub async fn quorum(&self) -> Result<Option<Quorum>, Error> {
         self.with_retries(|| async {
             let broker = self.controller().await?;
@@ -65,9 +62,6 @@ impl Kafka {
     }
 
     /// Gives a vote to a node that follows the log. The others reach it at `address`, a listener of this name.
-    ///
-    /// # Errors
-    /// The quorum rejects the request.
     pub async fn add_voter(&self, node: &Replica, listener: &str, address: &Address) -> Result<(), Error> {
         let request = AddRaftVoterRequest {
             timeout_ms: self.timeout_ms(),
@@ -88,9 +82,6 @@ impl Kafka {
     }
 
     /// Takes a node's vote away.
-    ///
-    /// # Errors
-    /// The quorum rejects the request.
     pub async fn remove_voter(&self, node: &Replica) -> Result<(), Error> {
         let request = RemoveRaftVoterRequest {
             cluster_id: None,
@@ -105,9 +96,6 @@ impl Kafka {
     }
 
     /// Unregisters a stopped broker that will not return.
-    ///
-    /// # Errors
-    /// The cluster rejects the request.
     pub async fn unregister(&self, id: i32) -> Result<(), Error> {
         self.with_retries(|| async {
             let done = self.call_any(&UnregisterBrokerRequest { broker_id: id }).await?;

@@ -35,7 +35,6 @@ pub struct Span {
 /// The next batches of one partition.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// The partition.
     pub partition: i32,
     /// The offsets that this stands for. The first and the last batch may have records outside of them.
     pub offsets: std::ops::Range<i64>,
@@ -96,9 +95,6 @@ impl Reader {
     }
 
     /// The next batches; `None` when every partition is at its end.
-    ///
-    /// # Errors
-    /// A partition is rejected, corrupt or gone, or has not been served for as long as the timeout.
     pub async fn next(&mut self) -> Result<Option<Fetched>, Error> {
         if self.arrived.is_empty() {
             let away = self.left.elapsed();

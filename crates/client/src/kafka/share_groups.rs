@@ -53,9 +53,6 @@ impl Kafka {
     }
 
     /// A share group's progress, by topic and partition.
-    ///
-    /// # Errors
-    /// Its coordinator does not respond, or returns an error.
     pub async fn share_offsets(&self, group: &str) -> Result<BTreeMap<(String, i32), ShareOffset>, Error> {
         let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
         let request = DescribeShareGroupOffsetsRequest { groups };
@@ -80,9 +77,6 @@ impl Kafka {
     }
 
     /// Sets the start offsets of a share group without members.
-    ///
-    /// # Errors
-    /// It has members, or its coordinator does not respond.
     pub async fn set_share_offsets(
         &self,
         group: &str,
@@ -111,9 +105,6 @@ impl Kafka {
     }
 
     /// Deletes the delivery state of a share group without members in one topic.
-    ///
-    /// # Errors
-    /// It has members, or its coordinator does not respond.
     pub async fn delete_share_offsets(&self, group: &str, topic: &str) -> Result<(), Error> {
         let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: topic.into() }];
         let request = DeleteShareGroupOffsetsRequest { group_id: group.into(), topics };

@@ -161,9 +161,6 @@ impl SourceCluster {
     }
 
     /// Takes a connection to a broker from the pool.
-    ///
-    /// # Errors
-    /// The command config is unusable, the pool is exhausted, or the broker is unreachable or belongs to another cluster.
     pub async fn connect(&self, to: &Address) -> Result<SourceConnection, Error> {
         let lease = Arc::new(self.lease(to)?);
         let cached = lease.broker.handshake.lock().clone();
@@ -346,9 +343,6 @@ impl SourceConnection {
     }
 
     /// The highest version of an API, up to `max`, that both sides support.
-    ///
-    /// # Errors
-    /// There is none.
     pub fn version(&self, api: ApiKey, max: i16) -> Result<i16, Error> {
         common_version(&self.lease.to, self.versions(), api, max)
     }

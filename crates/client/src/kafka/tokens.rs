@@ -13,9 +13,6 @@ pub use kafka_wire::messages::describe_delegation_token::DescribedDelegationToke
 
 impl Kafka {
     /// The tokens that this client may see, with their HMACs.
-    ///
-    /// # Errors
-    /// Tokens are disabled, or this client is not authenticated.
     pub async fn tokens(&self) -> Result<Vec<Token>, Error> {
         self.on_controller(async |broker| {
             let response = broker.call(&DescribeDelegationTokenRequest { owners: None }).await?;
@@ -25,9 +22,6 @@ impl Kafka {
     }
 
     /// Creates a token for this client or for the user `owner`. It is not retried, because that could create two.
-    ///
-    /// # Errors
-    /// The cluster rejects the request.
     pub async fn create_token(
         &self,
         owner: Option<&str>,
@@ -65,9 +59,6 @@ impl Kafka {
     }
 
     /// Extends a token, and returns its new expiry time.
-    ///
-    /// # Errors
-    /// It has expired, or this client is neither its owner nor a renewer.
     pub async fn renew_token(&self, token: &Token, period_ms: i64) -> Result<i64, Error> {
         let request = RenewDelegationTokenRequest { hmac: token.hmac.clone(), renew_period_ms: period_ms };
         self.on_controller(async |broker| {
@@ -78,9 +69,6 @@ impl Kafka {
     }
 
     /// Invalidates a token immediately.
-    ///
-    /// # Errors
-    /// This client is neither its owner nor a renewer.
     pub async fn expire_token(&self, token: &Token) -> Result<(), Error> {
         let request = ExpireDelegationTokenRequest { hmac: token.hmac.clone(), expiry_time_period_ms: -1 };
         self.on_controller(async |broker| check_token(broker.call(&request).await?.error_code)).await

@@ -12,21 +12,15 @@ use kafka_wire::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteT
 /// A topic to be created.
 #[derive(Clone, Debug, Default)]
 pub struct NewTopic {
-    /// Its name.
     pub name: String,
     /// The number of partitions; none for the cluster's default.
     pub partitions: Option<i32>,
     /// The replication factor; none for the cluster's default.
     pub replicas: Option<i16>,
-    /// Its settings.
     pub settings: Vec<(String, String)>,
 }
 
 impl Kafka {
-    /// Creates a topic.
-    ///
-    /// # Errors
-    /// It exists, or the cluster rejects it.
     pub async fn create_topic(&self, new: &NewTopic) -> Result<(), Error> {
         self.with_retries(|| async { self.at(self.controller().await?).create_topic(new).await }).await?;
         self.settle(&new.name, |topic| topic.is_some()).await;
@@ -34,9 +28,6 @@ impl Kafka {
     }
 
     /// Increases a topic's partition count to `count`.
-    ///
-    /// # Errors
-    /// There is no such topic, or it has as many or more.
     pub async fn grow_topic(&self, name: &str, count: i32) -> Result<(), Error> {
         self.with_retries(|| async { self.at(self.controller().await?).grow_topic(name, count).await })
             .await?;
@@ -45,9 +36,6 @@ impl Kafka {
     }
 
     /// Deletes a topic with its records.
-    ///
-    /// # Errors
-    /// There is no such topic, or the cluster rejects the request.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         self.with_retries(|| async { self.at(self.controller().await?).delete_topic(name).await }).await?;
         self.settle(name, |topic| topic.is_none()).await;

@@ -27,9 +27,7 @@ const UNUSED_ID: &str = "~zoolog-permission-check~";
 /// A transaction that has records but no marker in a partition.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OpenTransaction {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// Its producer and its first offset.
     pub producer: ProducerState,
@@ -65,9 +63,6 @@ impl Kafka {
     }
 
     /// The coordinator's state of a transactional ID.
-    ///
-    /// # Errors
-    /// There is no such ID, or its coordinator does not respond.
     pub async fn transaction(&self, id: &str) -> Result<Transaction, Error> {
         self.with_retries(|| async {
             let mut found =
@@ -94,9 +89,6 @@ impl Kafka {
     }
 
     /// Fences the producer of a transactional ID as a new producer would, which aborts its open transaction.
-    ///
-    /// # Errors
-    /// The coordinator rejects the request, or cannot complete the abort in time.
     pub async fn fence_producer(&self, transaction: &Transaction) -> Result<(), Error> {
         let id = &transaction.transactional_id;
         let request = InitProducerIdRequest {
@@ -112,9 +104,6 @@ impl Kafka {
     }
 
     /// The transactions that are open in partitions of a topic, by partition.
-    ///
-    /// # Errors
-    /// A partition is missing or has no leader, or this client may not read it.
     pub async fn open_transactions(
         &self,
         topic: &str,
@@ -154,9 +143,6 @@ impl Kafka {
 
     /// Whether this client may describe every transactional ID, so that [`Kafka::transactions`] omits none. It is false if the client may
     /// not list the ACLs.
-    ///
-    /// # Errors
-    /// A broker does not respond.
     pub async fn may_describe_all_transactions(&self) -> Result<bool, Error> {
         for broker in self.cluster_with(&[]).await?.brokers {
             let acls = match self.at(broker.address.clone()).acls().await {
@@ -187,9 +173,6 @@ impl Kafka {
 
     /// Asks the partition's leader to abort a transaction if it hangs. Returns false if the leader has done nothing, because it cannot
     /// make that check: it runs Apache Kafka, or Zoolog 0.3.0 or earlier.
-    ///
-    /// # Errors
-    /// The transaction does not hang, or the leader cannot decide or does not respond.
     pub async fn abort_if_hanging(&self, open: &OpenTransaction) -> Result<bool, Error> {
         let OpenTransaction { topic, partition, producer } = open;
         let cluster = self.cluster_with(&[topic]).await?;
@@ -220,9 +203,6 @@ impl Kafka {
     }
 
     /// Writes an abort marker without the coordinator. It is not retried, because a second marker could end a later transaction.
-    ///
-    /// # Errors
-    /// The partition's leader rejects the marker or does not respond.
     pub async fn write_abort_marker(&self, open: &OpenTransaction) -> Result<(), Error> {
         let OpenTransaction { topic, partition, producer } = open;
         let cluster = self.cluster_with(&[topic]).await?;

@@ -13,9 +13,7 @@ use security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential};
 /// The credential of one user for one mechanism.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ScramUser {
-    /// The user name.
     pub name: String,
-    /// The mechanism.
     pub mechanism: ScramMechanism,
     /// The PBKDF2 iteration count.
     pub iterations: u32,

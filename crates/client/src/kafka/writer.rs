@@ -22,7 +22,6 @@ const NEW_TOPIC_ATTEMPTS: u32 = 8;
 pub struct Record {
     /// Its partition; without one the key decides.
     pub partition: Option<i32>,
-    /// The key.
     pub key: Option<Bytes>,
     /// The value; none is a tombstone.
     pub value: Option<Bytes>,
@@ -55,9 +54,6 @@ struct Share<'a> {
 
 impl Writer {
     /// A writer to a topic, which is created if the cluster does that for producers.
-    ///
-    /// # Errors
-    /// There is no such topic, or this client may not write.
     pub async fn open(kafka: &Kafka, topic: &str, compression: Compression) -> Result<Writer, Error> {
         let mut looks = 0;
         let cluster = loop {

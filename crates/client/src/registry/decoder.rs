@@ -27,9 +27,7 @@ pub struct Decoder {
 /// The JSON of a record's key and value, where they could be decoded.
 #[derive(Debug, Default)]
 pub struct Decoded {
-    /// The key.
     pub key: Option<Vec<u8>>,
-    /// The value.
     pub value: Option<Vec<u8>>,
     /// The bytes of JSON that were written, including failed attempts.
     pub cost: usize,

@@ -114,9 +114,6 @@ impl std::fmt::Debug for Registry {
 impl Registry {
     /// `urls` is a comma-separated list. `properties` may have the keys of Confluent's clients: `basic.auth.user.info`, and
     /// `schema.registry.ssl.*`, which defaults to `ssl.*`.
-    ///
-    /// # Errors
-    /// A URL or a setting is invalid.
     pub fn new(urls: &str, properties: &Properties) -> Result<Registry, Error> {
         Ok(Registry {
             backend: Backend::Configured(Servers::new(urls, properties)?).into(),

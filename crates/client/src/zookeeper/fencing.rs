@@ -57,7 +57,6 @@ impl Key {
         String::from_utf8_lossy(data).split(' ').skip(1).any(|word| word.parse() == Ok(instance))
     }
 
-    /// The key in that data.
     pub fn of_data(data: &[u8]) -> Key {
         Key(Sha256::digest(data).into())
     }
@@ -157,7 +156,6 @@ pub fn commit_bound(in_tree: Option<&OldVoters>, reports: &[&FenceReport]) -> Op
 /// The statement of a waiting `zoolog fence` that it can fence its server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Announcement {
-    /// The server's ID.
     pub server_id: i32,
     /// The quorum port on which the report will be served.
     pub address: Address,
@@ -193,7 +191,6 @@ impl Announcement {
 /// The line that each connection to the quorum port of a fenced old server receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FenceReport {
-    /// The server's ID.
     pub server_id: i32,
     /// The last transaction in its files.
     pub last_zxid: i64,

@@ -11,9 +11,6 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 
 impl ZooKeeper {
     /// Sends a request and keeps the session alive until the response, whose `err` the caller must check.
-    ///
-    /// # Errors
-    /// The connection is lost, or the server does not support the request.
     pub async fn history(&mut self, request: &HistoryRequest) -> Result<HistoryResponse, Error> {
         let path = &*request.path;
         let accident = request.accident.clone().map(|it| Accident { path: self.server_path(&it.path), ..it });

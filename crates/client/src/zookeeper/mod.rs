@@ -37,7 +37,6 @@ const COMMAND_RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// A parsed connect string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ensemble {
-    /// The servers.
     pub servers: Vec<Address>,
     /// The chroot; empty for none.
     pub chroot: String,
@@ -45,9 +44,6 @@ pub struct Ensemble {
 
 impl Ensemble {
     /// Reads `host:port,host:port/chroot`.
-    ///
-    /// # Errors
-    /// An address is invalid.
     pub fn parse(text: &str) -> Result<Ensemble, Error> {
         let (servers, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
         Ok(Ensemble {
@@ -85,17 +81,11 @@ pub struct ZooKeeper {
 
 impl ZooKeeper {
     /// Opens a session on the first server that responds, and authenticates.
-    ///
-    /// # Errors
-    /// None responds, or authentication fails.
     pub async fn connect(ensemble: &Ensemble, access: &Access<ZooKeeperLogin>) -> Result<ZooKeeper, Error> {
         ZooKeeper::connect_with_timeout(ensemble, access, SESSION_TIMEOUT_MS).await
     }
 
     /// Like [`ZooKeeper::connect`], but requests this session timeout.
-    ///
-    /// # Errors
-    /// No server responds, or authentication fails.
     pub async fn connect_with_timeout(
         ensemble: &Ensemble,
         access: &Access<ZooKeeperLogin>,
@@ -215,9 +205,6 @@ impl ZooKeeper {
     }
 
     /// Waits for the next event, and keeps the session alive meanwhile.
-    ///
-    /// # Errors
-    /// The connection is lost.
     pub async fn event(&mut self) -> Result<Event, Error> {
         loop {
             if let Some(event) = self.events.pop_front() {
@@ -316,9 +303,6 @@ impl ZooKeeper {
 }
 
 /// A server's response to a four-letter command, such as `srvr`.
-///
-/// # Errors
-/// It can't be reached.
 pub async fn four_letter_command(
     to: &Address,
     access: &Access<ZooKeeperLogin>,

@@ -70,7 +70,6 @@ const STATES: [(RelayState, &str); 7] = [
 /// One line in a following node's response to `srvr`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelayReport {
-    /// The node's ID.
     pub node_id: i32,
     /// The voters of the new ensemble.
     pub voters: Vec<i32>,

@@ -26,9 +26,7 @@ pub enum Kind {
 /// A znode to be created.
 #[derive(Clone, Debug)]
 pub struct NewZnode {
-    /// Its data.
     pub data: Option<Bytes>,
-    /// Its ACL.
     pub acl: Vec<Acl>,
     /// How long it lives.
     pub kind: Kind,

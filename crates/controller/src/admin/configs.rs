@@ -17,11 +17,9 @@ use tree::{CreateMode, TreeError};
 pub enum ConfigResource {
     /// A client metrics subscription.
     ClientMetrics(String),
-    /// A topic.
     Topic(String),
     /// One broker, or with `None` the cluster-wide defaults.
     Broker(Option<i32>),
-    /// A group.
     Group(String),
 }
 

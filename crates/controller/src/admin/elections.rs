@@ -23,9 +23,7 @@ pub enum ElectionKind {
 /// The outcome for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectionResult {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// Whether it is led by a new leader now.
     pub result: Result<(), AdminError>,

@@ -83,7 +83,6 @@ pub enum AdminError {
     /// The broker has registered again since that epoch.
     #[error("The broker epoch {given} is stale: broker {broker} has registered with epoch {registered}.")]
     StaleBrokerEpoch {
-        /// The broker.
         broker: i32,
         /// The epoch in the request.
         given: i64,

@@ -34,9 +34,6 @@ type InheritedPartition = (Arc<str>, i32);
 impl Controller {
     /// Replaces the broker `former` in the partitions whose logs this broker holds. Waits for its registration to expire; a live
     /// broker keeps its partitions. Returns the number of partitions once the local view shows them.
-    ///
-    /// # Errors
-    /// If the tree can't be written.
     pub async fn inherit(&self, former: i32, held: &HeldLogs) -> Result<usize, AdminError> {
         let timeout = self.shared.options.config.zookeeper.session_timeout_ms.max(0).unsigned_abs();
         let time_limit = u64::from(timeout) + REGISTRATION_SLACK_MS;

@@ -16,9 +16,7 @@ const ATTEMPTS_MAX: usize = 5;
 /// A requested reassignment of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WantedReassignment {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The replicas that it is to have, the preferred leader first; `None` cancels the reassignment that is under way.
     pub replicas: Option<Vec<i32>>,
@@ -27,9 +25,7 @@ pub struct WantedReassignment {
 /// The outcome for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReassignmentResult {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// Whether the requested assignment was written.
     pub result: Result<(), AdminError>,
@@ -38,9 +34,7 @@ pub struct ReassignmentResult {
 /// A partition whose replicas are being moved.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OngoingReassignment {
-    /// The topic.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// All its replicas, old and new.
     pub replicas: Vec<i32>,

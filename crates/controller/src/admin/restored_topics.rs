@@ -22,7 +22,6 @@ const DEFAULT_CONFIGS: [(&str, &str); 3] =
 /// The directories that the brokers have kept of one topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RestoredTopic {
-    /// The name that the topic gets.
     pub name: String,
     /// The topic ID in the directories; `None` if none of them ever had a record.
     pub id: Option<Uuid>,
@@ -38,9 +37,6 @@ type Assignment = BTreeMap<i32, Vec<i32>>;
 
 impl Controller {
     /// Creates the topic with its former ID, or adds the partitions if the tree has that ID. Waits until they have leaders.
-    ///
-    /// # Errors
-    /// Another topic has the name, a partition has no directory, or the tree cannot be written.
     pub async fn restore_topic(&self, topic: &RestoredTopic, timeout_ms: u64) -> Result<(), AdminError> {
         let (view, coordinator, name) = (self.view(), self.coordinator()?, &topic.name);
         let existing = existing_topic(&view, topic)?;

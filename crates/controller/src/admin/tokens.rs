@@ -9,7 +9,6 @@ use log::id::{format_id, random_id};
 use std::sync::Arc;
 use tree::{AclList, CreateMode, TreeError};
 
-/// A change to a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenChange {
     /// Sets the expiry time, in milliseconds since 1970.

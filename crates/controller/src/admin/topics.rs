@@ -26,10 +26,8 @@ pub(crate) const INTERNAL_REPLICATION_KEYS: [(&str, &str); 3] = [
 /// The maximum number of partitions per topic. Each needs its own directory and znode.
 pub(super) const PARTITIONS_MAX: i32 = 10_000;
 
-/// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
     pub name: String,
     /// How many partitions; -1 is `num.partitions`, and what must be given together with assignments.
     pub partitions: i32,
@@ -44,7 +42,6 @@ pub struct NewTopic {
 /// A topic that was created, or would be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its name.
     pub name: String,
     /// Its id; a random one that means nothing if the request was only to be validated.
     pub id: Uuid,
@@ -290,9 +287,6 @@ impl Controller {
 
     /// The replication factor of an internal topic. It is lowered to the size of a smaller cluster. Brokers that are expected but not
     /// running count, so that the first broker to start does not get the only replica.
-    ///
-    /// # Errors
-    /// Too few of the expected brokers are running.
     pub fn factor_of_internal_topic(
         &self,
         view: &ClusterView,
@@ -330,9 +324,6 @@ impl Controller {
     }
 
     /// Waits until the view shows a state of the partition that is at least as new as the quorum's at the time of the call.
-    ///
-    /// # Errors
-    /// The quorum is unavailable.
     pub async fn sync_partition(&self, topic: &str, index: i32) -> Result<(), AdminError> {
         let coordinator = self.coordinator()?;
         coordinator.sync().await?;

@@ -24,7 +24,6 @@ const LEVEL_2_TOPICS: [&str; 2] = ["__transaction_state", "__share_group_state"]
 pub struct LevelRecord {
     /// 1.
     pub version: i32,
-    /// The cluster level.
     pub level: ClusterLevel,
     /// The last known level of each member.
     #[serde(default)]

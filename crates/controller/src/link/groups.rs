@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 /// The offset from which a group loses nothing after a failover.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupOffset {
-    /// The group.
     pub group: String,
     /// The topic that it reads.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// The offset in the copy of the source's state, if it has one.
     pub from: Option<i64>,
@@ -79,11 +77,8 @@ pub struct CopyEvidence {
 /// How far a partition has the transactions of a producer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastMarker {
-    /// The producer ID.
     pub producer_id: i64,
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// The producer epoch of the last copied batch.
     pub epoch: i16,
@@ -103,11 +98,8 @@ pub struct ExportedGroups {
 /// A committed offset of a local group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MovedOffset {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
-    /// The offset.
     pub offset: i64,
     /// Its leader epoch, or -1.
     pub leader_epoch: i32,

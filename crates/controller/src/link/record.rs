@@ -89,7 +89,6 @@ impl LinkState {
 pub struct LinkRecord {
     /// 1.
     pub version: i32,
-    /// The state.
     pub state: LinkState,
     /// When the state was entered, in milliseconds since the Unix epoch.
     pub state_since_ms: i64,

@@ -31,10 +31,7 @@ pub enum LinkRequest {
         bytes_per_second: Option<u64>,
     },
     /// Lets a held topic or its stopped partitions follow the source, although that removes records.
-    Release {
-        /// The topic.
-        topic: String,
-    },
+    Release { topic: String },
     /// Starts to forward writes.
     Forward,
     /// Stops forwarding writes.
@@ -64,7 +61,6 @@ pub enum LinkRequest {
     Node {
         /// The generation of the link that the receiver must have applied first.
         generation: i64,
-        /// The request.
         request: NodeRequest,
     },
 }

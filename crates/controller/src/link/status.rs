@@ -60,9 +60,7 @@ pub struct NodeStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PartitionStatus {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// The local log start offset; `None` if the leader has not reported it.
     pub start_offset: Option<i64>,
@@ -116,11 +114,9 @@ pub struct DirectClient {
     pub topic: Option<String>,
     /// The group of which it is a member.
     pub group: Option<String>,
-    /// Its producer ID.
     pub producer_id: Option<i64>,
     /// Its client ID or transactional ID.
     pub client_id: Option<String>,
-    /// Its host.
     pub host: Option<String>,
     /// The time since its last write; 0 for a current group member.
     pub idle_ms: u64,
@@ -156,7 +152,6 @@ pub struct FailoverReport {
 pub struct ResolvedTransaction {
     /// Its transactional ID, if that is known.
     pub transactional_id: Option<String>,
-    /// Its producer ID.
     pub producer_id: i64,
     /// Whether it is committed instead of aborted.
     pub is_committed: bool,
@@ -169,11 +164,8 @@ pub struct ResolvedTransaction {
 /// A committed offset that a failover lowers to the end of the copy.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoweredOffset {
-    /// The group.
     pub group: String,
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// The offset that the group had committed.
     pub from: i64,

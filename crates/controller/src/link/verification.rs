@@ -21,7 +21,6 @@ pub struct VerifyOptions {
 /// Which differing znodes a report may name. It counts the others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ZnodePaths {
-    /// None.
     #[default]
     None,
     /// Those whose ancestors every client can list.
@@ -56,7 +55,6 @@ pub struct VerifyReport {
 /// Something in which the two clusters differ.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Difference {
-    /// Its kind.
     pub kind: DifferenceKind,
     /// The name of the topic, group, ACL, quota entity or znode.
     pub resource: String,
@@ -88,7 +86,6 @@ pub enum DifferenceKind {
     GroupOffset,
     /// The configuration of a topic or group, or a replication factor.
     Setting,
-    /// An ACL.
     Acl,
     /// A client quota.
     Quota,
@@ -104,7 +101,6 @@ pub enum DifferenceKind {
 pub enum Holder {
     /// This cluster.
     Local,
-    /// The source.
     Source,
     /// Each has something that the other lacks.
     Both,

@@ -96,7 +96,6 @@ pub enum MoveReason {
 /// The replacement of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
-    /// The partition.
     pub partition: PartitionId,
     /// The broker that loses the replica.
     pub from: i32,
@@ -118,7 +117,6 @@ impl Move {
 
 /// Why a replica that should move does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum StuckReason {
     #[error("every available node already has a replica; add a node or lower the replication factor")]
     NoTarget,
@@ -165,7 +163,6 @@ impl StuckReason {
 /// A replica that should move and cannot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stuck {
-    /// The partition.
     pub partition: PartitionId,
     /// The broker that holds the replica.
     pub node: i32,
@@ -175,7 +172,6 @@ pub struct Stuck {
 
 /// Why some or all planning is suspended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum Pause {
     #[error("no moves start while a third of the nodes or more are unreachable: {0:?}")]
     Outage(Vec<i32>),

@@ -16,9 +16,7 @@ const ATTEMPTS_MAX: usize = 8;
 /// The leadership that a write depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaderFence {
-    /// The partition.
     pub partition: PartitionId,
-    /// Its leader epoch.
     pub leader_epoch: i32,
     /// Whether this broker follows in that epoch instead of leading.
     pub is_follower: bool,

@@ -16,7 +16,6 @@ use uuid::Uuid;
 /// The remote part of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoteLog {
-    /// The partition.
     pub partition: PartitionId,
     /// Its generation and offsets.
     pub state: PartitionZnode,

@@ -79,7 +79,6 @@ pub struct Location {
 /// A topic that has used tiered storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicZnode {
-    /// Its name.
     pub name: String,
     /// Whether the controller has deleted it. Nothing else allows its objects to be deleted.
     pub deleted: bool,
@@ -135,7 +134,6 @@ pub struct RemoteOffsets {
 pub struct SegmentZnode {
     /// The partition's generation at the commit.
     pub generation: u32,
-    /// The segment.
     pub segment: RemoteSegment,
 }
 

@@ -38,9 +38,7 @@ pub struct Acknowledgement {
 /// What ShareFetch and ShareAcknowledge have in common.
 #[derive(Clone, Debug)]
 pub struct ShareRequest {
-    /// The group.
     pub group: Arc<str>,
-    /// The member.
     pub member: Arc<str>,
     /// 0 opens the session, -1 closes it, others count its requests.
     pub epoch: i32,

@@ -7,7 +7,6 @@ use std::sync::Arc;
 /// JoinGroup.
 #[derive(Clone, Debug)]
 pub struct JoinRequest {
-    /// The group.
     pub group_id: Arc<str>,
     /// Empty for a member that is new.
     pub member_id: Arc<str>,
@@ -36,7 +35,6 @@ pub struct JoinRequest {
 /// The reply to JoinGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinReply {
-    /// The error code.
     pub error: ErrorCode,
     /// The generation of the group; -1 in an error.
     pub generation: i32,
@@ -57,7 +55,6 @@ pub struct JoinReply {
 /// A member, as listed in the leader's JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinedMember {
-    /// Its id.
     pub member_id: Arc<str>,
     /// Its instance id, if it is static.
     pub instance_id: Option<Arc<str>>,
@@ -84,11 +81,9 @@ impl JoinReply {
 /// SyncGroup.
 #[derive(Clone, Debug)]
 pub struct SyncRequest {
-    /// The group.
     pub group_id: Arc<str>,
     /// The generation that the member knows.
     pub generation: i32,
-    /// The member's id.
     pub member_id: Arc<str>,
     /// Its instance id, if it is static.
     pub instance_id: Option<Arc<str>>,
@@ -103,7 +98,6 @@ pub struct SyncRequest {
 /// The reply to SyncGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncReply {
-    /// The error code.
     pub error: ErrorCode,
     /// The group's protocol type.
     pub protocol_type: Option<Arc<str>>,
@@ -120,14 +114,11 @@ impl SyncReply {
     }
 }
 
-/// Heartbeat.
 #[derive(Clone, Debug)]
 pub struct HeartbeatRequest {
-    /// The group.
     pub group_id: Arc<str>,
     /// The generation that the member knows.
     pub generation: i32,
-    /// The member's id.
     pub member_id: Arc<str>,
     /// Its instance id, if it is static.
     pub instance_id: Option<Arc<str>>,
@@ -175,7 +166,6 @@ pub struct CommitRequest {
 pub struct OffsetToCommit {
     /// The topic's name (the front end resolves topic ids).
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The next offset to be read; any number is accepted.
     pub offset: i64,
@@ -201,7 +191,6 @@ pub struct OffsetFetchRequest {
 pub struct FetchedOffset {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The partition.
     pub partition: i32,
     /// The committed offset; -1 if there is none.
     pub offset: i64,
@@ -209,14 +198,12 @@ pub struct FetchedOffset {
     pub leader_epoch: i32,
     /// The client metadata that was committed with it.
     pub metadata: Arc<str>,
-    /// The error code.
     pub error: ErrorCode,
 }
 
 /// A group as DescribeGroups shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedGroup {
-    /// The group.
     pub group_id: Arc<str>,
     /// GROUP_ID_NOT_FOUND for an unknown group. v6 returns it; v0 to v5 report the state `Dead` without an error.
     pub error: ErrorCode,
@@ -226,14 +213,12 @@ pub struct DescribedGroup {
     pub protocol_type: Arc<str>,
     /// The strategy, or "" unless stable.
     pub protocol: Arc<str>,
-    /// Its members.
     pub members: Vec<DescribedMember>,
 }
 
 /// A member as DescribeGroups shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedMember {
-    /// Its id.
     pub member_id: Arc<str>,
     /// Its instance id, if it is static.
     pub instance_id: Option<Arc<str>>,
@@ -243,14 +228,12 @@ pub struct DescribedMember {
     pub client_host: Arc<str>,
     /// Its metadata under the chosen strategy; empty unless the group is stable.
     pub metadata: Bytes,
-    /// Its assignment.
     pub assignment: Bytes,
 }
 
 /// A group as ListGroups shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedGroup {
-    /// The group.
     pub group_id: Arc<str>,
     /// The protocol type, or "".
     pub protocol_type: Arc<str>,

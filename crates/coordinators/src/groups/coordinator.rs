@@ -257,12 +257,10 @@ impl Groups {
             .await
     }
 
-    /// DescribeGroups.
     pub fn describe(&self, group_ids: &[Arc<str>]) -> Vec<DescribedGroup> {
         group_ids.iter().map(|id| self.describe_one(id)).collect()
     }
 
-    /// One group of DescribeGroups.
     pub fn describe_one(&self, group_id: &Arc<str>) -> DescribedGroup {
         let described = self.shards.step(group_id, |entry, _, _| {
             entry.check_exists(ErrorCode::GROUP_ID_NOT_FOUND)?;

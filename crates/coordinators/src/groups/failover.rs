@@ -201,9 +201,6 @@ impl Groups {
     }
 
     /// Sets the start offsets of a share group of a cluster link's source, but not beyond the end of the copy.
-    ///
-    /// # Errors
-    /// A partition or its share coordinator is unavailable.
     pub async fn copy_share_offsets(
         &self,
         group: &Arc<str>,

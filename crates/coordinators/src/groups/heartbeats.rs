@@ -19,9 +19,6 @@ use std::sync::Arc;
 impl Groups {
     /// ConsumerGroupHeartbeat. A joining member without an id is given one. `may_describe` limits the topics that its regular
     /// expression can match.
-    ///
-    /// # Errors
-    /// Why the group rejects the member or its request, and the coordinator's own errors.
     pub async fn consumer_heartbeat(
         &self,
         mut request: ConsumerGroupHeartbeatRequest,
@@ -52,10 +49,6 @@ impl Groups {
         }
     }
 
-    /// StreamsGroupHeartbeat.
-    ///
-    /// # Errors
-    /// Why the group rejects the member or its request, and the coordinator's own errors.
     pub async fn streams_heartbeat(
         &self,
         request: &StreamsGroupHeartbeatRequest,

@@ -13,9 +13,6 @@ use std::sync::Arc;
 
 impl Groups {
     /// The offsets of the local groups in the partitions that this node leads, whether or not they are loaded.
-    ///
-    /// # Errors
-    /// A log cannot be read.
     pub async fn export_local(&self, link: &LinkView) -> Result<ExportedGroups, String> {
         let (topic, mut exported) = (self.shards.topic(), ExportedGroups::default());
         let count = self.partitions.view().topic(topic).map_or(0, |topic| topic.partitions.len());
@@ -40,9 +37,6 @@ impl Groups {
     }
 
     /// Replaces all offsets of those groups that this node coordinates, and returns their IDs once that is committed.
-    ///
-    /// # Errors
-    /// Those of the coordinator.
     pub async fn import_local(
         &self,
         groups: BTreeMap<String, Vec<MovedOffset>>,

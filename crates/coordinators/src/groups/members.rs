@@ -77,7 +77,6 @@ impl Entry {
         }
     }
 
-    /// Heartbeat.
     pub(super) fn heartbeat(&mut self, request: &HeartbeatRequest, context: &Context<'_>) -> ErrorCode {
         match &mut self.kind {
             Kind::Classic(classic) => classic.group.heartbeat(context.now, request),

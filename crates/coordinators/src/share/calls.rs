@@ -20,7 +20,6 @@ pub(crate) type Outcome = Result<StateResult, ErrorCode>;
 
 /// A request about the state of a share group.
 pub trait StateRequest {
-    /// Its response.
     type Response;
 
     /// The requested operations; `None` for a partition with invalid values.

@@ -55,7 +55,6 @@ pub(crate) enum StateChange {
     Removal,
 }
 
-/// A record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StateRecord {
     pub(crate) key: ShareKey,

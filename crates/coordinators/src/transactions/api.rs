@@ -11,9 +11,7 @@ pub type Topics = BTreeMap<Arc<str>, BTreeSet<i32>>;
 /// One incarnation of a producer. A higher epoch fences the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
-    /// The producer id.
     pub id: i64,
-    /// The producer epoch.
     pub epoch: i16,
 }
 
@@ -92,7 +90,6 @@ pub struct Status {
     pub next_id: Option<i64>,
     /// How long a transaction may stay open, in milliseconds.
     pub timeout_ms: i32,
-    /// The transaction state.
     pub state: TransactionState,
     /// The partitions that have joined, until all of them have their marker.
     pub topics: Topics,

@@ -57,7 +57,6 @@ pub struct Fence {
 /// The part of another cluster's history that a tree continues.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
-    /// That cluster's ID.
     pub cluster_id: String,
     /// Its first offset that was not copied.
     pub offset: i64,

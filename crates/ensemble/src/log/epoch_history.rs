@@ -12,7 +12,6 @@ use std::fmt;
 /// How many epochs are kept.
 const EPOCHS_MAX: usize = 100;
 
-/// The start of an epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EpochStart {
     pub(crate) epoch: i32,

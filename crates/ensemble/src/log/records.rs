@@ -31,7 +31,6 @@ const SESSION_BYTES: usize = 120;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("record at offset {offset} of __znodes: {what}")]
 pub(crate) struct RecordFault {
-    /// The record's offset.
     pub(crate) offset: i64,
     /// What is wrong with it.
     pub(crate) what: String,

@@ -64,7 +64,6 @@ pub(crate) struct Summary {
 pub(crate) struct SnapshotFile {
     /// The first offset that is not included, and the epoch of the previous entry.
     pub(crate) end: LogOffset,
-    /// The file's path.
     pub(crate) path: PathBuf,
     /// The last transaction that is in it.
     pub(crate) last_zxid: Zxid,
@@ -92,9 +91,6 @@ pub struct Preloaded {
 
 impl Preloaded {
     /// Reads the newest snapshot in a directory that will become the log directory.
-    ///
-    /// # Errors
-    /// There is none, or it is unreadable.
     pub fn load(world: &World, dir: &Path) -> io::Result<Preloaded> {
         let (paths, mut tree) = (list(&*world.disk, dir)?, TreeBuilder::new());
         let file = SnapshotFile::load(world, paths.first().ok_or(io::ErrorKind::NotFound)?, Some(&mut tree))?;
@@ -493,7 +489,6 @@ impl<'a> SnapshotWriter<'a> {
 
 /// A snapshot that is being fetched from another node in chunks.
 pub(crate) struct SnapshotReceiver {
-    /// The snapshot's ID.
     pub(crate) id: LogOffset,
     path: PathBuf,
     part: PathBuf,

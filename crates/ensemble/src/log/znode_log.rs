@@ -503,7 +503,6 @@ impl ZnodeLog {
         Ok(found.map(|found| (found.offset, found.timestamp)))
     }
 
-    /// The newest snapshot.
     pub(crate) fn newest_snapshot_file(&self) -> Option<Arc<SnapshotFile>> {
         self.snapshots.read().last().cloned()
     }

@@ -32,7 +32,6 @@ pub(crate) enum LeaderRequest {
     Sync,
     /// Attaches a connection on the requesting node to a session.
     Attach {
-        /// The session.
         session: SessionId,
         /// SHA-256 of the password that the client sent.
         password_sha256: PasswordDigest,
@@ -87,7 +86,6 @@ pub(crate) enum LeaderDecision {
     Reply {
         /// The end offset of the state that the request was validated against.
         position: i64,
-        /// The result.
         result: Result<Vec<OpResult>, Refusal>,
     },
     /// The leader already received the request on a connection that broke. If it was logged, its offset is below `position`.

@@ -28,7 +28,6 @@ impl LocalSessions {
         LocalSessions { tracked: Sessions::new(tick_ms), known: HashMap::new() }
     }
 
-    /// Opens a session.
     pub(crate) fn open(&mut self, id: SessionId, timeout_ms: i32, password_sha256: PasswordDigest) {
         self.known.insert(id, Known { timeout_ms, password_sha256, is_upgrading: false });
     }

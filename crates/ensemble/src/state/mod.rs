@@ -137,7 +137,6 @@ pub(crate) struct StateStats {
     pub(crate) watches: usize,
     /// Client sessions.
     pub(crate) sessions: usize,
-    /// Local sessions.
     pub(crate) local_sessions: usize,
     /// How many transactions were applied since the start.
     pub(crate) applied: u64,

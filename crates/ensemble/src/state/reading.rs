@@ -93,7 +93,6 @@ impl<'a> ReadView<'a> {
         }
     }
 
-    /// The tree.
     pub fn tree(&self) -> &Tree {
         self.tree
     }

@@ -15,9 +15,7 @@ use tree::{DenseMap, SessionId};
 /// An incarnation of another node, which may hold a session's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
-    /// The node.
     pub(crate) node: i32,
-    /// Its incarnation.
     pub(crate) incarnation: i64,
 }
 

@@ -7,7 +7,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use tree::{AuthId, EventKind, ZnodePath, Zxid};
 
-/// One watch event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchEvent {
     /// What happened.

@@ -33,7 +33,6 @@ const REPORTS_PER_HEARTBEAT: u64 = 4;
 /// The version of Envelope and of its payload.
 const VERSION: i16 = 0;
 
-/// An in-flight envelope.
 struct InFlightEnvelope {
     leader_epoch: i32,
     first: i64,

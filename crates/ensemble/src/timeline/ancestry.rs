@@ -10,7 +10,6 @@ use quorum::LogOffset;
 /// Identifies a committed entry of `__znodes` across reverts, which can reuse its offset and its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryId {
-    /// Its offset.
     pub offset: i64,
     /// Its epoch and the ID of that epoch, if they were known.
     pub epoch: Option<(i32, u32)>,

@@ -68,9 +68,6 @@ pub struct Mirror {
 
 impl Mirror {
     /// Starts or resumes an import into the first of a node's log directories.
-    ///
-    /// # Errors
-    /// The directories hold other data, or the source does not respond.
     pub async fn open(
         world: World,
         kafka: Kafka,
@@ -244,9 +241,6 @@ impl Mirror {
     }
 
     /// Flushes the copies, so that the next run needn't check them.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn save(&self) -> Result<()> {
         // Before the first metadata refresh, the checkpoints of an earlier run are still valid.
         if self.copies.is_empty() {

@@ -28,9 +28,6 @@ const AUTHENTICATE: &str =
     "Pass --user with a super user, or with a user that has READ and ADMIN on every znode.";
 
 /// Copies the source's persistent znodes into the `dataDir` of a new node. `progress` receives the count so far.
-///
-/// # Errors
-/// The node has data, the source changes or denies access, or the connection or the disk fails.
 pub async fn import_tree(
     disk: &dyn Disk,
     source: &mut ZooKeeper,

@@ -3,7 +3,6 @@
 //!
 //! The messages themselves are re-exported here; nested structures are found in the file of their API, under Kafka's
 //! name for them, with the message's name in front where request and response both have one of that name.
-#![allow(missing_docs, reason = "the tables hold Kafka's own names, which Kafka's protocol guide documents")]
 
 pub mod add_offsets_to_txn;
 pub mod add_partitions_to_txn;

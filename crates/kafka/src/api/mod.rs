@@ -191,7 +191,6 @@ impl<'a> Call<'a> {
     }
 }
 
-/// The result of a handler.
 #[expect(clippy::large_enum_variant, reason = "a box would cost every response an allocation")]
 pub(crate) enum HandlerResult {
     /// Send this response.

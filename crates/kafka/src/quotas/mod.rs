@@ -57,7 +57,6 @@ struct Rules {
 pub(crate) struct Client<'a> {
     /// The authenticated user.
     pub(crate) user: &'a str,
-    /// The client ID.
     pub(crate) id: &'a str,
 }
 

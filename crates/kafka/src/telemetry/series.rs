@@ -19,7 +19,6 @@ const RESERVED_LABELS: [&str; 4] = ["job", "instance", "le", "quantile"];
 /// A metric's name with labels.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Series {
-    /// The name.
     pub name: String,
     /// The labels set by the client, sorted by name.
     pub labels: Vec<(String, String)>,
@@ -28,7 +27,6 @@ pub struct Series {
 /// The value of a series.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Reading {
-    /// The value.
     pub value: f64,
     /// Whether it is monotonic.
     pub is_counter: bool,

@@ -9,7 +9,6 @@ use std::ops::Range;
 pub struct Evidence {
     /// The copy's log start and end offsets.
     pub copy: Range<i64>,
-    /// The source's.
     pub source: Range<i64>,
     /// The source's high watermark.
     pub high_watermark: i64,

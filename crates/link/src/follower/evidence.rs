@@ -26,9 +26,6 @@ pub struct CopyLog<'a> {
 
 impl Connection {
     /// The evidence about each copy.
-    ///
-    /// # Errors
-    /// A whole request failed.
     pub async fn examine(&self, copies: &[CopyLog<'_>]) -> Result<Results<Evidence>, Error> {
         let targets: Vec<Target> = copies.iter().map(|it| it.target.clone()).collect();
         let epochs: Vec<i32> =

@@ -181,9 +181,6 @@ impl Connection {
 
     /// One fetch without a session, as a `read_uncommitted` consumer. Each query has an offset and a size limit, and earlier ones
     /// are served first.
-    ///
-    /// # Errors
-    /// The whole request failed.
     pub async fn fetch(
         &self,
         all: &[(Target, i64, usize)],

@@ -45,7 +45,6 @@ pub struct MetadataDifference {
 /// The result of [`compare_metadata`].
 #[derive(Clone, Debug, Default)]
 pub struct MetadataComparison {
-    /// The differences.
     pub differences: Vec<MetadataDifference>,
     /// What was not compared, because the source does not permit or support the request.
     pub unreadable: Vec<String>,

@@ -59,9 +59,6 @@ struct Scope<'a> {
 }
 
 /// The differences with which a step would lose data, as sentences. It does not wait for a copy that is behind.
-///
-/// # Errors
-/// Something could not be compared.
 pub(crate) async fn losses(
     context: &LinkContext,
     source: &Kafka,

@@ -109,7 +109,6 @@ struct Connection<'a> {
     renew_at: Option<Instant>,
 }
 
-/// An overdue response.
 struct OverdueResponse {
     since: Instant,
     /// The bytes received at the last check, and the time of the next check.

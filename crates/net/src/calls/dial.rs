@@ -17,9 +17,6 @@ const CONNECT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 
 /// Opens a connection. There is no overall timeout: the caller cancels it.
-///
-/// # Errors
-/// The name does not resolve, or no address accepts the connection.
 pub async fn connect(to: &Address) -> io::Result<TcpStream> {
     let addresses: Vec<SocketAddr> = tokio::net::lookup_host((to.host.as_str(), to.port)).await?.collect();
     let stream = dial(&addresses, TcpStream::connect).await?;

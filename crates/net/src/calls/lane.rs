@@ -176,7 +176,6 @@ impl Calls {
         self.earliest.is_some_and(|earliest| earliest <= now)
     }
 
-    /// Fails all calls.
     fn fail(&mut self, error: &CallError) {
         self.earliest = None;
         for call in self.sent.drain(..).chain(self.waiting.drain(..)) {
@@ -186,7 +185,6 @@ impl Calls {
     }
 }
 
-/// The task of a lane.
 struct LaneTask {
     to: Address,
     lane: Lane,

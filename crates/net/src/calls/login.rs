@@ -30,7 +30,6 @@ pub struct NodeLogin {
     pub mechanism: Mechanism,
     /// The user name.
     pub name: String,
-    /// Its password.
     pub password: Secret,
 }
 
@@ -52,9 +51,6 @@ pub(crate) enum Credentials {
 
 /// Authenticates a newly opened connection. If the session has a limited lifetime (KIP-368), returns when half of it has passed.
 /// The other half is left for the requests that are in flight then.
-///
-/// # Errors
-/// The peer rejects the credentials, sends an invalid response, or disconnects.
 pub(crate) async fn log_in(stream: &Stream, credentials: &Credentials) -> io::Result<Option<Instant>> {
     let frames = Frames::new(RESPONSE_BYTES_MAX, 0);
     let mut exchange = SaslExchange { stream, frames, last_id: 0, renew_at: None };

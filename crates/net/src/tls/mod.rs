@@ -44,9 +44,6 @@ impl TlsServer {
     }
 
     /// A server that is configured from `options` and reloads changed files.
-    ///
-    /// # Errors
-    /// A store is unusable, or none of the allowed protocols or cipher suites is secure.
     pub fn open(options: &TlsOptions) -> Result<TlsServer, TlsError> {
         Current::open(options, config::server).map(|current| TlsServer { current: current.into() })
     }
@@ -85,9 +82,6 @@ impl TlsClient {
     }
 
     /// A client that is configured from `options` and reloads changed files.
-    ///
-    /// # Errors
-    /// A store is unusable, or none of the allowed protocols or cipher suites is secure.
     pub fn open(options: &TlsOptions) -> Result<TlsClient, TlsError> {
         Current::open(options, config::client).map(|current| TlsClient { current: current.into() })
     }
@@ -103,9 +97,6 @@ impl TlsClient {
     }
 
     /// Performs the client side of the handshake on a connected socket.
-    ///
-    /// # Errors
-    /// The handshake times out, or the server fails verification, requires disallowed parameters, or disconnects.
     pub async fn connect(&self, socket: TcpStream, host: &str) -> io::Result<TlsStream> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             io::Error::new(io::ErrorKind::InvalidInput, format!("invalid server name {host}"))

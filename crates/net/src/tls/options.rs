@@ -28,14 +28,12 @@ pub struct Store {
     pub source: StoreSource,
     /// The password of the store, and of its keys unless they have their own.
     pub password: Option<Password>,
-    /// The password of the keys.
     pub key_password: Option<Password>,
 }
 
 /// Where keys and certificates are.
 #[derive(Clone, Debug)]
 pub enum StoreSource {
-    /// In a file.
     File(PathBuf),
     /// In the settings themselves, as PEM.
     Pem(Secret),

@@ -60,7 +60,6 @@ enum Step {
     Closed,
 }
 
-/// The session.
 pub(crate) struct Session {
     end: End,
     /// Received data that is not decrypted yet.

@@ -29,17 +29,11 @@ pub struct TlsStream {
 
 impl TlsStream {
     /// Performs the server side of the handshake, without a timeout.
-    ///
-    /// # Errors
-    /// The client doesn't use TLS, offers only disallowed parameters, lacks a required certificate, or disconnects.
     pub async fn accept(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<TlsStream> {
         TlsStream::handshake(socket, Session::server(config)).await
     }
 
     /// Performs the client side of the handshake with the server `name`, without a timeout.
-    ///
-    /// # Errors
-    /// The server fails verification, requires disallowed parameters, or disconnects.
     pub async fn connect(
         socket: TcpStream,
         config: Arc<ClientConfig>,
@@ -92,9 +86,6 @@ impl TlsStream {
     }
 
     /// Waits until the connection may be readable or writable. Cancel safe.
-    ///
-    /// # Errors
-    /// The connection has failed.
     pub async fn ready(&self, interest: Interest) -> io::Result<Ready> {
         loop {
             let (has_buffered_input, is_sending) = {
@@ -159,9 +150,6 @@ impl TlsStream {
     }
 
     /// Sends the remaining data and `close_notify`.
-    ///
-    /// # Errors
-    /// The connection has failed.
     pub async fn finish(&self) -> io::Result<()> {
         self.session.lock().close().map_err(invalid)?;
         while !self.send()? {

@@ -12,9 +12,6 @@ const ROUND_TRIPS_MAX: usize = 4;
 
 /// Connects a client to a server and returns the subject of the certificate that the server saw, if it requested one. Without a
 /// `host`, the server's name is not verified. Reads the stores from disk.
-///
-/// # Errors
-/// A store cannot be loaded, or one side rejects the other.
 pub fn trial_handshake(
     client: &TlsOptions,
     server: &TlsOptions,

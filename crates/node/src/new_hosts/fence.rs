@@ -38,9 +38,6 @@ const CONNECTIONS_MAX: usize = 256;
 
 /// Fences a stopped server, or a running one when it stops during a promotion. Then serves the report until it is cancelled.
 /// `access` is for the server's client port.
-///
-/// # Errors
-/// The directories are not those of an old server, or the server stops outside a promotion.
 pub fn fence_old_server<'a>(
     world: &'a World,
     settings: &'a Settings,

@@ -48,9 +48,6 @@ pub struct OldEnsemble {
 
 /// Follows the old ensemble and relays clients until the new one is promoted. Without `given`, it continues with the addresses that the
 /// directories have recorded. Returns at once if there are none, or if the node has a znode log.
-///
-/// # Errors
-/// The configuration or the directories do not allow it, or the conversion fails.
 pub fn follow_until_promoted<'a>(
     world: &'a World,
     settings: &'a mut Settings,

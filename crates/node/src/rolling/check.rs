@@ -33,9 +33,6 @@ impl OwnServer {
     }
 
     /// Checks a conversion that ends at offset `end`, and was read after the server had responded. Returns what this proves.
-    ///
-    /// # Errors
-    /// The files lack transactions that the server had.
     pub fn verify(&self, end: i64) -> Result<String, String> {
         let ApacheServer { release, mode, zxid } = self.0;
         let name = release.map_or("server".to_owned(), |release| format!("ZooKeeper {release}"));

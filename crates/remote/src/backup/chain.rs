@@ -49,7 +49,6 @@ impl ChainId {
 /// A full backup or an increment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackupObject {
-    /// The key.
     pub key: String,
     /// The size.
     pub bytes: u64,
@@ -64,7 +63,6 @@ pub struct BackupObject {
 /// The objects that one leader has written since a full backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Chain {
-    /// The ID.
     pub id: ChainId,
     /// Ordered by end offset. They overlap if a write succeeded but its response was lost.
     pub objects: Vec<BackupObject>,

@@ -10,12 +10,10 @@ const DIRECTORY: &str = "backup/offsets";
 /// Enough for a million replicas.
 const BYTES_MAX: u64 = 256 << 20;
 
-/// One replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaOffsets {
     /// The topic name.
     pub topic: String,
-    /// The topic ID.
     pub topic_id: String,
     /// The partition index.
     pub partition: i32,
@@ -35,7 +33,6 @@ pub struct BrokerOffsets {
     pub history: u16,
     /// When they were read, in milliseconds since 1970.
     pub time_ms: i64,
-    /// The replicas.
     pub replicas: Vec<ReplicaOffsets>,
     /// The chain and end offset of each backup that the broker writes, by `TOPIC-PARTITION`.
     pub backups: BTreeMap<String, (ChainId, i64)>,

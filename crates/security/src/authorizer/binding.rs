@@ -84,7 +84,6 @@ macro_rules! kafka_enum {
 kafka_enum! {
     /// What Kafka ACLs protect.
     ResourceType, "resource type" {
-        /// A topic.
         Topic = 2,
         /// A group of consumers.
         Group = 3,
@@ -92,7 +91,6 @@ kafka_enum! {
         Cluster = 4,
         /// A producer's transactional id.
         TransactionalId = 5,
-        /// A delegation token.
         DelegationToken = 6,
         /// A user, for whom tokens are made.
         User = 7,
@@ -120,7 +118,6 @@ kafka_enum! {
         Write = 4,
         /// Create it.
         Create = 5,
-        /// Delete it.
         Delete = 6,
         /// Change it.
         Alter = 7,
@@ -148,7 +145,6 @@ kafka_enum! {
     AclPermissionType, "permission type" {
         /// It denies, whatever others allow.
         Deny = 2,
-        /// It allows.
         Allow = 3,
     }
 }
@@ -235,7 +231,6 @@ pub struct AccessControlEntry {
     pub principal: Principal,
     /// The address of the client, or `*`.
     pub host: String,
-    /// The operation.
     pub operation: AclOperation,
     /// Allow or Deny.
     pub permission_type: AclPermissionType,

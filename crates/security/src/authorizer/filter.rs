@@ -34,7 +34,6 @@ impl PatternFilter {
 /// A filter for Kafka ACLs. `None` matches every value, and [`AclBindingFilter::default`] matches every ACL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclBindingFilter {
-    /// The type of the resources.
     pub resource_type: Option<ResourceType>,
     /// The name, which [`PatternFilter`] explains.
     pub name: Option<String>,
@@ -44,7 +43,6 @@ pub struct AclBindingFilter {
     pub principal: Option<String>,
     /// The host, as text.
     pub host: Option<String>,
-    /// The operation.
     pub operation: Option<AclOperation>,
     /// Allow or Deny.
     pub permission_type: Option<AclPermissionType>,

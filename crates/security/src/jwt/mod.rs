@@ -92,17 +92,11 @@ struct Header {
 
 impl TokenRules {
     /// Validates a token at the given time and returns its identity.
-    ///
-    /// # Errors
-    /// The token is invalid.
     pub fn validate(&self, token: &str, signer: Signer<'_>, now_ms: i64) -> Result<Bearer, BadToken> {
         self.validate_with_claims(token, signer, now_ms).map(|(bearer, _)| bearer)
     }
 
     /// Like [`TokenRules::validate`], but also returns the claims for further checks.
-    ///
-    /// # Errors
-    /// The token is invalid.
     pub fn validate_with_claims(
         &self,
         token: &str,

@@ -47,9 +47,7 @@ pub struct Limits([Option<f64>; ClientQuotaType::ALL.len()]);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key} is {value:?}, but must be a positive number")]
 pub struct BadLimit {
-    /// The key.
     pub key: &'static str,
-    /// Its value.
     pub value: String,
 }
 

@@ -64,9 +64,6 @@ pub struct QuorumDigestResponse {
 
 impl QuorumDigestResponse {
     /// Computes the response.
-    ///
-    /// # Errors
-    /// The challenge is malformed.
     pub fn new(
         challenge: &[u8],
         name: &str,
@@ -92,9 +89,6 @@ impl QuorumDigestResponse {
     }
 
     /// Checks the server's final message.
-    ///
-    /// # Errors
-    /// The server does not know the password.
     pub fn verify(&self, message: &[u8]) -> Result<(), SaslError> {
         bool::from(self.rspauth.as_bytes().ct_eq(message)).then_some(()).ok_or(SaslError::ServerNotProven)
     }

@@ -17,7 +17,6 @@ pub(super) const BUILT_IN_TIERING: &str =
 pub(super) const FIXED_WINDOW: &str = "replication throttling uses a fixed window";
 /// Moves between log directories.
 pub(super) const ONE_MOVE: &str = "replicas move between log directories one at a time";
-/// Metrics.
 pub(super) const NO_METRICS: &str =
     "this metrics system is not supported; use /metrics on admin.serverPort or the four-letter command mntr";
 /// Renewed certificates.

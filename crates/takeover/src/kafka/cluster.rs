@@ -20,14 +20,12 @@ pub(super) const USER: &str = "user";
 pub(super) const CLIENT_ID: &str = "client-id";
 pub(super) const IP: &str = "ip";
 
-/// A cluster.
 #[derive(Debug, Default)]
 pub struct Cluster {
     /// The topics by name.
     pub topics: BTreeMap<String, Topic>,
     /// By path below `/config`, such as `topics/orders`. Quotas and SCRAM credentials are settings of users, as in ZooKeeper.
     pub configs: BTreeMap<String, ConfigMap>,
-    /// All ACLs.
     pub acls: Vec<AclBinding>,
     /// The delegation tokens by ID.
     pub tokens: BTreeMap<String, DelegationToken>,
@@ -35,7 +33,6 @@ pub struct Cluster {
     pub next_producer_id: i64,
 }
 
-/// A topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topic {
     /// None before Kafka 2.8.
@@ -44,7 +41,6 @@ pub struct Topic {
     pub partitions: BTreeMap<i32, Partition>,
 }
 
-/// A partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Partition {
     /// The assigned brokers.
@@ -57,7 +53,6 @@ pub struct Partition {
     pub isr: Vec<i32>,
     /// The leader's node ID, or -1.
     pub leader: i32,
-    /// The leader epoch.
     pub leader_epoch: i32,
     /// The version of the partition's state.
     pub partition_epoch: i32,

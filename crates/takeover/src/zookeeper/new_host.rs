@@ -39,9 +39,6 @@ pub struct Following {
 }
 
 /// Checks what a conversion of this tree will check, and estimates the size of its log.
-///
-/// # Errors
-/// The reason why it would be refused.
 pub fn check_convertible(znodes: &Znodes, last: Zxid) -> std::result::Result<u64, String> {
     if last.0 >> 32 > EPOCH_MAX {
         return Err(format!("the source's epoch is beyond {EPOCH_MAX}"));
@@ -60,9 +57,6 @@ pub(super) fn require_writable(disk: &dyn Disk, dir: &Path, advice: &str) -> Res
 
 impl Directories {
     /// What the node follows, if it has not been promoted yet.
-    ///
-    /// # Errors
-    /// The record cannot be read.
     pub fn following(&self, disk: &dyn Disk) -> Result<Option<Following>> {
         let Some(path) = self.following_files().find(|path| disk.exists(path)) else { return Ok(None) };
         let content = disk.read_file(&path, FOLLOWING_BYTES_MAX).map_err(failed("reading", &path))?;
@@ -72,9 +66,6 @@ impl Directories {
     }
 
     /// Durably records what the node follows. The caller holds the directory's lock.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn begin_following(&self, disk: &dyn Disk, following: &Following) -> Result<()> {
         for dir in self.data_dir.iter().chain([&self.znodes]) {
             let write = || {
@@ -88,9 +79,6 @@ impl Directories {
     }
 
     /// Deletes that record, once the node has a znode log.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn end_following(&self, disk: &dyn Disk) -> Result<()> {
         debug_assert!(disk.exists(&self.znodes.join(ZNODES_DIR)));
         for path in self.following_files().filter(|path| disk.exists(path)) {
@@ -107,9 +95,6 @@ impl Directories {
     }
 
     /// Checks that [`Directories::take_over_copy`] could write a log of this size.
-    ///
-    /// # Errors
-    /// It could not.
     pub fn require_space_for_copy(&self, disk: &dyn Disk, bytes: u64) -> Result<()> {
         let advice = "Correct this, and promote again.";
         self.data_dir.iter().chain([&self.znodes]).try_for_each(|dir| require_writable(disk, dir, advice))?;
@@ -123,9 +108,6 @@ impl Directories {
     }
 
     /// Prepares the directories of a node whose peers were promoted without it. Behind the fence, a node with an empty log does not vote.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn join_promoted(&self, disk: &dyn Disk) -> Result<()> {
         self.fence(disk)?;
         files::create_directory(disk, &self.znodes.join(ZNODES_DIR), |_| Result::Ok(()))

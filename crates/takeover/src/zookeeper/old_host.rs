@@ -86,17 +86,11 @@ impl LogEnd {
 
 impl Directories {
     /// Checks that the directories belong to a member of an Apache ZooKeeper ensemble, which may be running.
-    ///
-    /// # Errors
-    /// They do not, or a node has used them.
     pub fn require_old_host(&self, disk: &dyn Disk) -> Result<()> {
         self.old_files(disk).map(drop)
     }
 
     /// Checks that this process could write the fence. If root has created the lock file, it gives that file to the server's user.
-    ///
-    /// # Errors
-    /// It lacks the permission, or the disk is full.
     pub fn require_writable_old_host(&self, disk: &dyn Disk) -> Result<()> {
         let server = ServerFiles::of(disk, self);
         let advice = "Run this command as the user that owns the directories, and check their free space.";
@@ -105,17 +99,11 @@ impl Directories {
     }
 
     /// Checks that the process in the server's PID file has exited, which it does after it has closed its ports.
-    ///
-    /// # Errors
-    /// It has not.
     pub fn require_stopped_old_host(&self, disk: &dyn Disk) -> Result<()> {
         self.old_files(disk)?.require_stopped(disk)
     }
 
     /// Reads what a running server has logged since the last call. The first call reads its newest logs.
-    ///
-    /// # Errors
-    /// A log cannot be read.
     pub fn follow_log(&self, disk: &dyn Disk, end: &mut LogEnd) -> Result<()> {
         let directory = self.old_files(disk)?;
         end.zxid = end.zxid.max(newest_snapshot(&directory));
@@ -142,9 +130,6 @@ impl Directories {
     }
 
     /// Reads the logs of the stopped server, back to the start of the session that has created `znode`.
-    ///
-    /// # Errors
-    /// The server is running, or a log is corrupt.
     pub fn log_end(&self, disk: &dyn Disk, znode: &'static str, other: &'static str) -> Result<LogEnd> {
         let directory = self.old_files(disk)?;
         directory.require_stopped(disk)?;
@@ -176,9 +161,6 @@ impl Directories {
     }
 
     /// Durably stops the server from starting again. The caller holds its ports.
-    ///
-    /// # Errors
-    /// A node has used the directories, or the disk fails.
     pub fn fence_old_host(&self, disk: &dyn Disk) -> Result<()> {
         self.old_files(disk)?;
         self.set_stage(disk, &Stage::Retired)?;
@@ -193,9 +175,6 @@ impl Directories {
     }
 
     /// Undoes [`Directories::fence_old_host`]. The caller has checked that the new nodes were not promoted.
-    ///
-    /// # Errors
-    /// A node has used the directories, or the disk fails.
     pub fn unfence_old_host(&self, disk: &dyn Disk) -> Result<()> {
         self.old_files(disk)?;
         ServerFiles::of(disk, self).remove_fence()?;

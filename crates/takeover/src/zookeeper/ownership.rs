@@ -17,9 +17,6 @@ const OTHER_WRITE: u32 = 0o002;
 const OTHER_SEARCH: u32 = 0o001;
 
 /// Makes `path` and everything below it accessible to the users of the directory `like`. Does nothing if either is missing.
-///
-/// # Errors
-/// This user cannot do that, or the disk fails.
 pub fn copy_ownership(path: &Path, like: &Path) -> Result<()> {
     apply(path, like, is_accessible)
 }

@@ -28,9 +28,6 @@ const CATCH_UP: &str = "Start the node, and revert it after it has caught up. If
 
 impl Directories {
     /// Makes the directories usable for Apache ZooKeeper. `served` is the lowest zxid of the Apache servers that already serve clients.
-    ///
-    /// # Errors
-    /// The node is running, its log is incomplete, the way back is closed, or the disk fails.
     pub fn revert(&self, world: &World, config: &EnsembleConfig, served: Option<Zxid>) -> Result<Report> {
         let reverted = self.revert_files(world, config, served);
         // Opening the log can create files, and the node may run as another user.

@@ -66,9 +66,6 @@ pub(super) enum Stage {
 
 impl Directories {
     /// Whether [`Directories::prepare_start`] may change something, so that Apache's server must not be running.
-    ///
-    /// # Errors
-    /// The state file is corrupt.
     pub fn needs_preparation(&self, disk: &dyn Disk) -> Result<bool> {
         let has_log = disk.exists(&self.znodes.join(ZNODES_DIR));
         Ok(match self.stage(disk)? {
@@ -79,9 +76,6 @@ impl Directories {
     }
 
     /// Completes an interrupted step, undoes a revert that Apache ZooKeeper has not used, and deletes an outdated conversion.
-    ///
-    /// # Errors
-    /// The directories are in use, or the disk fails.
     pub fn prepare_start(&self, world: &World) -> Result<()> {
         let (disk, _lock) = (&*world.disk, LogDir::open(world.clone(), &self.znodes)?);
         let source = self.stopped_source(disk)?;
@@ -209,9 +203,6 @@ impl Directories {
     }
 
     /// Durably updates what an enrolled node has seen of the old ensemble.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn record_observed(&self, disk: &dyn Disk, observed: &Observed) -> Result<()> {
         match self.stage(disk)? {
             Some(Stage::Enrolled(enrollment)) if enrollment.observed != *observed => self
@@ -237,9 +228,6 @@ impl Directories {
     }
 
     /// Makes a converted node the successor of its server, and fences that server.
-    ///
-    /// # Errors
-    /// The disk fails, or the server's epoch is too high.
     pub fn enroll(&self, disk: &dyn Disk, node_id: i32, voters: BTreeSet<i32>) -> Result<Enrollment> {
         let server = ServerFiles::of(disk, self);
         let enrollment = Enrollment {
@@ -254,9 +242,6 @@ impl Directories {
     }
 
     /// The node's enrollment, if it has one.
-    ///
-    /// # Errors
-    /// The state file is corrupt.
     pub fn enrollment(&self, disk: &dyn Disk) -> Result<Option<Enrollment>> {
         Ok(match self.stage(disk)? {
             Some(Stage::Enrolled(enrollment) | Stage::Exported { enrollment, .. }) => Some(enrollment),
@@ -270,9 +255,6 @@ impl Directories {
     }
 
     /// Stops Apache ZooKeeper from starting on these directories, even if they contain none of its files.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn fence(&self, disk: &dyn Disk) -> Result<()> {
         ServerFiles::of(disk, self).fence()
     }
@@ -291,9 +273,6 @@ impl Directories {
     }
 
     /// Deletes the state of the migration. The fence stays.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn end_migration(&self, disk: &dyn Disk) -> Result<()> {
         let dir = self.znodes.join(DIR);
         if !disk.exists(&dir) {

@@ -52,9 +52,6 @@ impl<R: Read> Read for Summed<R> {
 }
 
 /// Reads a snapshot that isn't compressed, to the end of the stream. It reads in small pieces, so give it a buffered one.
-///
-/// # Errors
-/// The stream fails, ends early, or is corrupt.
 pub fn read_snapshot(stream: impl Read) -> Result<ApacheSnapshot, FormatError> {
     let mut input = Input(Summed { stream, sum: Adler32::new() });
     input.file_header(MAGIC)?;
@@ -139,9 +136,6 @@ fn read_trailer(mut input: Input<Summed<&[u8]>>, snapshot: &mut ApacheSnapshot) 
 }
 
 /// Writes znodes as the snapshot of a server whose last transaction is `last_zxid`, with their digest. Servers from 3.4 on read it.
-///
-/// # Errors
-/// A stream that fails.
 pub fn write_snapshot(stream: impl Write, znodes: &Znodes, last_zxid: Zxid) -> io::Result<()> {
     let entries = || {
         znodes.nodes.iter().map(|(path, node)| Entry {

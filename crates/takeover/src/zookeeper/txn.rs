@@ -26,7 +26,6 @@ const DIGEST_BYTES: usize = 12;
 #[derive(Debug)]
 pub struct Txn {
     pub(super) session: i64,
-    /// Its zxid.
     pub zxid: Zxid,
     pub(super) time_ms: i64,
     /// None if the request failed.

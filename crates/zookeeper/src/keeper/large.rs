@@ -44,9 +44,6 @@ impl LargeRequest {
     }
 
     /// Completes when the connection should check its state again. It can be cancelled.
-    ///
-    /// # Errors
-    /// The request has not arrived within the session timeout.
     pub(crate) async fn wait(&mut self, connection: &Connection) -> io::Result<()> {
         let frontend = connection.frontend();
         match self {

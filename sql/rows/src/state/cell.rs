@@ -16,27 +16,30 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum Cell {
-    /// NULL.
     Null,
     /// True or false.
     Boolean(bool),
     /// An unscaled decimal below the range of `Whole`.
-    Below { below: Box<Limbs> },
+    Below {
+        below: Box<Limbs>,
+    },
     /// An integer, an unscaled decimal, a time or a date.
     Whole(i64),
     /// An unscaled decimal above the range of `Whole`.
-    Above { above: Box<Limbs> },
+    Above {
+        above: Box<Limbs>,
+    },
     /// A floating-point number, stored as bits because JSON cannot represent non-finite values.
     Double {
         /// Its bits, transformed so that they sort in numeric order.
         bits: i64,
     },
-    /// Text.
     Text(String),
-    /// Bytes.
     Bytes(Vec<u8>),
     /// The elements of an array, the fields of a struct, or the entries of a map.
-    Nested { items: Vec<Cell> },
+    Nested {
+        items: Vec<Cell>,
+    },
 }
 
 /// A 256-bit integer, most significant part first.

@@ -37,9 +37,6 @@ impl Groups {
     }
 
     /// Loads a changelog record.
-    ///
-    /// # Errors
-    /// It belongs to another aggregation.
     pub fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), &'static str> {
         let (count, end) = (self.key_count(), |key: &[Cell]| self.window.map_or(NEVER, |it| it.end(key)));
         if key.starts_with(b"d") {
@@ -52,9 +49,6 @@ impl Groups {
     }
 
     /// Adds rows: the keys, then the columns of each function. Returns the indices of the late rows.
-    ///
-    /// # Errors
-    /// A column's type cannot be stored.
     pub fn add(&mut self, rows: &Rows, watermark: i64) -> Result<Vec<u32>, ArrowError> {
         let (count, mut late) = (self.key_count(), Vec::new());
         let Groups { functions, groups, distinct, window, is_legacy, .. } = self;
@@ -82,9 +76,6 @@ impl Groups {
     }
 
     /// Closes the windows that end at or before `watermark`, and returns the rows to emit: keys, then aggregates.
-    ///
-    /// # Errors
-    /// An aggregate does not fit its type.
     pub fn flush(&mut self, watermark: i64, changelog: &mut Changelog<'_>) -> Result<Rows, ArrowError> {
         let result = |key: &[Cell], group: &[Accumulator]| {
             let values = self.functions.iter().zip(group).map(|(function, it)| function.value(it));

@@ -103,9 +103,6 @@ impl Index {
     }
 
     /// Adds rows: the join keys, then the columns. With `fault`, a stream row that matches one of them fails for that reason.
-    ///
-    /// # Errors
-    /// A column's type cannot be stored.
     pub fn insert(&mut self, partition: i32, rows: &Rows, fault: Option<&str>) -> Result<(), ArrowError> {
         Cell::each_row(&rows.data, |row, cells| {
             let (key, cells) = cells.split_at(cells.len() - self.types.len());
@@ -127,9 +124,6 @@ impl Index {
     }
 
     /// Finds the rows for the join keys of a stream.
-    ///
-    /// # Errors
-    /// A column's type cannot be stored.
     pub fn matches(&self, keys: &RecordBatch) -> Result<Matches, ArrowError> {
         let (mut indices, mut found) = (Vec::new(), Vec::new());
         Cell::each_row(keys, |index, key| {

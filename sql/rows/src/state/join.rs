@@ -71,9 +71,6 @@ impl JoinBuffer {
     }
 
     /// Loads a changelog record.
-    ///
-    /// # Errors
-    /// It belongs to another operator.
     pub fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), &'static str> {
         self.rows.restore(key, value, |key, row| {
             let (id, side) = (key.first()?.as_whole()?, usize::from(row.is_right));
@@ -85,9 +82,6 @@ impl JoinBuffer {
 
     /// Buffers rows of one input: time, limit, keys, then the columns. Returns the candidate pairs, which have equal keys and
     /// compatible times, and the indices of the late rows.
-    ///
-    /// # Errors
-    /// A column's type cannot be stored.
     pub fn add(
         &mut self,
         side: usize,
@@ -123,9 +117,6 @@ impl JoinBuffer {
     }
 
     /// The joined rows of candidate pairs.
-    ///
-    /// # Errors
-    /// A stored value does not fit its type.
     pub fn joined(&self, pairs: &[Pair]) -> Result<Rows, ArrowError> {
         self.output(pairs.iter().map(|pair| pair.map(|id| self.rows.get(&[Cell::Whole(id)]))))
     }
@@ -140,9 +131,6 @@ impl JoinBuffer {
     }
 
     /// Deletes the rows that can no longer match, and returns the unmatched ones of an outer join.
-    ///
-    /// # Errors
-    /// A stored value does not fit its type.
     pub fn flush(&mut self, watermark: i64, changelog: &mut Changelog<'_>) -> Result<Rows, ArrowError> {
         let expired = self.rows.expire(watermark);
         for (id, row) in &expired {

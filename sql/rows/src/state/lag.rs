@@ -46,18 +46,12 @@ impl Lag {
     }
 
     /// Loads a changelog record.
-    ///
-    /// # Errors
-    /// It belongs to another operator.
     pub fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), &'static str> {
         self.keys.restore(key, value, |_, it| (it.values.len() == self.calls.len()).then_some(it.seen_at))
     }
 
     /// Takes the keys, the sort columns, the columns of each call, and the row. Returns the rows followed by the results of the calls,
     /// and the indices of the late rows.
-    ///
-    /// # Errors
-    /// A column's type cannot be stored.
     pub fn add(&mut self, rows: &Rows, now: i64) -> Result<(Rows, Vec<u32>), ArrowError> {
         let Lag { key_count, order, calls, keys } = self;
         let (own, payload) = rows.data.columns().split_at(*key_count + order.len() + 2 * calls.len());

@@ -25,18 +25,12 @@ impl Deduplicate {
     }
 
     /// Loads a changelog record.
-    ///
-    /// # Errors
-    /// It belongs to another operator.
     pub fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), &'static str> {
         self.seen.restore(key, value, |_, (time, _)| Some(*time))
     }
 
     /// Returns the rows with new keys, and the indices of the late rows: those that sort before the row that was passed.
     /// With `passes_tombstones`, tombstones are never duplicates.
-    ///
-    /// # Errors
-    /// A column's type cannot be stored.
     pub fn add(
         &mut self,
         rows: &Rows,
@@ -100,9 +94,6 @@ impl TopN {
     }
 
     /// Loads a changelog record.
-    ///
-    /// # Errors
-    /// It belongs to another operator.
     pub fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), &'static str> {
         let width = self.order.len() + self.types.len() - 1;
         self.best.restore(key, value, |key, best| {
@@ -112,9 +103,6 @@ impl TopN {
     }
 
     /// Adds rows, and returns the indices of the late ones.
-    ///
-    /// # Errors
-    /// A column's type cannot be stored.
     pub fn add(&mut self, rows: &Rows, watermark: i64) -> Result<Vec<u32>, ArrowError> {
         let mut late = Vec::new();
         Cell::each_row(&rows.data, |row, cells| {
@@ -141,9 +129,6 @@ impl TopN {
     }
 
     /// Returns the rows to emit, each followed by its rank. Their record key is the key, with the rank if there are several.
-    ///
-    /// # Errors
-    /// A stored value does not fit its type.
     pub fn flush(&mut self, watermark: i64, changelog: &mut Changelog<'_>) -> Result<Rows, ArrowError> {
         let (mut rows, mut keys, mut sources) = (Vec::new(), Vec::new(), Vec::new());
         let mut emit = |key: &[Cell], best: &[Ranked], skipped: usize| {

@@ -20,9 +20,6 @@ const DAY_MS: i64 = 86_400_000;
 
 /// The event times of rows that are sorted by a column. If a value is not a time, such as a sequence number, the timestamp of its
 /// record is used.
-///
-/// # Errors
-/// The column's type cannot be stored.
 pub fn sort_times(column: &ArrayRef, rows: &Rows, now: i64) -> Result<ArrayRef, ArrowError> {
     if matches!(column.data_type(), DataType::Timestamp(..)) {
         return arrow::compute::cast(column, &DataType::Timestamp(TimeUnit::Millisecond, None));
@@ -123,9 +120,6 @@ impl Reorder {
     }
 
     /// Loads a changelog record.
-    ///
-    /// # Errors
-    /// It belongs to another operator.
     pub fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), &'static str> {
         let width = self.row_start() + self.types.len();
         self.rows.restore(key, value, |key, row| {
@@ -138,9 +132,6 @@ impl Reorder {
 
     /// Adds rows: the keys, the sort columns, then the row. Returns those that need not wait. With `passes_tombstones`, a
     /// tombstone is not sorted, and stays after the rows with its record key.
-    ///
-    /// # Errors
-    /// A column's type cannot be stored.
     pub fn add(&mut self, rows: &Rows, watermark: i64, passes_tombstones: bool) -> Result<Rows, ArrowError> {
         let times = rows.times.as_ref().map(|it| it.as_primitive::<TimestampMillisecondType>());
         let mut passed = Vec::new();
@@ -168,9 +159,6 @@ impl Reorder {
     }
 
     /// Returns the rows that the watermark has passed, each after the rows of its key that sort before it.
-    ///
-    /// # Errors
-    /// A stored value does not fit its type.
     pub fn flush(&mut self, watermark: i64, changelog: &mut Changelog<'_>) -> Result<Rows, ArrowError> {
         let expired = self.rows.expire(watermark).into_iter();
         let mut due: BTreeMap<i64, Held> =

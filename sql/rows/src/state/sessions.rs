@@ -68,9 +68,6 @@ impl Sessions {
     }
 
     /// Loads a changelog record.
-    ///
-    /// # Errors
-    /// It belongs to another aggregation.
     pub fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), &'static str> {
         let count = self.key_count();
         let fits = |it: &Session| {
@@ -83,9 +80,6 @@ impl Sessions {
 
     /// Adds rows: the keys, then the columns of each function. The window of each row starts at its time and lasts for the gap.
     /// Returns the indices of the late rows.
-    ///
-    /// # Errors
-    /// A column's type cannot be stored.
     pub fn add(&mut self, rows: &Rows, watermark: i64) -> Result<Vec<u32>, ArrowError> {
         let (count, functions, mut late) = (self.key_count(), &self.functions, Vec::new());
         Cell::each_row(&rows.data, |row, cells| {
@@ -125,9 +119,6 @@ impl Sessions {
     }
 
     /// Closes the sessions that end before `watermark`, and returns their rows: keys, then aggregates.
-    ///
-    /// # Errors
-    /// An aggregate does not fit its type.
     pub fn flush(&mut self, watermark: i64, changelog: &mut Changelog<'_>) -> Result<Rows, ArrowError> {
         let mut results = Vec::new();
         for (key, mut open) in self.sessions.expire(watermark) {

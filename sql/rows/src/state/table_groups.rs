@@ -93,9 +93,6 @@ impl TableGroups {
     }
 
     /// Loads a changelog record.
-    ///
-    /// # Errors
-    /// It belongs to another operator.
     pub fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), &'static str> {
         let width = self.totals.key_count + self.totals.functions.iter().map(Function::width).sum::<usize>();
         self.changes.clear();
@@ -107,9 +104,6 @@ impl TableGroups {
     }
 
     /// Applies the next records of a partition. `batches` are the rows that the query has made of them.
-    ///
-    /// # Errors
-    /// A column's type cannot be stored.
     pub fn update(
         &mut self,
         partition: i32,
@@ -158,9 +152,6 @@ impl TableGroups {
 
     /// Returns the changed groups, and the record keys of those that have become empty. Keys that have had no rows since `horizon`
     /// are forgotten.
-    ///
-    /// # Errors
-    /// An aggregate does not fit its type.
     pub fn flush(
         &mut self,
         horizon: i64,

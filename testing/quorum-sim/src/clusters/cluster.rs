@@ -35,7 +35,6 @@ pub(super) struct Machine {
     pub(super) has_left: bool,
 }
 
-/// The cluster.
 pub struct Cluster {
     pub(super) machines: Vec<Machine>,
     pub(super) traffic: Traffic,

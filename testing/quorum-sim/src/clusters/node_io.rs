@@ -41,7 +41,6 @@ impl Item {
 /// The environment of a node while it executes actions.
 pub(super) struct NodeIo<'a> {
     pub(super) traffic: &'a mut Traffic,
-    /// The other nodes.
     pub(super) others: Vec<&'a Node>,
     pub(super) generation: u64,
     pub(super) clock: Clock,

@@ -31,7 +31,6 @@ const MUST_HAPPEN: [CoveragePoint; 15] = [
 /// A seed that violated an invariant.
 #[derive(Clone, Debug)]
 pub struct Broken {
-    /// The seed.
     pub seed: u64,
     /// A description of the violation.
     pub how: String,

@@ -17,7 +17,6 @@ pub(crate) type Requester = (i32, u64);
 /// An in-flight message, or a connection failure.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Packet {
-    /// A request.
     Request {
         /// The sender.
         from: i32,
@@ -25,10 +24,8 @@ pub enum Packet {
         to: i32,
         /// The sender's correlation ID, or 0 if the sender has abandoned the request.
         correlation: u64,
-        /// The request.
         request: Request,
     },
-    /// A response.
     Response {
         /// The responder.
         from: i32,
@@ -36,7 +33,6 @@ pub enum Packet {
         to: i32,
         /// The requester's correlation ID.
         correlation: u64,
-        /// The response.
         response: Response,
         /// The entries of a fetch response.
         entries: Vec<Entry>,

@@ -98,23 +98,18 @@ pub enum Step {
     },
     /// A timer fires.
     Tick {
-        /// The node.
         node: i32,
         /// How far the clock jumps.
         span: Span,
     },
     /// A flush completes.
     Flush {
-        /// The node.
         node: i32,
         /// How many batches it covers; those that were appended after it began aren't flushed.
         batches: usize,
     },
     /// A client's entry is appended.
-    Write {
-        /// The node.
-        node: i32,
-    },
+    Write { node: i32 },
     /// An operator requests a voter change.
     Change {
         /// The node that receives the request.
@@ -124,7 +119,6 @@ pub enum Step {
     },
     /// The process dies and starts again.
     Crash {
-        /// The node.
         node: i32,
         /// How many of the batches that weren't flushed survive.
         kept: usize,
@@ -134,7 +128,6 @@ pub enum Step {
 /// A step, which a crash may interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Transition {
-    /// The step.
     pub step: Step,
     /// The process dies after this many of the step's actions, and restarts with this many of its unflushed batches.
     pub dies: Option<(usize, usize)>,

@@ -47,7 +47,6 @@ impl World {
         Self { bounds, configs, seen: Arc::default() }
     }
 
-    /// The bounds.
     pub fn bounds(&self) -> &Bounds {
         &self.bounds
     }

@@ -117,7 +117,6 @@ pub(super) fn corrupt_old_znodes(medium: &mut Medium, rng: &mut SeededRandom) ->
     corrupt_znodes(medium, rng, 0..=below)
 }
 
-/// Corrupts a snapshot.
 pub(super) fn corrupt_snapshot(medium: &mut Medium, rng: &mut SeededRandom) -> Option<String> {
     corrupt(medium, rng, "checkpoint", 0..=i64::MAX)
 }

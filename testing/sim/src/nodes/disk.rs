@@ -80,7 +80,6 @@ impl PendingFaults {
 struct Content {
     /// The content that reads return.
     cached: Vec<u8>,
-    /// The durable content.
     durable: Vec<u8>,
     /// Writes since the last flush, oldest first.
     dirty: Vec<Dirty>,

@@ -14,9 +14,6 @@ impl Coverage {
     }
 
     /// A line with the counts, and one for each mark that no run has reached.
-    ///
-    /// # Errors
-    /// The sources cannot be read.
     pub fn report(&self) -> io::Result<String> {
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates");
         let mut all = BTreeMap::new();

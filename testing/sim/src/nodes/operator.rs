@@ -42,7 +42,6 @@ struct Flight {
     known: usize,
 }
 
-/// The operator.
 pub(super) struct Operator {
     network: Arc<Network>,
     rng: SeededRandom,

@@ -27,7 +27,6 @@ pub use call;
 
 pub struct Client {
     pub stream: TcpStream,
-    /// The client ID.
     id: &'static str,
     next: i32,
     /// The response timeout.

@@ -55,7 +55,6 @@ pub struct Session {
 }
 
 impl Session {
-    /// Opens a session.
     pub fn open(address: SocketAddr) -> Session {
         Session::try_open(address).expect("the node opens a session")
     }

@@ -298,7 +298,6 @@ impl Drop for Fetcher {
     }
 }
 
-/// An in-flight request.
 struct InFlightRequest {
     calling: PendingCall,
     replaced: Replaced,

@@ -406,7 +406,6 @@ impl Group {
         }
     }
 
-    /// Validates a DeleteGroups.
     pub(crate) fn validate_delete(&self) -> Result<(), ErrorCode> {
         match self.state {
             State::Dead => Err(ErrorCode::GROUP_ID_NOT_FOUND),

@@ -133,7 +133,6 @@ impl ConsumerGroup {
         ErrorCode::REBALANCE_IN_PROGRESS
     }
 
-    /// SyncGroup.
     pub(crate) fn sync(
         &mut self,
         request: &SyncRequest,
@@ -164,7 +163,6 @@ impl ConsumerGroup {
         })
     }
 
-    /// Heartbeat.
     pub(crate) fn classic_heartbeat(
         &mut self,
         request: &HeartbeatRequest,

@@ -10,7 +10,6 @@ use kafka_wire::messages::consumer_group_records::ClassicMemberMetadata;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A consumer group.
 #[derive(Debug, Default)]
 pub(crate) struct ConsumerGroup {
     pub(super) epoch: Option<Epoch>,

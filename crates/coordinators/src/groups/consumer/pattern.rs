@@ -62,9 +62,6 @@ impl Matched {
 }
 
 /// The topics that the regular expression of a subscription matches, sorted and regardless of permissions.
-///
-/// # Errors
-/// The expression is invalid.
 pub async fn matching_topics(pattern: Str, view: &ClusterView) -> Result<Vec<Str>, Refusal> {
     Ok(Matched::find(pattern, view, |_| true).await?.topics)
 }

@@ -34,7 +34,6 @@ pub(super) struct PersistedGroup {
     pub(super) topics: Topics,
 }
 
-/// A share group.
 #[derive(Debug)]
 pub(crate) struct ShareGroup {
     pub(super) id: Arc<str>,
@@ -50,20 +49,16 @@ pub(crate) struct ShareGroup {
 pub struct DescribedShareGroup {
     /// `Empty` or `Stable`.
     pub state: &'static str,
-    /// The group's epoch.
     pub epoch: i32,
     /// The epoch for which partitions were last assigned.
     pub assignment_epoch: i32,
-    /// Its members.
     pub members: Vec<ShareMember>,
 }
 
 /// A member as ShareGroupDescribe shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareMember {
-    /// Its id.
     pub id: Arc<str>,
-    /// Its epoch.
     pub epoch: i32,
     /// Its metadata and subscription.
     pub profile: Profile,

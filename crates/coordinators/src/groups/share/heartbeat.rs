@@ -30,7 +30,6 @@ const REMOVAL_RETRY_MS: i32 = 1_000;
 /// ShareGroupHeartbeat.
 #[derive(Clone, Debug)]
 pub struct ShareHeartbeat {
-    /// The group.
     pub group_id: Arc<str>,
     /// The member, by the id that it has chosen.
     pub member_id: Arc<str>,
@@ -49,9 +48,7 @@ pub struct ShareHeartbeat {
 /// The response to a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareHeartbeatReply {
-    /// Its epoch.
     pub epoch: i32,
-    /// The heartbeat interval.
     pub interval_ms: i32,
     /// Its assignment, unless it already has it.
     pub assignment: Option<Assignment>,

@@ -20,7 +20,6 @@ const TOPICS: i16 = 15;
 /// A member's metadata and subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Profile {
-    /// Its rack.
     pub rack: Option<Arc<str>>,
     /// Its `client.id`.
     pub client_id: Arc<str>,
@@ -66,9 +65,6 @@ impl ShareRecord {
     }
 
     /// The record's key and value.
-    ///
-    /// # Errors
-    /// A string that is longer than the schema allows.
     pub(crate) fn encode(&self, group_id: &str) -> Result<Encoded, EncodeError> {
         let group_id = Str::from(group_id);
         match self {
@@ -120,9 +116,6 @@ impl ShareRecord {
     }
 
     /// Decodes a record with this key version into its group and content. None if it is not a share group record.
-    ///
-    /// # Errors
-    /// The bytes do not match the schema of their version.
     pub(crate) fn decode(
         version: i16,
         key: Bytes,

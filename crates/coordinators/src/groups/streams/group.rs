@@ -13,7 +13,6 @@ use kafka_wire::messages::streams_group_heartbeat::Subtopology;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A streams group.
 #[derive(Debug, Default)]
 pub(crate) struct StreamsGroup {
     pub(super) epoch: Option<Epoch>,

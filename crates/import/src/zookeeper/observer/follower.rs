@@ -89,9 +89,6 @@ pub struct Follower {
 impl Follower {
     /// Starts to follow whichever of these quorum ports belongs to the leader. `client_ports` are plaintext ports of the same
     /// ensemble, and `instance` is the number by which a promotion names this node.
-    ///
-    /// # Errors
-    /// The thread cannot be started.
     pub fn start(
         world: World,
         servers: Vec<Address>,

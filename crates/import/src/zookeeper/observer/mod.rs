@@ -35,9 +35,6 @@ const SAVE_MS: u64 = 60_000;
 const ZNODES_PER_CHECK: usize = 1_024;
 
 /// Rejects the directories of an import that has not written its result. A node would bootstrap an empty tree in them.
-///
-/// # Errors
-/// They are such directories.
 pub fn require_finished_import(disk: &dyn Disk, dirs: &Directories) -> Result<()> {
     let saved = saved_file(dirs);
     if !disk.exists(&saved) || dirs.require_new(disk, "").is_err() {
@@ -68,9 +65,6 @@ pub struct Observer<'a> {
 
 impl Observer<'_> {
     /// Follows the ensemble until `is_ending` is set, then writes the final tree into a new node's `dataDir`.
-    ///
-    /// # Errors
-    /// The directories hold data, there is no leader at the start, the tree does not match the leader's, or the disk fails.
     pub fn run(&self, dirs: &Directories) -> Result<Report> {
         let (disk, dir) = (&*self.world.disk, dirs.data_dir.as_ref().unwrap_or(&dirs.znodes));
         dirs.require_new(disk, "An import requires the empty directories of a node that has never run.")?;

@@ -70,7 +70,6 @@ fn read_entries(
     Ok(())
 }
 
-/// Decrypts a key.
 fn decrypt_key(hidden: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
     let password = in_utf16(password.ok_or("it contains a private key; set the key store password")?);
     let hidden = content(hidden).ok_or(DAMAGED)?;

@@ -18,7 +18,6 @@ const STORE_BYTES_MAX: u64 = 16 << 20;
 pub(super) struct Contents {
     /// The keys that could be decrypted.
     pub(super) keys: Vec<PrivateKeyDer<'static>>,
-    /// All certificates.
     pub(super) certificates: Vec<CertificateDer<'static>>,
     /// The certificates that are trusted if this is used as a trust store.
     pub(super) trusted: Vec<CertificateDer<'static>>,

@@ -31,7 +31,6 @@ pub struct BadCredential {
 }
 
 impl ScramCredential {
-    /// The credential of a password.
     pub fn from_password(
         mechanism: ScramMechanism,
         password: &str,
@@ -58,9 +57,6 @@ impl ScramCredential {
     }
 
     /// Reads `salt=B64,stored_key=B64,server_key=B64,iterations=4096`.
-    ///
-    /// # Errors
-    /// Anything else, and a credential that no client would accept.
     pub fn parse(mechanism: ScramMechanism, text: &str) -> Result<ScramCredential, BadCredential> {
         let bad = |reason| BadCredential { mechanism: mechanism.name(), reason };
         let (mut salt, mut stored_key, mut server_key, mut iterations) = (None, None, None, None);

@@ -32,7 +32,6 @@ pub struct ScramAccount {
 /// The owner and expiry time of a delegation token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenOwner {
-    /// The owner.
     pub owner: Principal,
     /// Until when, in milliseconds since 1970.
     pub expires_ms: i64,

@@ -111,9 +111,6 @@ impl Prepared {
     }
 
     /// Deletes what an unfinished preparation has written.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn delete_files(disk: &dyn Disk, directories: &Directories) -> Result<()> {
         let dir = directories.znodes.join(DIR);
         if disk.exists(&dir) { disk.remove_dir_all(&dir).map_err(failed("removing", &dir)) } else { Ok(()) }

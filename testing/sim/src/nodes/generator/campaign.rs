@@ -81,9 +81,6 @@ impl Campaign {
     }
 
     /// Runs a list, and prints it with the outcome of each step. Returns whether it passed.
-    ///
-    /// # Errors
-    /// No process can be started.
     pub fn replay(&self, list: &StepList) -> io::Result<bool> {
         self.print(&self.run_list(list, self.options)?)
     }
@@ -108,9 +105,6 @@ impl Campaign {
     }
 
     /// Runs consecutive seeds, and returns whether all passed. With an injected bug it ends at the first that fails.
-    ///
-    /// # Errors
-    /// No process can be started, or the sources cannot be read.
     pub fn run_seeds(&self, first: u64, seeds: u64) -> io::Result<bool> {
         let (mut running, mut started, mut next) = (VecDeque::new(), 0, first);
         let (mut coverage, mut virtual_ms, mut failed, mut unfinished) = (Coverage::default(), 0, 0, 0);

@@ -18,7 +18,6 @@ pub(super) const NO_OFFSET: i64 = -1;
 /// A kind of violation. README.md describes each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
-#[allow(missing_docs, reason = "README.md has the table")]
 pub enum Check {
     RecordLost,
     TopicLost,

@@ -19,7 +19,6 @@ const MAX_BYTES: i32 = 1 << 16;
 /// The session epoch of a fetch without a session.
 const NO_SESSION: i32 = -1;
 
-/// The consumer.
 #[derive(Default)]
 pub(super) struct Consumer {
     reads_committed: bool,

@@ -76,7 +76,6 @@ impl Owners {
     }
 }
 
-/// The member.
 pub(super) struct Member {
     name: usize,
     protocol: Protocol,

@@ -38,7 +38,6 @@ struct Batch {
     bytes: Bytes,
 }
 
-/// The producer.
 pub(super) struct Producer {
     name: usize,
     identity: Option<(i64, i16)>,

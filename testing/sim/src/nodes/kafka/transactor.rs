@@ -21,7 +21,6 @@ use kafka_wire::{ErrorCode, Request, Response, Str};
 use log::BatchBuilder;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The transaction timeout.
 const TRANSACTION_TIMEOUT_MS: i32 = 2_000;
 /// How long a leader may wait for its followers.
 const PRODUCE_TIMEOUT_MS: i32 = 1_000;

@@ -39,7 +39,6 @@ pub(super) struct Span {
     pub(super) closed: Option<(i64, u64, Option<i64>)>,
 }
 
-/// A transaction.
 #[derive(Clone, Debug)]
 pub(super) struct Transaction {
     pub(super) session: Option<i64>,

@@ -19,9 +19,16 @@ use tree::{SessionId, Stat, TreeError};
 #[derive(Clone, Debug)]
 pub(super) enum Sent {
     /// The first message, which opens a new session or resumes one.
-    Open { session: SessionId, password: Vec<u8>, timeout_ms: i32, last_zxid: i64 },
-    /// A request.
-    Request { xid: u32, operation: Operation },
+    Open {
+        session: SessionId,
+        password: Vec<u8>,
+        timeout_ms: i32,
+        last_zxid: i64,
+    },
+    Request {
+        xid: u32,
+        operation: Operation,
+    },
     /// The socket was closed.
     Close,
 }
