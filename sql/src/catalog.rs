@@ -3,7 +3,7 @@
 //! Invariant: if the user specifies a Kafka cluster but no ZooKeeper, declarations are never read from the default ZooKeeper.
 use crate::jobs::job::Job;
 use crate::registry::Registry;
-use crate::relay::Relay;
+use crate::relay::NodeSocket;
 use crate::table::{Keeps, Table};
 use crate::tree::{self, Tree};
 use crate::{CLIENT_ID, topic};
@@ -48,9 +48,9 @@ impl Catalog {
         Ok(Catalog { kafka: connections.kafka.with_own_connections(CLIENT_ID), tree, registry })
     }
 
-    pub(crate) fn relayed(relay: Relay, registry: Registry) -> Catalog {
+    pub(crate) fn relayed(relay: NodeSocket, registry: Registry) -> Catalog {
         Catalog {
-            kafka: Kafka::carried(Relay::own(), Arc::new(relay.clone())),
+            kafka: Kafka::carried(NodeSocket::own(), Arc::new(relay.clone())),
             tree: Tree::Relayed(relay),
             registry,
         }

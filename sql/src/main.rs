@@ -109,7 +109,7 @@ fn run(cli: Cli) -> Result<ExitCode> {
 
 async fn run_command(cli: Cli) -> Result<ExitCode> {
     if cli.relayed {
-        let (relay, text, of_node) = relay::Relay::open().await?;
+        let (relay, text, of_node) = relay::NodeSocket::open().await?;
         let urls = std::env::var("ZOOLOG_SCHEMA_REGISTRY").ok().filter(|it| !it.is_empty());
         let named = urls.map(|it| client::registry::Registry::new(&it, &Default::default())).transpose()?;
         let registry = registry::Registry::new(named.or(of_node));

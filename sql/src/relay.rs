@@ -31,11 +31,11 @@ type Message = (u8, Bytes);
 
 /// The connection to the node.
 #[derive(Clone, Debug)]
-pub(crate) struct Relay(mpsc::Sender<(Message, oneshot::Sender<Message>)>);
+pub(crate) struct NodeSocket(mpsc::Sender<(Message, oneshot::Sender<Message>)>);
 
-impl Relay {
+impl NodeSocket {
     /// Takes the standard input for the socket, and returns the statement and the node's schema registry.
-    pub(crate) async fn open() -> Result<(Relay, String, Option<Registry>)> {
+    pub(crate) async fn open() -> Result<(NodeSocket, String, Option<Registry>)> {
         let socket = std::os::unix::net::UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         socket.set_nonblocking(true)?;
         let mut socket = UnixStream::from_std(socket)?;
@@ -47,9 +47,9 @@ impl Relay {
                 let _given_up = reply.send(response);
             }
         });
-        let copy = Relay(relay.clone());
+        let copy = NodeSocket(relay.clone());
         let registry = Registry::in_process(move |path| Box::pin(copy.clone().query_registry(path)));
-        Ok((Relay(relay), String::from_utf8(statement.into())?, (kind == REGISTRY).then_some(registry)))
+        Ok((NodeSocket(relay), String::from_utf8(statement.into())?, (kind == REGISTRY).then_some(registry)))
     }
 
     async fn query_registry(self, path: String) -> Result<Vec<u8>, RegistryError> {
@@ -80,7 +80,7 @@ impl Relay {
     }
 }
 
-impl Transport for Relay {
+impl Transport for NodeSocket {
     fn carry<'a>(&'a self, to: &'a Address, request: Bytes) -> BoxFuture<'a, Result<Bytes, Error>> {
         Box::pin(async move {
             let broker: i32 = to.host.parse().unwrap_or(-1);

@@ -1,7 +1,7 @@
 //! Access to the znodes under `/streams`, through this process's own session or relayed by a node.
 //!
 //! Invariants: a new znode inherits its parent's ACL, so restricting `/streams` restricts all of them. Reading creates nothing.
-use crate::relay::Relay;
+use crate::relay::NodeSocket;
 use anyhow::{Result, bail, ensure};
 use client::Error;
 use client::zookeeper::{Kind, NewZnode, ZooKeeper};
@@ -37,7 +37,7 @@ pub(crate) struct Znode {
 
 pub(crate) enum Tree {
     Session(Box<ZooKeeper>),
-    Relayed(Relay),
+    Relayed(NodeSocket),
     /// There is no ZooKeeper, for this reason. The tree reads as empty.
     Absent(String),
 }

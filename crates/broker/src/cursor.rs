@@ -13,7 +13,7 @@ use std::ops::Range;
 
 /// The role that a replica must keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fence {
+pub enum RequiredRole {
     /// It is the leader in this epoch.
     Leader(i32),
     /// It has been the leader without interruption since this epoch; see [`Partition::leading_since`].
@@ -22,23 +22,23 @@ pub enum Fence {
     Follower(i32),
 }
 
-impl Fence {
+impl RequiredRole {
     /// Fails if the replica no longer has the role.
     pub(crate) fn check(self, partition: &Partition) -> Result<(), ErrorCode> {
         let holds = match self {
-            Fence::Leader(epoch) => return partition.check_leader(epoch).map(drop),
-            Fence::LeaderSince(epoch) => {
+            RequiredRole::Leader(epoch) => return partition.check_leader(epoch).map(drop),
+            RequiredRole::LeaderSince(epoch) => {
                 partition.check_leader(-1).map(|_| partition.leading_since() == epoch)?
             }
-            Fence::Follower(epoch) => partition.upstream().is_some_and(|it| it.leader_epoch == epoch),
+            RequiredRole::Follower(epoch) => partition.upstream().is_some_and(|it| it.leader_epoch == epoch),
         };
         holds.then_some(()).ok_or(ErrorCode::FENCED_LEADER_EPOCH)
     }
 }
 
-impl From<LeaderFence> for Fence {
-    fn from(LeaderFence { leader_epoch, is_follower, .. }: LeaderFence) -> Fence {
-        if is_follower { Fence::Follower(leader_epoch) } else { Fence::Leader(leader_epoch) }
+impl From<LeaderFence> for RequiredRole {
+    fn from(LeaderFence { leader_epoch, is_follower, .. }: LeaderFence) -> RequiredRole {
+        if is_follower { RequiredRole::Follower(leader_epoch) } else { RequiredRole::Leader(leader_epoch) }
     }
 }
 
@@ -89,7 +89,7 @@ pub struct CommittedBatches {
 pub struct Cursor<'a> {
     partition: &'a Partition,
     offsets: Range<i64>,
-    fence: Fence,
+    fence: RequiredRole,
     workers: Workers,
     truncations: u64,
     reads_remote: bool,
@@ -97,7 +97,12 @@ pub struct Cursor<'a> {
 
 impl<'a> Cursor<'a> {
     /// A cursor over both tiers. `offsets` must end between two batches, at or below the high watermark.
-    pub fn new(partition: &'a Partition, offsets: Range<i64>, fence: Fence, workers: Workers) -> Cursor<'a> {
+    pub fn new(
+        partition: &'a Partition,
+        offsets: Range<i64>,
+        fence: RequiredRole,
+        workers: Workers,
+    ) -> Cursor<'a> {
         Cursor {
             partition,
             offsets,

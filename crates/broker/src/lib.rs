@@ -31,7 +31,7 @@ pub mod znodes;
 
 pub use broker::{Broker, BrokerOptions, StartError};
 pub use cold_reads::{ColdReads, Prefetch};
-pub use cursor::{CommittedBatches, Cursor, CursorError, Fence};
+pub use cursor::{CommittedBatches, Cursor, CursorError, RequiredRole};
 pub use kafka_wire::{ErrorCode, Records};
 pub use listener::PartitionListener;
 pub use log::{Guard, Marker, ProducerEntry};

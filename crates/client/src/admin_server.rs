@@ -2,7 +2,7 @@
 //!
 //! It uses HTTP/1.0, so a response is never chunked. Invariants: a body shorter than its `Content-Length` is an error,
 //! and redirects are not followed.
-use crate::{Access, Error, failover, link, parse_servers};
+use crate::{Access, Error, failover, framed, parse_servers};
 use bytes::Bytes;
 use net::Address;
 use security::Secret;
@@ -83,7 +83,7 @@ impl AdminServer {
             head += &format!("Authorization: {value}\r\n");
         }
         head += "Content-Type: application/octet-stream\r\n\r\n";
-        let stream = link::connect(address, access).await?;
+        let stream = framed::connect(address, access).await?;
         let lost = |reason: String| Error::Lost { to: address.clone(), reason };
         let timed_out = |_| lost(format!("no response within {:?}", access.timeout));
         for chunk in [head.as_bytes()].into_iter().chain(body.chunks(UPLOAD_CHUNK_BYTES)) {

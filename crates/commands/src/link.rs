@@ -25,7 +25,7 @@ Examples:
 
 /// The arguments of `link`.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Link {
+pub(crate) struct LinkArgs {
     #[command(subcommand)]
     action: Action,
 }
@@ -217,7 +217,7 @@ impl Source {
     }
 }
 
-impl Link {
+impl LinkArgs {
     /// Beside `--from`, the flag `--command-config` describes the source, as it does for `import`.
     pub(crate) fn take_source_config(&mut self, target: &mut Target) {
         if let Action::Check(source) | Action::Start { source, .. } = &mut self.action

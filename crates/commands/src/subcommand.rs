@@ -93,7 +93,7 @@ pub(crate) enum Known {
     Bucket(WithTarget<crate::bucket::Bucket>),
     /// Follows another cluster, as a standby or for a migration without downtime
     #[command(after_help = crate::link::EXAMPLES)]
-    Link(WithTarget<crate::link::Link>),
+    Link(WithTarget<crate::link::LinkArgs>),
     /// Completes a migration from Apache ZooKeeper
     Migration(WithTarget<crate::migration::Migration>),
     /// Collects the state of a cluster for a bug report

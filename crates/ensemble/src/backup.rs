@@ -5,7 +5,7 @@
 //! Invariant: every batch is verified before it is returned, and no offset is skipped.
 use crate::ensemble::Ensemble;
 use crate::log::{DecodeMemory, SnapshotFile, Summary, decode_snapshot_record, decode_txn};
-use crate::retained_log::{Cursor, invalid};
+use crate::retained_log::{RetainedReader, invalid};
 use bytes::{Bytes, BytesMut};
 use log::{Batch, Scratch};
 use std::io;
@@ -18,7 +18,7 @@ pub struct TreeStream {
     ensemble: Ensemble,
     /// The snapshot, and the next offset in it.
     snapshot: Option<(Arc<SnapshotFile>, i64)>,
-    cursor: Cursor,
+    cursor: RetainedReader,
     end: i64,
     /// Whether the log had patches, which a backup cannot contain.
     has_patches: bool,
@@ -34,7 +34,7 @@ impl TreeStream {
         TreeStream {
             ensemble: ensemble.clone(),
             snapshot: snapshot.map(|it| (it, 0)),
-            cursor: Cursor::at(start),
+            cursor: RetainedReader::at(start),
             end,
             has_patches,
         }

@@ -61,16 +61,16 @@ pub struct RetainedLog<'a> {
 }
 
 /// The position of a sequential read.
-pub(crate) struct Cursor {
+pub(crate) struct RetainedReader {
     pub(crate) next: i64,
     /// The archived segment that is being read, with its end.
     segment: Option<(Chunks, i64)>,
     previous_end: Option<i64>,
 }
 
-impl Cursor {
-    pub(crate) fn at(offset: i64) -> Cursor {
-        Cursor { next: offset, segment: None, previous_end: None }
+impl RetainedReader {
+    pub(crate) fn at(offset: i64) -> RetainedReader {
+        RetainedReader { next: offset, segment: None, previous_end: None }
     }
 }
 
@@ -286,13 +286,13 @@ impl<'a> RetainedLog<'a> {
         offsets: Range<i64>,
         visit: impl FnMut(&Batch) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.read_from_cursor(&mut Cursor::at(offsets.start), offsets.end, usize::MAX, visit)
+        self.read_from_cursor(&mut RetainedReader::at(offsets.start), offsets.end, usize::MAX, visit)
     }
 
     /// Visits the batches from the cursor up to `until`, and returns early after it has read about `max_bytes`.
     pub(crate) fn read_from_cursor<E: From<io::Error>>(
         &self,
-        cursor: &mut Cursor,
+        cursor: &mut RetainedReader,
         until: i64,
         mut max_bytes: usize,
         mut visit: impl FnMut(&Batch) -> Result<(), E>,
@@ -324,7 +324,7 @@ impl<'a> RetainedLog<'a> {
             }
             previous_end = previous_end.filter(|_| segment.is_some());
         }
-        *cursor = Cursor { next, segment, previous_end };
+        *cursor = RetainedReader { next, segment, previous_end };
         Ok(())
     }
 

@@ -1,5 +1,5 @@
 //! Starts a node's controller, which reaches the tree through embedded sessions.
-use crate::hung_io::Fence;
+use crate::hung_io::BrokerSession;
 use controller::{Controller, ControllerOptions, layout};
 use ensemble::{Chroot, Coordinator, EmbeddedClient, Ensemble};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ pub(crate) fn start_controller(
     options: ControllerOptions,
     ensemble: &Ensemble,
     place: Chroot,
-    fence: Arc<Fence>,
+    fence: Arc<BrokerSession>,
 ) -> (Controller, JoinHandle<()>) {
     let (ensemble, timeout_ms) = (ensemble.clone(), options.config.zookeeper.session_timeout_ms);
     let protects_znodes = options.config.access.protects_znodes;

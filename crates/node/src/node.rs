@@ -14,7 +14,7 @@ use crate::bind_retry::open_ports;
 use crate::cluster_time::ClusterClock;
 use crate::controller_start::start_controller;
 use crate::data_dirs::{DataDirectories, DirectoryError, ZNODES_DIR};
-use crate::hung_io::{Fence, Watchdog};
+use crate::hung_io::{BrokerSession, Watchdog};
 use crate::levels::{self, LevelTasks};
 use crate::peer_transports::{PeerTransports, broker_fallbacks};
 use crate::ports::{NodeEndpoints, Ports, fill_in};
@@ -185,7 +185,7 @@ pub struct Node {
     broker: Option<Arc<Broker>>,
     coordinators: Option<Arc<Coordinators>>,
     store: remote::Store,
-    fence: Arc<Fence>,
+    fence: Arc<BrokerSession>,
     /// None where the broker has no threads of its own.
     watchdog: Option<Watchdog>,
     broker_runtime: DedicatedRuntime,
@@ -238,7 +238,7 @@ impl Node {
             Some(handle) => DedicatedRuntime::external(handle),
             None => DedicatedRuntime::start("broker", threads)?,
         };
-        let fence = Arc::<Fence>::default();
+        let fence = Arc::<BrokerSession>::default();
         let watchdog = broker_runtime.separate().map(|_| {
             // No other broker can take over from a single node.
             let fence = Some(fence.clone()).filter(|_| !settings.is_standalone());

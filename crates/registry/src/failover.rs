@@ -7,7 +7,7 @@ use crate::leader::{FETCH_BYTES, STEP_TIMEOUT};
 use crate::records::{Key, LEVEL, Setting};
 use crate::state::{Position, State, retired_subject};
 use crate::{Error, Result, TOPIC};
-use broker::{Broker, Cursor, Fence, LinkMode};
+use broker::{Broker, Cursor, LinkMode, RequiredRole};
 use log::BatchBuilder;
 use serde_json::json;
 
@@ -29,7 +29,7 @@ pub async fn skip_ids_of_source(broker: &Broker) -> Result<()> {
     }
     partition.wait_for_commit(end - 1, epoch, STEP_TIMEOUT).await.map_err(Error::unavailable)?;
     let (mut state, mut position) = (State::default(), Position { offset: start, ..Position::default() });
-    let mut cursor = Cursor::new(&partition, start..end, Fence::Leader(epoch), broker.world().workers);
+    let mut cursor = Cursor::new(&partition, start..end, RequiredRole::Leader(epoch), broker.world().workers);
     while let Some(read) = cursor.read(FETCH_BYTES).await.map_err(Error::unavailable)? {
         parse(read.bytes, &mut position)?.into_iter().for_each(|record| state.apply(record));
         // Only the highest IDs are needed, so the memory does not grow with the topic.

@@ -6,7 +6,7 @@ use crate::changes::Change;
 use crate::error::require;
 use crate::peers::lost;
 use crate::{Code, Error, Registry, Request, Result, TOPIC};
-use broker::{Cursor, Fence, Partition, Source, TopicKey};
+use broker::{Cursor, Partition, RequiredRole, Source, TopicKey};
 use controller::ClusterLevel;
 use controller::admin::{AdminError, NewTopic};
 use controller::view::OFFSETS_TOPIC;
@@ -45,7 +45,8 @@ impl Registry {
         result.has_diverged = offset > log.log_end_offset()
             || (call.offset > 0 && epoch >= 0 && (epoch < call.last_epoch || epoch_end < call.offset));
         if offset < until && !result.has_diverged {
-            let (fence, workers) = (Fence::Leader(call.leader_epoch), self.cluster.broker.world().workers);
+            let (fence, workers) =
+                (RequiredRole::Leader(call.leader_epoch), self.cluster.broker.world().workers);
             let read = Cursor::new(&partition, offset..until, fence, workers).read(FETCH_BYTES).await;
             result.data = read.map_err(Error::unavailable)?.map(|read| read.bytes).unwrap_or_default();
         }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// A file with a position.
-pub struct Cursor {
+pub struct FileStream {
     file: Arc<dyn File>,
     position: u64,
 }
 
-impl Read for Cursor {
+impl Read for FileStream {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.file.read_at(buffer, self.position)?;
         self.position += count as u64;
@@ -22,7 +22,7 @@ impl Read for Cursor {
     }
 }
 
-impl Write for Cursor {
+impl Write for FileStream {
     fn write(&mut self, buffer: &[u8]) -> io::Result<usize> {
         self.file.write_all_at(buffer, self.position)?;
         self.position += buffer.len() as u64;
@@ -35,25 +35,25 @@ impl Write for Cursor {
 }
 
 /// Opens a file to read it from its beginning.
-pub fn reader(disk: &dyn Disk, path: &Path) -> io::Result<BufReader<Cursor>> {
+pub fn reader(disk: &dyn Disk, path: &Path) -> io::Result<BufReader<FileStream>> {
     reader_at(disk, path, 0)
 }
 
 /// Opens a file to read it from a byte position.
-pub(crate) fn reader_at(disk: &dyn Disk, path: &Path, position: u64) -> io::Result<BufReader<Cursor>> {
+pub(crate) fn reader_at(disk: &dyn Disk, path: &Path, position: u64) -> io::Result<BufReader<FileStream>> {
     let file = disk.open(path, OpenMode::Read)?;
-    Ok(BufReader::with_capacity(BUFFER_BYTES, Cursor { file, position }))
+    Ok(BufReader::with_capacity(BUFFER_BYTES, FileStream { file, position }))
 }
 
 /// Creates a file with what `fill` writes, and flushes it. Its name is durable once its directory is flushed.
 pub fn write(
     disk: &dyn Disk,
     path: &Path,
-    fill: impl FnOnce(&mut BufWriter<Cursor>) -> io::Result<()>,
+    fill: impl FnOnce(&mut BufWriter<FileStream>) -> io::Result<()>,
 ) -> Result<()> {
     let write = || {
         let file = disk.open(path, OpenMode::Truncate)?;
-        let mut out = BufWriter::with_capacity(BUFFER_BYTES, Cursor { file: file.clone(), position: 0 });
+        let mut out = BufWriter::with_capacity(BUFFER_BYTES, FileStream { file: file.clone(), position: 0 });
         fill(&mut out)?;
         out.flush()?;
         file.sync_data()

@@ -27,10 +27,10 @@ mod keeper;
 mod namespaces;
 mod opcode;
 mod ports;
+mod proxy;
 mod readonly;
 mod reads;
 mod reconfig;
-mod relay;
 mod reply;
 mod request;
 mod serving;
@@ -48,7 +48,7 @@ pub use internal_client::{
     AuthorizedView, Client, Credentials, InternalClient, InternalConnector, WriteError, password_digest,
 };
 pub use ports::{BindError, BoundPort, bind};
-pub use relay::{Relay, RelayTargets};
+pub use proxy::{Proxy, RelayTargets};
 pub use request::served_requests;
 pub use startup_listener::{StartupListener, listen};
 pub use throttle::{ConnectionThrottle, Weights};

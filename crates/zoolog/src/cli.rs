@@ -121,7 +121,7 @@ enum Command {
     /// Exports a stopped node's data for Apache ZooKeeper or Apache Kafka
     Export(crate::export::Export),
     /// Stops an old Apache ZooKeeper server from starting again, during a move to new hosts
-    Fence(crate::fence::Fence),
+    Fence(crate::fence::FenceArgs),
     /// Returns a stopped node to Apache ZooKeeper during a rolling migration
     Revert(crate::revert::Revert),
 }
@@ -144,7 +144,7 @@ pub(crate) enum Task {
     /// Export for Apache's servers.
     Export(crate::export::Export),
     /// Fence an old server.
-    Fence(crate::fence::Fence),
+    Fence(crate::fence::FenceArgs),
     /// Return to Apache ZooKeeper in place.
     Revert(crate::revert::Revert),
 }

@@ -31,7 +31,7 @@ Examples:
 /// The arguments of `fence`.
 #[derive(Args, Clone, Debug)]
 #[command(long_about = HELP)]
-pub(crate) struct Fence {
+pub(crate) struct FenceArgs {
     /// The configuration file of the Apache ZooKeeper server
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -54,7 +54,7 @@ pub(crate) struct Fence {
 }
 
 /// Runs the command.
-pub(crate) async fn run(fence: &Fence, signals: &mut Signals) -> ExitCode {
+pub(crate) async fn run(fence: &FenceArgs, signals: &mut Signals) -> ExitCode {
     let world = crate::machine::world();
     let settings = match configured(&world, std::slice::from_ref(&fence.file), &fence.overrides, &[]) {
         Ok(config) => wiring::settings(config),

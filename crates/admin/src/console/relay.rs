@@ -45,7 +45,7 @@ enum ZnodeQuery {
 }
 
 /// A user's internal clients, held while the query runs.
-pub(super) struct Relay {
+pub(super) struct QueryClients {
     own: i32,
     kafka: Arc<kafka::InternalClient>,
     tree: Result<zookeeper::InternalClient, Problem>,
@@ -54,8 +54,8 @@ pub(super) struct Relay {
     registry: Option<Registry>,
 }
 
-impl Relay {
-    pub(super) fn of(mut context: RequestContext<'_>) -> Result<Relay, Problem> {
+impl QueryClients {
+    pub(super) fn of(mut context: RequestContext<'_>) -> Result<QueryClients, Problem> {
         let registry = registry_of(&context)?;
         let sources = &context.state.sources;
         let kafka = context
@@ -68,7 +68,7 @@ impl Relay {
             .zookeeper
             .take()
             .ok_or_else(|| context.access_denied("ZooKeeper", sources.zookeeper.is_some()));
-        Ok(Relay {
+        Ok(QueryClients {
             own: sources.ensemble.config().node_id,
             kafka,
             tree,

@@ -4,7 +4,7 @@
 //! Invariants: no query runs inside the node. Concurrency is limited. The process ends with the connection. The last line of a
 //! response is `end` or `error`, however the process has ended.
 use super::problem::Problem;
-use super::relay::Relay;
+use super::relay::QueryClients;
 use super::{Console, RequestContext, guard, logins, read};
 use crate::caller::{self, Caller, Login};
 use crate::http::{self, Page, Response};
@@ -89,7 +89,7 @@ async fn begin(
         question.map_err(|error| Problem::bad(format!("Send {{\"sql\": \"SELECT ...\"}}: {error}.")))?;
     let login = login(state, console, caller, head).await?;
     let context = RequestContext::new(state, console, caller, None, login);
-    let relay = Relay::of(context)?;
+    let relay = QueryClients::of(context)?;
     let program = sql_program()
         .ok_or_else(|| Problem::new(StatusCode::NOT_IMPLEMENTED, format!("{SQL_IS_MISSING}.")))?;
     let busy = || {

@@ -1,6 +1,6 @@
 //! A log that this broker backs up: the tree while it is the controller, or a partition while it is the leader.
 use base::{Mutex, Workers};
-use broker::{Cursor, Fence, Partition, Tiering, leader_fence};
+use broker::{Cursor, Partition, RequiredRole, Tiering, leader_fence};
 use bytes::Bytes;
 use controller::tiering::TieringError;
 use ensemble::{Ensemble, TreeStream, ZNODES_TOPIC};
@@ -83,7 +83,7 @@ impl Source {
                     Batches::Partition(Cursor::new(
                         partition,
                         start..end,
-                        Fence::LeaderSince(self.epoch),
+                        RequiredRole::LeaderSince(self.epoch),
                         workers,
                     )),
                     end,

@@ -399,7 +399,8 @@ fn failed(request: &FetchPartition, error: ErrorCode) -> FetchedPartition {
 
 /// The offset after the last batch; `None` if there is no batch or the last is incomplete.
 pub(crate) fn next_offset(records: &Records) -> Option<i64> {
-    let mut cursor = Cursor { chunks: records.chunks().map(|chunk| &chunk[..]).collect(), chunk: 0, at: 0 };
+    let mut cursor =
+        ChunkPosition { chunks: records.chunks().map(|chunk| &chunk[..]).collect(), chunk: 0, at: 0 };
     let mut next = None;
     while !cursor.is_at_end() {
         let head: [u8; 27] = cursor.take()?;
@@ -413,13 +414,13 @@ pub(crate) fn next_offset(records: &Records) -> Option<i64> {
 }
 
 /// A position in a list of chunks.
-struct Cursor<'a> {
+struct ChunkPosition<'a> {
     chunks: Vec<&'a [u8]>,
     chunk: usize,
     at: usize,
 }
 
-impl Cursor<'_> {
+impl ChunkPosition<'_> {
     fn is_at_end(&self) -> bool {
         self.chunk >= self.chunks.len()
     }

@@ -1,7 +1,7 @@
 //! The changes of a cluster link that affect many partitions, or both tiers of a mirror.
 use super::Partitions;
 use crate::partition::{ImportError, MirrorPosition, Partition};
-use crate::{Cursor, Fence, tiering};
+use crate::{Cursor, RequiredRole, tiering};
 use controller::view::ClusterView;
 use log::Notice;
 use remote::CHUNK_BYTES;
@@ -49,7 +49,7 @@ impl Partitions {
             offsets.end - 1
         );
         Notice::RecordsSetAside.report(&self.world, log.dir(), &text);
-        let mut cursor = Cursor::new(partition, offsets, Fence::Leader(at.leader_epoch), workers);
+        let mut cursor = Cursor::new(partition, offsets, RequiredRole::Leader(at.leader_epoch), workers);
         loop {
             let (log, first) = (log.clone(), cursor.position());
             let Some(read) = cursor.read(CHUNK_BYTES).await? else { return Ok(()) };

@@ -1,7 +1,7 @@
 //! The cursor over the local log: its range, its fences and its verification.
 use super::cluster::{TestCluster, record};
 use crate::requests::Acks;
-use crate::{Cursor, CursorError, ErrorCode, Fence};
+use crate::{Cursor, CursorError, ErrorCode, RequiredRole};
 use base::Workers;
 use log::LogError;
 use std::os::unix::fs::FileExt;
@@ -29,9 +29,9 @@ async fn a_cursor_reads_its_range_until_the_role_changes() {
     let epoch = leader.check_leader(-1).unwrap();
     let mut cursors = Vec::new();
     for (replica, fence) in [
-        (&leader, Fence::Leader(epoch)),
-        (&leader, Fence::LeaderSince(leader.leading_since())),
-        (&follower, Fence::Follower(epoch)),
+        (&leader, RequiredRole::Leader(epoch)),
+        (&leader, RequiredRole::LeaderSince(leader.leading_since())),
+        (&follower, RequiredRole::Follower(epoch)),
     ] {
         let mut cursor = Cursor::new(replica, 1..4, fence, Workers::Tasks);
         assert_eq!(next_offsets(&mut cursor, 1).await.unwrap(), [1]);
@@ -57,7 +57,8 @@ async fn a_corrupt_batch_is_an_error_instead_of_the_end() {
     let path = cluster.path(1).join("t-0/00000000000000000000.log");
     std::fs::OpenOptions::new().write(true).open(path).unwrap().write_all_at(b"y", 7500).unwrap();
     let leader = cluster.broker(1).partition_for_test("t", 0);
-    let mut cursor = Cursor::new(&leader, 2..5, Fence::LeaderSince(leader.leading_since()), Workers::Tasks);
+    let mut cursor =
+        Cursor::new(&leader, 2..5, RequiredRole::LeaderSince(leader.leading_since()), Workers::Tasks);
     let read = cursor.read(1 << 20).await;
     assert!(matches!(read, Err(CursorError::Log(LogError::Corrupt { .. }))), "{read:?}");
 }

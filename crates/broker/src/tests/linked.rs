@@ -1,6 +1,6 @@
 //! The replication of a cluster link's partitions, whose batches have the source's leader epochs.
 use super::cluster::{TestCluster, consumer_fetch, record};
-use crate::{Acks, Cursor, ErrorCode, Fence, ImportError, Isolation, MirrorPosition, Partition};
+use crate::{Acks, Cursor, ErrorCode, ImportError, Isolation, MirrorPosition, Partition, RequiredRole};
 use controller::link::{LinkState, LinkView};
 use log::Batch;
 use std::sync::Arc;
@@ -107,7 +107,8 @@ async fn followers_set_aside_what_their_leader_truncates() {
         copy(&leader, &[3, 3, 4]).unwrap();
         cluster.until("the follower knows the commit", || cluster.high_watermark(2) == 3).await;
         cluster.shared.cut(1, 2, true);
-        let mut cursor = Cursor::new(&leader, 0..offset + 1, Fence::Leader(EPOCH), base::Workers::Tasks);
+        let mut cursor =
+            Cursor::new(&leader, 0..offset + 1, RequiredRole::Leader(EPOCH), base::Workers::Tasks);
         leader.truncate_mirror(position(&leader), offset, None, "test").unwrap();
         assert!(!leader.is_fully_replicated());
         copy(&leader, &[9]).unwrap();

@@ -32,7 +32,7 @@ pub use metrics::{OperationMetrics, RemoteLogStatus, RemoteMetrics};
 pub(crate) use retention::{delete_records, discard};
 pub use take_over::{TakeOver, TakeOverReport};
 
-use crate::cursor::Fence;
+use crate::cursor::RequiredRole;
 use crate::partition::Partition;
 use crate::partitions::{Partitions, millis};
 use crate::runner::{Lag, TaskRunner};
@@ -257,7 +257,7 @@ pub fn leader_fence(partition: &Partition) -> Result<LeaderFence, TieringError> 
 
 /// Fails if the replica no longer has the role of `fence`.
 fn check_fence(partition: &Partition, fence: LeaderFence) -> Result<(), TieringError> {
-    Fence::from(fence).check(partition).map_err(|_| TieringError::Outdated)
+    RequiredRole::from(fence).check(partition).map_err(|_| TieringError::Outdated)
 }
 
 /// Waits until the partition has applied `written` or a later state.

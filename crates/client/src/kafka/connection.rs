@@ -1,6 +1,6 @@
 //! One connection to a broker: version negotiation, authentication, and one request at a time.
 use super::check;
-use crate::link::Link;
+use crate::framed::Framed;
 use crate::{Access, Error, KafkaLogin};
 use base::{Random as _, SystemRandom};
 use kafka_wire::messages::api_versions::ApiVersion;
@@ -107,7 +107,7 @@ calls! {
 
 #[derive(Debug)]
 pub(super) struct Connection {
-    link: Link,
+    framed: Framed,
     offered: Vec<ApiVersion>,
     client_id: &'static str,
     last_id: i32,
@@ -120,9 +120,9 @@ impl Connection {
         access: &Access<KafkaLogin>,
         client_id: &'static str,
     ) -> Result<Connection, Error> {
-        let link = Link::open(to, access).await?;
+        let framed = Framed::open(to, access).await?;
         let mut connection =
-            Connection { link, offered: Vec::new(), client_id, last_id: 0, time_limit: access.timeout };
+            Connection { framed, offered: Vec::new(), client_id, last_id: 0, time_limit: access.timeout };
         let versions = connection.exchange(&ApiVersionsRequest::default(), 0).await?;
         check(versions.error_code, None, to)?;
         connection.offered = versions.api_keys;
@@ -146,7 +146,7 @@ impl Connection {
     pub(super) async fn call<C: Call>(&mut self, request: &C) -> Result<C::Reply, Error> {
         let Some(version) = self.version::<C>() else {
             let reason = format!("the server supports no compatible version of {}", C::API.name());
-            return Err(Error::incompatible(&self.link.to, reason));
+            return Err(Error::incompatible(&self.framed.to, reason));
         };
         self.exchange(request, version).await
     }
@@ -156,21 +156,21 @@ impl Connection {
         let client_id = Some(Str::from_static(self.client_id));
         let header = RequestHeader { api: C::API, version, correlation_id: self.last_id, client_id };
         let chunks = encode_request(&header, request).map_err(|error| {
-            Error::incompatible(&self.link.to, format!("the request cannot be sent: {error}"))
+            Error::incompatible(&self.framed.to, format!("the request cannot be sent: {error}"))
         })?;
-        chunks.iter().for_each(|chunk| self.link.outbox().extend_from_slice(chunk));
-        let frame = self.link.receive(self.time_limit).await?;
+        chunks.iter().for_each(|chunk| self.framed.outbox().extend_from_slice(chunk));
+        let frame = self.framed.receive(self.time_limit).await?;
         let decoded = decode_response(C::API, version, frame).ok().filter(|(id, _)| *id == self.last_id);
         decoded.and_then(|(_, response)| C::from_response(response)).ok_or_else(|| {
             Error::incompatible(
-                &self.link.to,
+                &self.framed.to,
                 format!("invalid response to {}; check the port", C::API.name()),
             )
         })
     }
 
     async fn log_in(&mut self, login: &KafkaLogin) -> Result<(), Error> {
-        let to = self.link.to.clone();
+        let to = self.framed.to.clone();
         let refused = |reason: &str| {
             Error::incompatible(&to, format!("authentication failed for {}: {reason}", login.name))
         };

@@ -59,7 +59,7 @@ pub use transport::Transport;
 pub use users::ScramUser;
 pub use writer::{Record, Writer, partition_of};
 
-use crate::link::CONNECT_TIMEOUT;
+use crate::framed::CONNECT_TIMEOUT;
 use crate::{Access, Error, KafkaLogin, failover};
 use base::Mutex;
 use connection::Connection;

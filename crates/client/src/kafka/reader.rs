@@ -43,7 +43,7 @@ pub struct Fetched {
 }
 
 #[derive(Debug)]
-struct Cursor {
+struct ReadPosition {
     span: Span,
     is_requested: bool,
     /// When its leader last returned data or a successful empty response.
@@ -59,7 +59,7 @@ pub struct Reader {
     topic: String,
     isolation: Isolation,
     /// Of the partitions that are not at their end.
-    cursors: BTreeMap<i32, Cursor>,
+    cursors: BTreeMap<i32, ReadPosition>,
     /// None when a leader has turned out to be wrong.
     cluster: Option<Cluster>,
     busy: BTreeSet<Address>,
@@ -82,7 +82,7 @@ impl Reader {
             topic: topic.to_owned(),
             isolation,
             cursors: spans
-                .map(|(at, span)| (at, Cursor { span, is_requested: false, served: now }))
+                .map(|(at, span)| (at, ReadPosition { span, is_requested: false, served: now }))
                 .collect(),
             cluster: None,
             busy: BTreeSet::new(),
@@ -134,7 +134,7 @@ impl Reader {
     }
 
     fn check_time_limit(&mut self) -> Result<(), Error> {
-        let is_late = |cursor: &Cursor| cursor.served.elapsed() > self.kafka.access.timeout;
+        let is_late = |cursor: &ReadPosition| cursor.served.elapsed() > self.kafka.access.timeout;
         let late = self.cursors.iter().find(|(_, cursor)| !cursor.is_requested && is_late(cursor));
         let Some((partition, cursor)) = late else { return Ok(()) };
         Err(self.last_error.take().unwrap_or_else(|| Error::Kafka {

@@ -33,19 +33,19 @@ impl ZooKeeper {
                 Ok(Ok(_)) => return Err(self.invalid_response()),
                 Ok(Err(Error::ZooKeeper { code: ErrorCode::Unimplemented, .. })) => {
                     return Err(Error::incompatible(
-                        &self.link.to,
+                        &self.framed.to,
                         "znode history requires Zoolog 0.2.0 or later",
                     ));
                 }
                 Ok(Err(Error::ZooKeeper { code: ErrorCode::MarshallingError, .. })) if names_accident => {
                     return Err(Error::incompatible(
-                        &self.link.to,
+                        &self.framed.to,
                         "undo --last requires Zoolog 0.3.0 or later",
                     ));
                 }
                 Ok(Err(error)) => return Err(error),
                 Err(_) if Instant::now() > deadline => {
-                    return Err(self.link.lost("the history request timed out"));
+                    return Err(self.framed.lost("the history request timed out"));
                 }
                 Err(_) if self.last_sent.elapsed() >= self.ping_interval / 2 => {
                     self.send(&Request::Ping);

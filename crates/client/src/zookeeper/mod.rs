@@ -13,7 +13,7 @@ mod znodes;
 
 pub use znodes::{Kind, NewZnode, child_of};
 
-use crate::link::Link;
+use crate::framed::Framed;
 use crate::{Access, Error, ZooKeeperLogin, failover, parse_servers};
 use bytes::Bytes;
 use jute::{
@@ -65,7 +65,7 @@ pub struct Event {
 /// A session.
 #[derive(Debug)]
 pub struct ZooKeeper {
-    link: Link,
+    framed: Framed,
     id: i64,
     password: Option<Bytes>,
     last_zxid: i64,
@@ -119,7 +119,7 @@ impl ZooKeeper {
             ..ConnectRequest::default()
         };
         let mut servers = ensemble.servers.clone();
-        servers.sort_by_key(|server| *server == self.link.to);
+        servers.sort_by_key(|server| *server == self.framed.to);
         let open = |server| ZooKeeper::connect_to(server, &ensemble.chroot, access, &request);
         *self = failover::connect(&servers, open).await?.1;
         Ok(())
@@ -136,16 +136,16 @@ impl ZooKeeper {
         access: &Access<ZooKeeperLogin>,
         request: &ConnectRequest,
     ) -> Result<ZooKeeper, Error> {
-        let mut link = Link::open(to, access).await?;
-        put_frame(link.outbox(), |out| request.encode(out));
-        let granted = ConnectResponse::decode(&mut link.receive(access.timeout).await?).ok();
+        let mut framed = Framed::open(to, access).await?;
+        put_frame(framed.outbox(), |out| request.encode(out));
+        let granted = ConnectResponse::decode(&mut framed.receive(access.timeout).await?).ok();
         let granted =
             granted.filter(|granted| granted.timeout_ms > 0).ok_or_else(|| match request.session_id {
                 0 => Error::incompatible(to, "the server did not create a session; check the port"),
                 _ => Error::incompatible(to, "the session has expired"),
             })?;
         let mut session = ZooKeeper {
-            link,
+            framed,
             id: granted.session_id,
             password: granted.password,
             last_zxid: request.last_zxid_seen,
@@ -181,7 +181,7 @@ impl ZooKeeper {
             return self.call(&Request::Auth(packet), "/").await.map(drop);
         }
         let challenge = self.sasl(Vec::new()).await?;
-        let to = self.link.to.clone();
+        let to = self.framed.to.clone();
         let refused =
             |reason| Error::incompatible(&to, format!("authentication failed for {}: {reason}", login.name));
         let (response, proof) = digest_md5::respond(&challenge, &login.name, &login.password)
@@ -214,7 +214,7 @@ impl ZooKeeper {
             match tokio::time::timeout_at(self.last_sent + self.ping_interval, self.receive(silence)).await {
                 Ok(reply) => drop(reply?),
                 Err(_) if self.last_received + silence < self.last_sent => {
-                    return Err(self.link.lost("the server does not respond to pings"));
+                    return Err(self.framed.lost("the server does not respond to pings"));
                 }
                 Err(_) => drop(self.send(&Request::Ping)),
             }
@@ -241,7 +241,7 @@ impl ZooKeeper {
                 self.last_xid
             }
         };
-        put_frame(self.link.outbox(), |out| {
+        put_frame(self.framed.outbox(), |out| {
             RequestHeader { xid, op: request.op_code().code() }.encode(out);
             request.encode(out);
         });
@@ -261,7 +261,7 @@ impl ZooKeeper {
                     Response::decode(request.op_code().code(), &mut body).map_err(|_| self.invalid_response())
                 }
                 ErrorCode::ConnectionLoss | ErrorCode::SessionExpired | ErrorCode::SessionMoved => {
-                    Err(self.link.lost("the session is closed"))
+                    Err(self.framed.lost("the session is closed"))
                 }
                 code => Err(Error::ZooKeeper { path: path.to_owned(), code }),
             };
@@ -270,7 +270,7 @@ impl ZooKeeper {
 
     /// Receives the next frame. If it is an event, also queues it.
     async fn receive(&mut self, time_limit: Duration) -> Result<(ReplyHeader, Bytes), Error> {
-        let mut frame = self.link.receive(time_limit).await?;
+        let mut frame = self.framed.receive(time_limit).await?;
         self.last_received = Instant::now();
         let header = ReplyHeader::decode(&mut frame).map_err(|_| self.invalid_response())?;
         self.last_zxid = self.last_zxid.max(header.zxid);
@@ -278,7 +278,7 @@ impl ZooKeeper {
             let event = WatcherEvent::decode(&mut frame).map_err(|_| self.invalid_response())?;
             let kind = EventType::from_code(event.event_type).ok_or_else(|| self.invalid_response())?;
             if self.events.len() >= EVENTS_MAX {
-                return Err(self.link.lost(format!("more than {EVENTS_MAX} watch events are queued")));
+                return Err(self.framed.lost(format!("more than {EVENTS_MAX} watch events are queued")));
             }
             self.events.push_back(Event { kind, path: self.within(&event.path) });
         }
@@ -298,7 +298,7 @@ impl ZooKeeper {
     }
 
     fn invalid_response(&self) -> Error {
-        Error::incompatible(&self.link.to, "invalid ZooKeeper response")
+        Error::incompatible(&self.framed.to, "invalid ZooKeeper response")
     }
 }
 
@@ -308,8 +308,8 @@ pub async fn four_letter_command(
     access: &Access<ZooKeeperLogin>,
     word: &str,
 ) -> Result<String, Error> {
-    let mut link = Link::open(to, access).await?;
-    link.outbox().extend_from_slice(word.as_bytes());
-    let output = link.receive_all(COMMAND_RESPONSE_BYTES_MAX, access.timeout).await?;
+    let mut framed = Framed::open(to, access).await?;
+    framed.outbox().extend_from_slice(word.as_bytes());
+    let output = framed.receive_all(COMMAND_RESPONSE_BYTES_MAX, access.timeout).await?;
     Ok(String::from_utf8_lossy(&output).into_owned())
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariants: a reader gets every record that it needs or an error, and never a record that a consumer with its identities would not get.
 //! The source keeps no state for it.
-use super::{Chunk, Cursor, Position, Rejection, StoredState};
+use super::{Chunk, Position, ReadStart, Rejection, StoredState};
 use crate::log::{DecodeMemory, decode_txn};
 use crate::{Ensemble, Identities, ZnodeTopic};
 use bytes::Bytes;
@@ -29,10 +29,10 @@ impl Ensemble {
     pub async fn read_for_link(
         &self,
         auth: &Identities,
-        cursor: Cursor,
+        cursor: ReadStart,
         private: String,
     ) -> Result<Chunk, Rejection> {
-        if let Cursor::Log(Position { offset, .. }) = cursor {
+        if let ReadStart::Log(Position { offset, .. }) = cursor {
             let mut applied = self.core.state.subscribe();
             if !tokio::time::timeout(WAIT, applied.wait_for(|end| *end > offset))
                 .await
@@ -50,7 +50,7 @@ impl Ensemble {
             .map_err(unavailable)?
     }
 
-    fn read_chunk(&self, auth: &[AuthId], cursor: Cursor, private: &str) -> Result<Chunk, Rejection> {
+    fn read_chunk(&self, auth: &[AuthId], cursor: ReadStart, private: &str) -> Result<Chunk, Rejection> {
         let (end, told_from, state) = {
             let shared = self.core.state.read();
             (shared.applied_end, shared.secrecy.told_from, StoredState::of(&shared.tree).state)
@@ -86,23 +86,26 @@ impl Ensemble {
         })
     }
 
-    fn batches_at(&self, cursor: Cursor, applied_end: i64) -> Result<(Bytes, Cursor), Rejection> {
+    fn batches_at(&self, cursor: ReadStart, applied_end: i64) -> Result<(Bytes, ReadStart), Rejection> {
         let log = &self.core.log;
         log.require_no_patches().map_err(unavailable)?;
         match cursor {
-            Cursor::Start => {
-                let snapshot = log.newest_snapshot().map(|it| Cursor::Snapshot { end: it.offset, offset: 0 });
-                self.batches_at(snapshot.unwrap_or(Cursor::Log(Position::default())), applied_end)
+            ReadStart::Start => {
+                let snapshot =
+                    log.newest_snapshot().map(|it| ReadStart::Snapshot { end: it.offset, offset: 0 });
+                self.batches_at(snapshot.unwrap_or(ReadStart::Log(Position::default())), applied_end)
             }
-            Cursor::Snapshot { end, offset } => {
+            ReadStart::Snapshot { end, offset } => {
                 let snapshot = log.snapshot_file(end).ok_or(Rejection::OutOfRange)?;
                 let now_ms = self.world().clock.monotonic_ms();
                 Ok(match snapshot.read(offset, CHUNK_BYTES, true, now_ms).map_err(unavailable)? {
-                    Some(bytes) => (bytes.clone(), Cursor::Snapshot { end, offset: end_of(bytes, offset)? }),
-                    None => (Bytes::new(), Cursor::Log(self.position_at(end))),
+                    Some(bytes) => {
+                        (bytes.clone(), ReadStart::Snapshot { end, offset: end_of(bytes, offset)? })
+                    }
+                    None => (Bytes::new(), ReadStart::Log(self.position_at(end))),
                 })
             }
-            Cursor::Log(Position { offset, epoch }) => {
+            ReadStart::Log(Position { offset, epoch }) => {
                 if offset > applied_end
                     || epoch.zip(self.position_at(offset).epoch).is_some_and(|(a, b)| a != b)
                 {
@@ -111,7 +114,7 @@ impl Ensemble {
                 let bytes =
                     log.read_unless_archived(offset, applied_end, CHUNK_BYTES).map_err(unavailable)?;
                 let bytes = bytes.ok_or(Rejection::OutOfRange)?;
-                Ok((bytes.clone(), Cursor::Log(self.position_at(end_of(bytes, offset)?))))
+                Ok((bytes.clone(), ReadStart::Log(self.position_at(end_of(bytes, offset)?))))
             }
         }
     }

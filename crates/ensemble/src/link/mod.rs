@@ -7,5 +7,5 @@ mod protocol;
 mod state;
 
 pub use feed::transaction_of;
-pub use protocol::{Chunk, Cursor, Position, Promotion, Rejection, TreeRequest, TreeResponse};
+pub use protocol::{Chunk, Position, Promotion, ReadStart, Rejection, TreeRequest, TreeResponse};
 pub use state::{Fence, Following, Origin, STATE_ZNODE, StoredState, TreeState};

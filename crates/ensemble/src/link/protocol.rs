@@ -18,7 +18,7 @@ pub struct Position {
 /// Where a read starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Cursor {
+pub enum ReadStart {
     /// At the newest snapshot, or at the start of a log without one.
     Start,
     /// Within a snapshot of the same node.
@@ -46,7 +46,7 @@ pub struct Promotion {
 #[serde(rename_all = "snake_case")]
 pub enum TreeRequest {
     /// Reads committed batches. At the end of the log it waits briefly for more.
-    Read(Cursor),
+    Read(ReadStart),
     /// Makes the tree read-only. The response has the end offset of the clients' writes.
     Fence(Promotion),
     /// Ends the sessions that own ephemeral znodes in the fenced tree.
@@ -64,7 +64,7 @@ pub struct Chunk {
     /// How many records about the source's own link were removed from them.
     pub omitted: u64,
     /// Where the next read starts.
-    pub next: Option<Cursor>,
+    pub next: Option<ReadStart>,
     /// The source's high watermark.
     pub end: i64,
     /// The path below which the source has its Kafka metadata.

@@ -6,7 +6,7 @@ use crate::log::{SnapshotReceiver, ZnodeLog};
 use crate::replica::catch_up_throttle::CatchUpThrottle;
 use crate::replica::confirmed::Confirmed;
 use crate::replica::learners::Learners;
-use crate::replica::links::Call;
+use crate::replica::routes::Call;
 use crate::replica::{Consensus, Replica, Waiting, vote_file};
 use base::lock::MutexGuard;
 use kafka_wire::Records;
@@ -195,7 +195,7 @@ impl<'a> QuorumDriver<'a> {
                 return Ok(Some(QuorumUpdate::LostLeadership));
             }
             Action::LeaderChanged { leader, epoch } => {
-                consensus.links.leader_known(leader);
+                consensus.routes.leader_known(leader);
                 consensus.latencies.discard_samples();
                 return Ok(Some(QuorumUpdate::Follows { leader, epoch }));
             }

@@ -5,7 +5,7 @@
 //! in order, and pauses at each [`QuorumUpdate`], which the caller handles before it continues. So this module does not depend on
 //! the sequencer, the live tree, or any thread.
 //!
-//! `driver` runs a step. `links` tracks addresses and outgoing requests. `serving` responds to other nodes, and `wire` translates
+//! `driver` runs a step. `routes` tracks addresses and outgoing requests. `serving` responds to other nodes, and `wire` translates
 //! to and from Kafka messages. `comparison` detects forked logs, and `install` installs another node's snapshot.
 //! `catch_up_throttle` limits how fast this node catches up, and `learners` counts how other nodes do. `pipelining` sizes the
 //! fetch window.
@@ -18,8 +18,8 @@ mod driver;
 mod install;
 mod latencies;
 mod learners;
-mod links;
 mod pipelining;
+mod routes;
 mod serving;
 mod vote_file;
 mod wire;
@@ -27,8 +27,8 @@ mod wire;
 pub(crate) use comparison::Correction;
 pub(crate) use driver::{QuorumDriver, QuorumUpdate};
 pub(crate) use install::verify_snapshot;
-pub(crate) use links::Call;
-pub use links::{OtherVoter, Reachability};
+pub(crate) use routes::Call;
+pub use routes::{OtherVoter, Reachability};
 pub(crate) use serving::QuorumRequest;
 pub(crate) use wire::{ErrorResponder, LISTENER};
 
@@ -40,10 +40,10 @@ use catch_up_throttle::CatchUpThrottle;
 use confirmed::Confirmed;
 use latencies::Latencies;
 use learners::Learners;
-use links::Links;
 use net::Peers;
 use quorum::message::Response;
 use quorum::{Action, Config, ConfigError, Millis, Peer, Quorum, ReplicaId, RoleName, Start, VoteState};
+use routes::Routes;
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -85,7 +85,7 @@ struct Consensus {
     /// The epoch that this node leads, if it does.
     leading: Option<i32>,
     /// The addresses of the other nodes.
-    links: Links,
+    routes: Routes,
     /// The pending requests from other nodes, by the core's request number.
     replies: HashMap<u64, Waiting>,
     /// The responses that the voters have confirmed to this leader.
@@ -147,7 +147,7 @@ impl Replica {
             vote_path: log.dir().join(vote_file::NAME),
             begun,
             leading: None,
-            links: Links::default(),
+            routes: Routes::default(),
             replies: HashMap::new(),
             confirmed: Confirmed::default(),
             learners: Learners::default(),

@@ -149,7 +149,7 @@ impl QuorumDriver<'_> {
     ) -> (Event, oneshot::Receiver<message::Response>) {
         let (send, receiver) = oneshot::channel();
         let consensus = &mut *self.consensus;
-        consensus.links.learn(request.leader);
+        consensus.routes.learn(request.leader);
         let correlation = consensus.next_correlation;
         consensus.next_correlation += 1;
         consensus.remove_disconnected();

@@ -7,7 +7,7 @@
 //! Invariant: a new leader does not know what its predecessor forwarded, so it reports for how long it has watched.
 use super::Forwarder;
 use super::upstream::{PartitionName, Upstream};
-use broker::{Cursor, CursorError, Fence};
+use broker::{Cursor, CursorError, RequiredRole};
 use controller::link::{DirectClient, LinkState, NodeStatus};
 use controller::view::{OFFSETS_TOPIC, is_internal_topic};
 use kafka_wire::{Bytes, OffsetsTopicKey, Request, abs_java_hash};
@@ -292,7 +292,7 @@ async fn scan_partition(
     end: i64,
 ) -> Result<(), CursorError> {
     let Some(partition) = forwarder.broker.partitions().get(&name.0, name.1) else { return Ok(()) };
-    let fence = Fence::Leader(partition.check_leader(-1).map_err(CursorError::Fenced)?);
+    let fence = RequiredRole::Leader(partition.check_leader(-1).map_err(CursorError::Fenced)?);
     let end = end.min(partition.high_watermark());
     let gaps = upstream.activity.lock().partitions.entry(name.clone()).or_default().take_gaps(end);
     let world = forwarder.broker.world();

@@ -4,7 +4,7 @@ use crate::configs::alter;
 use crate::fetching::{base_offsets, fetch};
 use crate::live_settings::{eventually, set};
 use crate::transactions::Writer;
-use broker::{Cursor, CursorError, Fence, Partition, RemoteMetrics};
+use broker::{Cursor, CursorError, Partition, RemoteMetrics, RequiredRole};
 use controller::layout;
 use controller::tiering::{RemoteLog, znodes};
 use ensemble::{Coordinator, Write};
@@ -204,7 +204,7 @@ async fn records_and_offsets_span_both_tiers_after_a_restart() {
 /// The base offsets of the batches that a cursor returns.
 async fn read_with_cursor(node: &Node, offsets: Range<i64>) -> Result<Vec<i64>, CursorError> {
     let partition = partition(node);
-    let fence = Fence::Leader(partition.check_leader(-1).unwrap());
+    let fence = RequiredRole::Leader(partition.check_leader(-1).unwrap());
     let mut cursor = Cursor::new(&partition, offsets, fence, node.broker.world().workers);
     let mut found = Vec::new();
     while let Some(read) = cursor.read(1 << 20).await? {

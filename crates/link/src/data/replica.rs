@@ -3,7 +3,7 @@ use super::DataLink;
 use super::pipeline::Accepted;
 use crate::follower::Target;
 use base::Mutex;
-use broker::{Cursor, CursorError, Fence, MirrorPosition, Partition};
+use broker::{Cursor, CursorError, MirrorPosition, Partition, RequiredRole};
 use controller::ClusterView;
 use controller::link::{LinkState, LinkView, PartitionStatus};
 use controller::view::is_coordinator_topic;
@@ -345,7 +345,7 @@ impl DataLink {
         if offsets.is_empty() {
             return Err(Problem::Transient("the ISR has not replicated the local log".to_owned()));
         }
-        let fence = Fence::Leader(assigned.conditions.leader_epoch);
+        let fence = RequiredRole::Leader(assigned.conditions.leader_epoch);
         let read = Cursor::new(partition, offsets, fence, self.broker.world().workers).read(1).await?;
         Ok(read
             .and_then(|it| it.batches.first().map(|batch| *batch.header()))

@@ -11,7 +11,7 @@ use super::leader::SourceLeader;
 use super::pipeline::{self, Accepted, Item, Request};
 use super::replica::{Assigned, Problem};
 use crate::follower::{Connection, Found, REQUEST_TIMEOUT, by_topic, may_be_written_back};
-use broker::{Cursor, Fence};
+use broker::{Cursor, RequiredRole};
 use client::Error;
 use client::kafka::Call as _;
 use controller::link::LinkView;
@@ -247,7 +247,7 @@ impl WriteBack {
             return Ok(batches);
         }
         if next >= partition.log_start_offset() {
-            let fence = Fence::Leader(assigned.conditions.leader_epoch);
+            let fence = RequiredRole::Leader(assigned.conditions.leader_epoch);
             let read = Cursor::new(partition, offsets, fence, self.link.broker.world().workers)
                 .read(PARTITION_BYTES_MAX)
                 .await?;

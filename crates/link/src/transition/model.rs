@@ -63,7 +63,7 @@ enum Move {
 
 /// The options of the link and its promotions.
 #[derive(Clone, Copy)]
-struct Link {
+struct LinkOptions {
     follows_tree: bool,
     wants_write_back: bool,
     fence: SourceFence,
@@ -71,7 +71,7 @@ struct Link {
     mutate: fn(Event, &mut Transition),
 }
 
-impl Link {
+impl LinkOptions {
     fn transition(&self, stored: Stored, event: Event, has_open_transactions: bool) -> Option<Transition> {
         let record = LinkRecord {
             state: stored.state,
@@ -213,7 +213,7 @@ impl World {
     }
 }
 
-impl Model for Link {
+impl Model for LinkOptions {
     type State = World;
     type Action = Move;
 
@@ -267,7 +267,7 @@ impl Model for Link {
         Some(world)
     }
 
-    fn properties(&self) -> Vec<Property<Link>> {
+    fn properties(&self) -> Vec<Property<LinkOptions>> {
         vec![
             Property::always("a promotion loses no write", |_, it: &World| {
                 !(it.is_switched() && it.copy_is_behind)
@@ -282,7 +282,7 @@ impl Model for Link {
                         || !it.record.state.copies()
                         || it.record.fallback_state.is_some())
             }),
-            Property::always("the source of a promoted link is fenced", |link: &Link, it: &World| {
+            Property::always("the source of a promoted link is fenced", |link: &LinkOptions, it: &World| {
                 !it.is_switched()
                     || (it.source_fence.is_some() && it.is_source_tree_fenced == link.follows_tree)
             }),
@@ -292,13 +292,13 @@ impl Model for Link {
             Property::always("a copied tree is read-only", |_, it: &World| {
                 !(it.is_tree_released && it.record.state.copies())
             }),
-            Property::always("no state is a dead end", |link: &Link, it: &World| {
+            Property::always("no state is a dead end", |link: &LinkOptions, it: &World| {
                 it.drivers != [Driver::Idle; 2]
                     || (link.settles(it, Event::Found, &[Following, Forwarding, Promoted, FailedOver])
                         && (!it.record.state.copies() || link.settles(it, Event::Failover, &[FailedOver])))
             }),
             Property::sometimes("a promotion completes", |_, it: &World| it.applied == Promoted),
-            Property::sometimes("a demotion completes", |link: &Link, it: &World| {
+            Property::sometimes("a demotion completes", |link: &LinkOptions, it: &World| {
                 !link.wants_write_back
                     || (it.record.state == Forwarding && it.record.fence.is_some() && it.applied == Demoting)
             }),
@@ -306,10 +306,10 @@ impl Model for Link {
     }
 }
 
-const MIGRATION: Link =
-    Link { follows_tree: false, wants_write_back: true, fence: SourceFence::Acls, mutate: |_, _| {} };
-const STANDBY: Link =
-    Link { follows_tree: true, wants_write_back: false, fence: SourceFence::MessageSize, ..MIGRATION };
+const MIGRATION: LinkOptions =
+    LinkOptions { follows_tree: false, wants_write_back: true, fence: SourceFence::Acls, mutate: |_, _| {} };
+const STANDBY: LinkOptions =
+    LinkOptions { follows_tree: true, wants_write_back: false, fence: SourceFence::MessageSize, ..MIGRATION };
 
 #[test]
 fn two_drivers_that_crash_keep_the_invariants() {
@@ -331,8 +331,11 @@ fn the_model_finds_injected_bugs() {
         }
     };
     for (link, property) in [
-        (Link { mutate: unconfirmed_pause, ..MIGRATION }, "a demotion loses no write"),
-        (Link { mutate: rollback_without_write, ..STANDBY }, "the source of a promoted link is fenced"),
+        (LinkOptions { mutate: unconfirmed_pause, ..MIGRATION }, "a demotion loses no write"),
+        (
+            LinkOptions { mutate: rollback_without_write, ..STANDBY },
+            "the source of a promoted link is fenced",
+        ),
     ] {
         let finish = stateright::HasDiscoveries::AnyOf([property].into());
         link.checker().finish_when(finish).spawn_bfs().join().assert_any_discovery(property);

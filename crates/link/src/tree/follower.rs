@@ -4,7 +4,7 @@
 //! one write are in flight at a time, so the source cannot overload the quorum.
 use super::source::{Source, invalid};
 use super::{changes, full_copy};
-use ensemble::link::{Chunk, Cursor, Following, Position, Rejection, StoredState, transaction_of};
+use ensemble::link::{Chunk, Following, Position, ReadStart, Rejection, StoredState, transaction_of};
 use ensemble::{Ensemble, Refusal};
 use history::link::Scope;
 use log::CheckedBatches;
@@ -42,8 +42,8 @@ impl<'a> Follower<'a> {
             return Err(Rejection::Diverged);
         }
         let Some(position) = self.progress.position else { return full_copy::run(self, source).await };
-        match source.read(Cursor::Log(position)).await {
-            Ok((chunk, Cursor::Log(next))) => match self.apply(position, chunk, next).await? {
+        match source.read(ReadStart::Log(position)).await {
+            Ok((chunk, ReadStart::Log(next))) => match self.apply(position, chunk, next).await? {
                 true => Ok(()),
                 false => full_copy::run(self, source).await,
             },

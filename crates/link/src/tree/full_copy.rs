@@ -4,7 +4,7 @@
 use super::follower::Follower;
 use super::source::{Source, invalid};
 use super::{blocking, changes};
-use ensemble::link::{Chunk, Cursor, Origin, Position, Rejection};
+use ensemble::link::{Chunk, Origin, Position, ReadStart, Rejection};
 use ensemble::{Ensemble, TreeReplay, ZNODES_TOPIC};
 use history::Znodes;
 use history::link::Scope;
@@ -55,7 +55,8 @@ pub(super) async fn download(
     ensemble: &Ensemble,
     source: &mut Source<'_>,
 ) -> Result<(TreeReplay, Position, Chunk), Rejection> {
-    let (mut replay, mut cursor, mut first_end, mut bytes) = (TreeReplay::new(None), Cursor::Start, None, 0);
+    let (mut replay, mut cursor, mut first_end, mut bytes) =
+        (TreeReplay::new(None), ReadStart::Start, None, 0);
     loop {
         let (mut chunk, next) = source.read(cursor).await?;
         bytes += chunk.batches.len() as u64;
@@ -75,7 +76,7 @@ pub(super) async fn download(
         .map_err(invalid)?;
         let end = *first_end.get_or_insert(chunk.end);
         match next {
-            Cursor::Log(position) if (end..=chunk.end).contains(&position.offset) => {
+            ReadStart::Log(position) if (end..=chunk.end).contains(&position.offset) => {
                 return Ok((replay, position, chunk));
             }
             _ if next == cursor => return Err(invalid("the position does not advance")),

@@ -13,7 +13,7 @@ use base::Mutex;
 use client::kafka::Kafka;
 use controller::layout;
 use controller::link::{LinkRecord, LinkState, TreeStatus};
-use ensemble::link::{Cursor, Following, Origin, Promotion, Rejection, StoredState, TreeRequest};
+use ensemble::link::{Following, Origin, Promotion, ReadStart, Rejection, StoredState, TreeRequest};
 use ensemble::{Ensemble, Timeline, TimelineCause, Used};
 use follower::Follower;
 use history::link::{Scope, kafka_chroot};
@@ -56,7 +56,7 @@ impl TreeLink {
 
     /// Whether the source offers its znodes. It is an error if it does, but they cannot be copied.
     pub async fn probe(&self, source: &Kafka) -> Result<bool, String> {
-        let chunk = Source::new(source).try_call(&TreeRequest::Read(Cursor::Start)).await.map_err(text)?;
+        let chunk = Source::new(source).try_call(&TreeRequest::Read(ReadStart::Start)).await.map_err(text)?;
         chunk.map_or(Ok(false), |chunk| check_chroot(&self.ensemble, &chunk.kafka_chroot).map(|()| true))
     }
 

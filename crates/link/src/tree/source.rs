@@ -1,6 +1,6 @@
 //! Sends the requests for the znodes to one broker of the source at a time.
 use client::kafka::Kafka;
-use ensemble::link::{Chunk, Cursor, Rejection, TreeRequest, TreeResponse};
+use ensemble::link::{Chunk, ReadStart, Rejection, TreeRequest, TreeResponse};
 use kafka_wire::messages::DescribeClusterRequest;
 use net::Address;
 use std::time::Duration;
@@ -61,7 +61,7 @@ impl<'a> Source<'a> {
     }
 
     /// The next batches, and the cursor after them.
-    pub(super) async fn read(&mut self, cursor: Cursor) -> Result<(Chunk, Cursor), Rejection> {
+    pub(super) async fn read(&mut self, cursor: ReadStart) -> Result<(Chunk, ReadStart), Rejection> {
         let chunk = self.call(&TreeRequest::Read(cursor)).await?;
         let next = chunk.next.ok_or_else(|| invalid("the next position is missing"))?;
         Ok((chunk, next))

@@ -6,7 +6,7 @@ use super::{blocking, changes, full_copy};
 use client::kafka::Kafka;
 use controller::link::{Holder, ZnodePaths};
 use ensemble::Ensemble;
-use ensemble::link::{Cursor, Position, Rejection, StoredState, transaction_of};
+use ensemble::link::{Position, ReadStart, Rejection, StoredState, transaction_of};
 use history::Znodes;
 use history::link::Scope;
 use history::znodes::{QUOTA, QUOTA_STATS, parent_of};
@@ -20,7 +20,7 @@ fn copied_position(ensemble: &Ensemble) -> Option<Position> {
 
 /// The end of the source's log.
 pub(crate) async fn source_end(source: &Kafka) -> Result<i64, Rejection> {
-    Ok(Source::new(source).read(Cursor::Start).await?.0.end)
+    Ok(Source::new(source).read(ReadStart::Start).await?.0.end)
 }
 
 /// Whether the copy has every change below this offset of the source's log.
@@ -104,7 +104,7 @@ async fn visit_changes(
 ) -> Result<(), Rejection> {
     let scope = ensemble.read(|view| Scope::of(view.tree()));
     while from.offset < until {
-        let (chunk, next) = source.read(Cursor::Log(from)).await?;
+        let (chunk, next) = source.read(ReadStart::Log(from)).await?;
         for batch in CheckedBatches::new(chunk.batches) {
             let batch = batch.map_err(invalid)?;
             let txn = transaction_of(&batch).map_err(invalid)?.filter(|_| batch.header().base_offset < until);
@@ -113,7 +113,7 @@ async fn visit_changes(
                 .for_each(|op| visit(op.path()));
         }
         match next {
-            Cursor::Log(next) if next.offset > from.offset => from = next,
+            ReadStart::Log(next) if next.offset > from.offset => from = next,
             _ => return Err(Rejection::Unavailable("a node of the source is behind".to_owned())),
         }
     }

@@ -33,12 +33,12 @@ const UNHANDLED_REPORTS_MAX: u32 = 3;
 
 /// The broker's coordination session, as far as the watchdog controls it.
 #[derive(Default)]
-pub(crate) struct Fence {
+pub(crate) struct BrokerSession {
     is_fenced: AtomicBool,
     session: Mutex<Weak<EmbeddedClient>>,
 }
 
-impl Fence {
+impl BrokerSession {
     /// Whether the broker must not open a session now.
     pub(crate) fn is_fenced(&self) -> bool {
         self.is_fenced.load(Ordering::Acquire)
@@ -55,7 +55,7 @@ pub(crate) struct Watchdog(JoinHandle<()>, Arc<HangingCalls>);
 
 impl Watchdog {
     /// Replaces the disk of `world` with one whose calls are watched. Without a `fence` the broker keeps its registration.
-    pub(crate) fn start(world: &mut World, timeout_ms: i32, fence: Option<Arc<Fence>>) -> Watchdog {
+    pub(crate) fn start(world: &mut World, timeout_ms: i32, fence: Option<Arc<BrokerSession>>) -> Watchdog {
         let disk = Arc::new(TrackedDisk::new(world.disk.clone()));
         world.disk = disk.clone();
         let (clock, mut ages) = (world.clock.clone(), Ages::new(timeout_ms.unsigned_abs().into()));
@@ -97,7 +97,7 @@ impl Drop for Watchdog {
 }
 
 /// Fences the broker while a call on the file `blocking` hangs.
-async fn enforce(fence: &Fence, blocking: Option<&Path>) {
+async fn enforce(fence: &BrokerSession, blocking: Option<&Path>) {
     let was_fenced = fence.is_fenced.swap(blocking.is_some(), Ordering::AcqRel);
     let Some(file) = blocking else { return };
     if !was_fenced {

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use takeover::TakeoverError;
 use takeover::zookeeper::Following;
-use zookeeper::{Relay, RelayTargets, ZooKeeperConfig};
+use zookeeper::{Proxy, RelayTargets, ZooKeeperConfig};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The minimum time between two log lines for the same state.
@@ -115,7 +115,7 @@ async fn follow(
         secure_servers: targets.secure.clone(),
         prerequisites: None,
     };
-    let relay = Relay::start(port, config, world, targets.clone())?;
+    let proxy = Proxy::start(port, config, world, targets.clone())?;
     let inter_node = settings.inter_node(&*world.random)?;
     let listener =
         inter_node.listener(crate::peer_transports::quorum_listener(settings)).cloned().unwrap_or_default();
@@ -139,8 +139,8 @@ async fn follow(
         host_check.apply(world, settings, &mut source).await;
         let now_ms = world.clock.monotonic_ms();
         let stage = Stage::of(&source, &found);
-        relay.set_open(stage.is_relaying());
-        report.connections = relay.connections();
+        proxy.set_open(stage.is_relaying());
+        report.connections = proxy.connections();
         // The command must not see the attempt before the last client is gone.
         if stage.is_relaying() || report.connections == 0 {
             (report.state, report.attempt) =
@@ -149,7 +149,7 @@ async fn follow(
         report.shortest_session_ms = source.shortest_session_ms.unwrap_or(0);
         report.prerequisites = Some(prerequisites(instance, &source, &found));
         let status = stage.guidance(&source);
-        relay.set_srvr_response(srvr_response(&source, &report, stage.is_relaying()) + &status.lines());
+        proxy.set_srvr_response(srvr_response(&source, &report, stage.is_relaying()) + &status.lines());
         let is_due = |(state, last, at_ms): &(RelayState, String, u64)| {
             *state != stage.relay_state() || (*last != status.stage && now_ms - at_ms >= LOG_INTERVAL_MS)
         };
@@ -187,7 +187,7 @@ async fn follow(
     } else {
         directories.join_promoted(&*disk)?;
     }
-    relay.close().await;
+    proxy.close().await;
     Ok(())
 }
 

@@ -1,12 +1,12 @@
 //! [`Bucket`] on S3, Google Cloud Storage and Azure Blob Storage, through the `object_store` crate.
 //!
 //! `providers` builds the client from the settings, and `variables` reads its timeouts from the environment. `transport`
-//! sends its HTTP requests and times them out, `link` adapts the uploads to the bandwidth, `retry` repeats failed requests,
+//! sends its HTTP requests and times them out, `bandwidth` adapts the uploads to the bandwidth, `retry` repeats failed requests,
 //! `fallback` omits checksums that a server rejects, and `errors` classifies and describes the failures.
+mod bandwidth;
 mod credential_files;
 mod errors;
 mod fallback;
-mod link;
 mod listing;
 mod providers;
 mod retry;
@@ -17,11 +17,11 @@ use crate::bucket::{Bucket, BucketFuture, ObjectInfo, Part, RemoteError, range_o
 use crate::open::Environment;
 use crate::runner::{Queue, Reporter, Runner};
 use crate::store::cancelled;
+use bandwidth::Bandwidth;
 use bytes::Bytes;
 use errors::{describe, unless_missing};
 use fallback::Fallback;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use link::Link;
 use object_store::multipart::{MultipartStore, PartId};
 use object_store::path::Path;
 use object_store::{
@@ -34,7 +34,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// The parts of one upload that are in memory to be sent. `link` decides how many are sent at a time.
+/// The parts of one upload that are in memory to be sent. `bandwidth` decides how many are sent at a time.
 const PARTS_MAX: usize = 3;
 /// The attempts for a part or the completion of a multipart upload, whose failure would discard all other parts.
 const MULTIPART_ATTEMPTS: u32 = 10;
@@ -57,7 +57,7 @@ struct Client {
     uploads: Fallback,
     deletions: Fallback,
     prefix: Path,
-    link: Arc<Link>,
+    bandwidth: Arc<Bandwidth>,
     retry: Retry,
 }
 
@@ -77,14 +77,14 @@ impl Cloud {
         reporter: Option<Reporter>,
     ) -> Result<Cloud, String> {
         credential_files::check(scheme, config, environment)?;
-        let link = Arc::new(Link::new(runner.timeout, runner.progress.clone()));
+        let bandwidth = Arc::new(Bandwidth::new(runner.timeout, runner.progress.clone()));
         let providers::Clients { api, without_checksums, secrets } =
-            providers::build(scheme, bucket, config, environment, &link)?;
+            providers::build(scheme, bucket, config, environment, &bandwidth)?;
         let is_optional = providers::configured_checksum(config, environment).is_none();
         let uploads = Fallback::new(&api, without_checksums.clone().filter(|_| is_optional), UPLOADS_WARNING);
         let deletions = Fallback::new(&api, without_checksums, DELETIONS_WARNING);
-        let retry = Retry { link: link.clone(), secrets, reporter };
-        Ok(Cloud { client: Arc::new(Client { api, uploads, deletions, prefix, link, retry }), runner })
+        let retry = Retry { bandwidth: bandwidth.clone(), secrets, reporter };
+        Ok(Cloud { client: Arc::new(Client { api, uploads, deletions, prefix, bandwidth, retry }), runner })
     }
 
     fn run<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send + 'static>(
@@ -109,7 +109,7 @@ impl Bucket for Cloud {
                 let payload: PutPayload = first.data.into_iter().collect();
                 let put = || {
                     let request = client.uploads.run(|api| api.put(&path, payload.clone()));
-                    client.link.upload(payload.content_length(), request)
+                    client.bandwidth.upload(payload.content_length(), request)
                 };
                 return client.retry.run(1, put).await.map(drop);
             }
@@ -281,7 +281,7 @@ impl Client {
     ) -> Result<(usize, PartId), Error> {
         let put = || {
             let request = self.uploads.run(|api| api.put_part(&path, &id, index, payload.clone()));
-            self.link.upload(payload.content_length(), request)
+            self.bandwidth.upload(payload.content_length(), request)
         };
         Ok((index, self.retry.run(MULTIPART_ATTEMPTS, put).await?))
     }

@@ -3,8 +3,8 @@
 //! Invariants: nothing here contacts a server. An instance metadata service is used only if a setting enables it.
 //! Credentials in the settings replace all credentials in the environment.
 use super::Api;
+use super::bandwidth::Bandwidth;
 use super::errors::describe;
-use super::link::Link;
 use super::transport::{Connector, is_true};
 use super::variables;
 use crate::open::Environment;
@@ -61,16 +61,19 @@ pub(super) fn build(
     bucket: &str,
     config: &BrokerConfig,
     environment: &Environment,
-    link: &Arc<Link>,
+    bandwidth: &Arc<Bandwidth>,
 ) -> Result<Clients, String> {
     fn shared(api: impl Api) -> Arc<dyn Api> {
         Arc::new(api)
     }
     require_ascii("the bucket's name", Some(bucket))?;
-    let connector = Connector::new(config, environment, link.clone())?;
+    let connector = Connector::new(config, environment, bandwidth.clone())?;
     // A request that has timed out is not retried here, so that it waits for the link's capacity again.
-    let retry =
-        RetryConfig { max_retries: IMMEDIATE_RETRIES, retry_timeout: link.timeout, ..RetryConfig::default() };
+    let retry = RetryConfig {
+        max_retries: IMMEDIATE_RETRIES,
+        retry_timeout: bandwidth.timeout,
+        ..RetryConfig::default()
+    };
     let mut without_checksums = None;
     let (secrets, built): (Vec<String>, _) = match scheme {
         "gs" => {

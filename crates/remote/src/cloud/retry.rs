@@ -2,8 +2,8 @@
 //!
 //! Each attempt is signed again. A node mostly makes one attempt, because its callers retry and report each failure. A
 //! restore would have to start again, so it retries for a long time.
+use super::bandwidth::Bandwidth;
 use super::errors::{describe, is_transient};
-use super::link::Link;
 use crate::runner::Reporter;
 use object_store::Error;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(15);
 const RESTORE_RETRY_TIME: Duration = Duration::from_secs(15 * 60);
 
 pub(super) struct Retry {
-    pub(super) link: Arc<Link>,
+    pub(super) bandwidth: Arc<Bandwidth>,
     /// Removed from error messages.
     pub(super) secrets: Vec<String>,
     /// Set for a restore.
@@ -34,7 +34,9 @@ impl Retry {
         let (mut backoff, mut first_failure) = (BACKOFF_FIRST, None);
         loop {
             let error = match request().await {
-                Err(error) if is_transient(&error, self.link.has_responded.load(Ordering::Relaxed)) => error,
+                Err(error) if is_transient(&error, self.bandwidth.has_responded.load(Ordering::Relaxed)) => {
+                    error
+                }
                 result => return result,
             };
             attempts = attempts.saturating_sub(1);
@@ -49,7 +51,7 @@ impl Retry {
                 _ => return Err(error),
             }
             // Requests that wait for a permit wait as long as this one is retried.
-            self.link.progress.add(0);
+            self.bandwidth.progress.add(0);
             tokio::time::sleep(backoff).await;
             backoff = BACKOFF_MAX.min(backoff * 2);
         }
@@ -62,13 +64,13 @@ mod tests {
 
     /// Whether a request succeeds although the server responds with `status` for the first minutes.
     async fn survives(reporter: Option<Reporter>, status: u16, minutes: u64) -> bool {
-        let link = Arc::new(Link::new(Duration::from_secs(30), Arc::default()));
+        let bandwidth = Arc::new(Bandwidth::new(Duration::from_secs(30), Arc::default()));
         let end = Instant::now() + Duration::from_secs(minutes * 60);
         let request = || async {
             let source = format!("Server returned non-2xx status code: {status} Text").into();
             if Instant::now() < end { Err(Error::Generic { store: "test", source }) } else { Ok(()) }
         };
-        Retry { link, secrets: Vec::new(), reporter }.run(1, request).await.is_ok()
+        Retry { bandwidth, secrets: Vec::new(), reporter }.run(1, request).await.is_ok()
     }
 
     #[tokio::test(start_paused = true)]

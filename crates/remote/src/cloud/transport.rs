@@ -1,7 +1,7 @@
 //! The HTTP client below `object_store`. The library's own client can limit only the duration of a whole request.
 //!
 //! Invariant: a request fails when it makes no progress, and never because of its duration.
-use super::link::Link;
+use super::bandwidth::Bandwidth;
 use super::listing;
 use crate::open::Environment;
 use crate::progress::{Progress, Stalled};
@@ -37,7 +37,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(super) struct Connector {
     connect_timeout: Duration,
-    link: Arc<Link>,
+    bandwidth: Arc<Bandwidth>,
     /// Trusted in addition to the system's CAs.
     authorities: Vec<Certificate>,
     has_proxy_variables: bool,
@@ -47,7 +47,7 @@ impl Connector {
     pub(super) fn new(
         config: &BrokerConfig,
         environment: &Environment,
-        link: Arc<Link>,
+        bandwidth: Arc<Bandwidth>,
     ) -> Result<Connector, String> {
         let read = |path: &String| -> Result<_, Box<dyn std::error::Error>> {
             let content = SystemDisk.read_file(path.as_ref(), TRUST_STORE_BYTES_MAX)?;
@@ -65,7 +65,7 @@ impl Connector {
         };
         let has_proxy_variables =
             environment.keys().any(|name| name.to_ascii_lowercase().ends_with("_proxy"));
-        Ok(Connector { connect_timeout: CONNECT_TIMEOUT, link, authorities, has_proxy_variables })
+        Ok(Connector { connect_timeout: CONNECT_TIMEOUT, bandwidth, authorities, has_proxy_variables })
     }
 
     pub(super) fn with_connect_timeout(self, timeout: Option<Duration>) -> Connector {
@@ -88,7 +88,7 @@ impl Connector {
         #[cfg(target_os = "linux")]
         {
             // The kernel detects a dead connection sooner than the allowance of a slow link ends.
-            builder = builder.tcp_user_timeout(Duration::from_secs(120).max(self.link.timeout));
+            builder = builder.tcp_user_timeout(Duration::from_secs(120).max(self.bandwidth.timeout));
         }
         if let Some(url) = value(Key::ProxyUrl) {
             let excluded = value(Key::ProxyExcludes).and_then(|hosts| NoProxy::from_string(&hosts));
@@ -115,7 +115,7 @@ impl HttpConnector for Connector {
         };
         Ok(HttpClient::new(Transport {
             client: self.client(options).map_err(failed)?,
-            link: self.link.clone(),
+            bandwidth: self.bandwidth.clone(),
         }))
     }
 }
@@ -139,7 +139,7 @@ impl Resolve for RotatingResolver {
 #[derive(Debug)]
 struct Transport {
     client: reqwest::Client,
-    link: Arc<Link>,
+    bandwidth: Arc<Bandwidth>,
 }
 
 #[async_trait::async_trait]
@@ -149,23 +149,23 @@ impl HttpService for Transport {
         let url = Url::parse(&head.uri.to_string())
             .map_err(|error| HttpError::new(HttpErrorKind::InvalidRequest, error))?;
         let timeout =
-            self.link.timeout * if is_completion(&head.method, &url) { COMPLETION_TIMEOUTS } else { 1 };
+            self.bandwidth.timeout * if is_completion(&head.method, &url) { COMPLETION_TIMEOUTS } else { 1 };
         let is_listing = listing::is_listing(&head.method, &url);
         let (mut request, sent) = (reqwest::Request::new(head.method, url), Arc::new(Progress::default()));
         *request.headers_mut() = head.headers;
         *request.body_mut() = Some(self.observed(body, sent.clone()));
-        let allowance = self.link.part_allowance();
+        let allowance = self.bandwidth.part_allowance();
         let limit = || Some(timeout + allowance.mul_f64((sent.bytes() as f64 / PART_BYTES as f64).min(1.0)));
         let response = sent.watch(limit, self.client.execute(request)).await.map_err(|stalled| {
             if sent.bytes() >= FRAME_BYTES as u64 {
-                self.link.extend_part_allowance(allowance);
+                self.bandwidth.extend_part_allowance(allowance);
             }
             HttpError::new(HttpErrorKind::Timeout, stalled)
         })?;
         let response: hyper::Response<reqwest::Body> = response.map_err(failure)?.into();
-        self.link.has_responded.store(true, Ordering::Relaxed);
-        self.link.progress.add(0);
-        let progress = self.link.progress.clone();
+        self.bandwidth.has_responded.store(true, Ordering::Relaxed);
+        self.bandwidth.progress.add(0);
+        let progress = self.bandwidth.progress.clone();
         let (head, body) = response.into_parts();
         let mut body = HttpResponseBody::new(Download { body, timeout, deadline: None, progress });
         if is_listing && head.status.is_success() {
@@ -187,7 +187,7 @@ impl Transport {
             stream::iter(starts)
                 .map(move |start| Ok::<_, HttpError>(data.slice(start..data.len().min(start + FRAME_BYTES))))
         });
-        let all = self.link.progress.clone();
+        let all = self.bandwidth.progress.clone();
         reqwest::Body::wrap_stream(frames.try_flatten().inspect_ok(move |frame| {
             sent.add(frame.len());
             all.add(frame.len());

@@ -4,7 +4,7 @@
 //! corruption: Apache's server would treat it as the end of the log and lose what follows.
 use super::input::{FormatError, Input, Parsed, VALUE_BYTES_MAX, damaged};
 use super::txn::Txn;
-use crate::files::{self, Cursor};
+use crate::files::{self, FileStream};
 use adler2::{Adler32, adler32_slice};
 use base::Disk;
 use std::io::{BufRead, BufReader, Read};
@@ -24,7 +24,7 @@ pub(super) struct TxnLog<R> {
     bytes: Vec<u8>,
 }
 
-impl TxnLog<BufReader<Cursor>> {
+impl TxnLog<BufReader<FileStream>> {
     /// Opens a log at the position of an entry.
     pub(super) fn resume(disk: &dyn Disk, path: &Path, position: u64) -> Parsed<Self> {
         Ok(TxnLog { stream: files::reader_at(disk, path, position)?, position, bytes: Vec::new() })

@@ -4,7 +4,7 @@
 //! unknown ID of an observer makes that election fail.
 //!
 //! Invariant: once a client port has responded, an observer joins such an ensemble only while one of its servers serves clients.
-use super::link;
+use super::learner;
 use client::zookeeper::srvr::{ApacheServer, Release};
 use net::Address;
 
@@ -29,14 +29,14 @@ impl Admission {
             return Ok(());
         }
         let client_ports = self.client_ports.clone();
-        self.decide(client_ports.iter().filter_map(link::srvr))
+        self.decide(client_ports.iter().filter_map(learner::srvr))
     }
 
     /// Whether a server of the ensemble serves clients.
     pub(super) fn finds_serving_server(&self) -> bool {
         self.client_ports
             .iter()
-            .filter_map(link::srvr)
+            .filter_map(learner::srvr)
             .any(|response| ApacheServer::parse(&response).is_some())
     }
 

@@ -1,7 +1,7 @@
 //! A blocking connection to the quorum port of Apache ZooKeeper, with `sslQuorum` and quorum SASL (`SaslQuorumAuthLearner`).
 //!
 //! Invariant: with SASL, a connection is returned only after the server has proven that it knows the password.
-use super::link::{CONNECT_TIMEOUT, LEADER_TIMEOUT};
+use super::learner::{CONNECT_TIMEOUT, LEADER_TIMEOUT};
 use base::Random;
 use net::{NodeLogin, Stream, TlsClient};
 use security::sasl::{QuorumDigestResponse, RANDOM_BYTES};

@@ -8,7 +8,7 @@ use super::FIRST_ID;
 use super::admission::Admission;
 use super::connection::QuorumSecurity;
 use super::followed::Followed;
-use super::link::{self, Link, Sent};
+use super::learner::{self, Learner, Sent};
 use base::{Mutex, World};
 use client::zookeeper::fencing::{KEY_ZNODE, Key};
 use client::zookeeper::promotion::{self, Request};
@@ -224,7 +224,7 @@ impl Worker {
 
     /// Follows one server until the connection ends.
     fn follow(&mut self, server: &Address) -> Parsed<std::convert::Infallible> {
-        let stream = link::connect_to_leader(server, CONNECT_TIMEOUT)?;
+        let stream = learner::connect_to_leader(server, CONNECT_TIMEOUT)?;
         {
             let mut shared = self.shared.lock();
             if shared.is_stopping {
@@ -234,12 +234,12 @@ impl Worker {
         }
         let stream = self.security.secure(stream, &server.host, &*self.world.random)?;
         let (shared, mut is_transfer) = (self.shared.clone(), false);
-        let joined = Link::join(stream, self.id, &mut self.followed, &mut |count| {
+        let joined = Learner::join(stream, self.id, &mut self.followed, &mut |count| {
             let status = &mut shared.lock().status;
             (status.znodes, status.error, is_transfer) = (count, None, true);
         });
         self.failed_transfers += u32::from(is_transfer);
-        let (mut link, sent) = joined?;
+        let (mut learner, sent) = joined?;
         self.failed_transfers = 0;
         // A leader compares only zxids, which a restored ensemble can have too. A promotion compares the digest itself.
         let is_resumed = matches!(sent, Sent::Transactions(from) if from.0 > 0);
@@ -247,11 +247,11 @@ impl Worker {
             self.followed = Followed::empty();
             return Err(damaged("the copy does not match the leader's digest; discarding it"));
         }
-        self.publish(&mut link, Some(server));
+        self.publish(&mut learner, Some(server));
         loop {
-            let is_ping = link.next_packet(&mut self.followed)?;
+            let is_ping = learner.next_packet(&mut self.followed)?;
             if self.update_attempt() || is_ping {
-                self.publish(&mut link, None);
+                self.publish(&mut learner, None);
             }
         }
     }
@@ -294,7 +294,7 @@ impl Worker {
     }
 
     /// `joined` is the leader, directly after a join.
-    fn publish(&mut self, link: &mut Link, joined: Option<&Address>) {
+    fn publish(&mut self, learner: &mut Learner, joined: Option<&Address>) {
         self.update_attempt();
         let znodes = self.followed.znodes();
         let command = znodes.nodes.get(promotion::ZNODE).and_then(|znode| znode.session());
@@ -305,7 +305,7 @@ impl Worker {
                 .map(|(id, timeout_ms)| (*id, *timeout_ms))
                 .filter(|(id, _)| Some(*id) != command)
         };
-        link.keep_alive(clients().take_while(|_| self.attempt.is_some()));
+        learner.keep_alive(clients().take_while(|_| self.attempt.is_some()));
         let shortest_session_ms = clients().map(|(_, timeout_ms)| timeout_ms.unsigned_abs()).min();
         let survey = joined.filter(|_| self.attempt.is_none()).map(|_| {
             let mut entries =

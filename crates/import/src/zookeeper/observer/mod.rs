@@ -1,6 +1,6 @@
 //! A running ensemble of Apache ZooKeeper, followed as one of its observers: its leader sends the tree, and then each transaction.
 //!
-//! `link` is the connection to the leader, `admission` decides when to open it, and `followed` holds what it has sent. The result is an
+//! `learner` is the connection to the leader, `admission` decides when to open it, and `followed` holds what it has sent. The result is an
 //! ordinary `version-2`, which a node then migrates.
 //!
 //! Invariants: the result is written only at the end, and until then a file marks the import as unfinished. The operator is told to stop
@@ -9,12 +9,12 @@ mod admission;
 pub(crate) mod connection;
 mod followed;
 pub(crate) mod follower;
-mod link;
+mod learner;
 
 use admission::Admission;
 use base::{Disk, World};
 use followed::Followed;
-use link::{Link, Sent};
+use learner::{Learner, Sent};
 use net::Address;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -80,7 +80,9 @@ impl Observer<'_> {
         let (mut has_joined, mut is_following) = (false, false);
         while !self.is_ending.load(Ordering::Relaxed) {
             match admission.check().and_then(|()| self.join(id, &mut followed)) {
-                Ok(link) => (has_joined, is_following) = (true, self.follow(link, &mut followed, &saved)?),
+                Ok(learner) => {
+                    (has_joined, is_following) = (true, self.follow(learner, &mut followed, &saved)?)
+                }
                 Err(_) if has_joined => std::thread::sleep(PAUSE),
                 Err(reasons) => {
                     if is_first_run {
@@ -132,7 +134,7 @@ impl Observer<'_> {
     }
 
     /// Catches up with the leader. The error lists each server's response.
-    fn join(&self, id: i64, followed: &mut Followed) -> std::result::Result<Link, String> {
+    fn join(&self, id: i64, followed: &mut Followed) -> std::result::Result<Learner, String> {
         let mut reasons = Vec::new();
         for server in self.servers {
             let had = followed.last;
@@ -141,26 +143,26 @@ impl Observer<'_> {
                 joined = self.join_at(server, id, followed);
             }
             match joined {
-                Ok(link) => return Ok(link),
+                Ok(learner) => return Ok(learner),
                 Err(error) => reasons.push(format!("{server}: {error}")),
             }
         }
         Err(reasons.join("; "))
     }
 
-    fn join_at(&self, server: &Address, id: i64, followed: &mut Followed) -> Parsed<Link> {
+    fn join_at(&self, server: &Address, id: i64, followed: &mut Followed) -> Parsed<Learner> {
         let clock = &self.world.clock;
         let (begun_ms, mut total) = (clock.monotonic_ms(), None);
         let (mut reported_ms, is_from_file) = (begun_ms, followed.epoch == 0);
-        let (link, sent) = Link::join(
-            connection::Connection::Plaintext(link::connect_to_leader(server, link::CONNECT_TIMEOUT)?),
+        let (learner, sent) = Learner::join(
+            connection::Connection::Plaintext(learner::connect_to_leader(server, learner::CONNECT_TIMEOUT)?),
             id,
             followed,
             &mut |count| {
                 if count.is_multiple_of(ZNODES_PER_CHECK)
                     && clock.monotonic_ms() - reported_ms >= PROGRESS_INTERVAL_MS
                 {
-                    let request = || link::node_count(&self.client_address(server)?);
+                    let request = || learner::node_count(&self.client_address(server)?);
                     let total = *total.get_or_insert_with(request);
                     reported_ms = clock.monotonic_ms();
                     (self.report)(&progress(count, total, reported_ms - begun_ms));
@@ -182,11 +184,11 @@ impl Observer<'_> {
                 clock.monotonic_ms() - begun_ms,
             )),
         }
-        Ok(link)
+        Ok(learner)
     }
 
     /// Applies transactions until the leader disconnects or `is_ending` is set. Returns whether the leader is still connected.
-    fn follow(&self, mut link: Link, followed: &mut Followed, file: &Path) -> Result<bool> {
+    fn follow(&self, mut learner: Learner, followed: &mut Followed, file: &Path) -> Result<bool> {
         let (disk, clock) = (&*self.world.disk, &self.world.clock);
         self.verify(followed, file)?;
         followed.save(disk, file)?;
@@ -197,7 +199,7 @@ impl Observer<'_> {
         let mut reported = (clock.monotonic_ms(), followed.last);
         let mut saved = reported;
         loop {
-            if let Err(error) = link.until_ping(followed) {
+            if let Err(error) = learner.until_ping(followed) {
                 let last = followed.last;
                 (self.report)(&format!(
                     "the leader disconnected at zxid {last} ({error}); if the source servers are stopped, press Ctrl-C"

@@ -5,7 +5,7 @@ use super::client::Target;
 use super::execute::{Outcome, skipped};
 use super::judge::{Failover, Occasion};
 use super::model::Check;
-use super::simulation::{CLUSTER_NAMES, Ended, Link, Simulation};
+use super::simulation::{CLUSTER_NAMES, Ended, KnownLink, Simulation};
 use super::steps::Action;
 use crate::nodes::network::address;
 use controller::link::{LinkState, LinkStatus};
@@ -211,8 +211,10 @@ impl Simulation {
         let Some(record) = record else { return Ok(()) };
         let was_mirror = before.is_some_and(LinkState::is_mirror);
         if record.state.is_mirror() && !was_mirror {
-            self.link =
-                Link { is_of_one_history: cluster == self.active || !record.is_failback, ..Link::default() };
+            self.link = KnownLink {
+                is_of_one_history: cluster == self.active || !record.is_failback,
+                ..KnownLink::default()
+            };
         }
         if record.state != LinkState::FailedOver {
             (self.link.is_paused, self.link.writes_back) = (record.is_paused, record.writes_back);
@@ -225,7 +227,7 @@ impl Simulation {
         self.clusters[self.active].was_active = true;
         self.changed_ms = self.hosts.now_ms;
         self.model.borrow_mut().forget_copies();
-        let Link { is_of_one_history, offsets_copied_ms, .. } = self.link;
+        let KnownLink { is_of_one_history, offsets_copied_ms, .. } = self.link;
         self.audit(match record.failover.filter(|_| record.state == LinkState::FailedOver) {
             Some(report) => Occasion::Failover(Box::new(Failover {
                 report,

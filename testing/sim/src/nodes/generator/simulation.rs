@@ -75,7 +75,7 @@ pub(super) struct Cluster {
 
 /// What the simulator knows about the link that copies from the active cluster or writes back to the other one.
 #[derive(Default)]
-pub(super) struct Link {
+pub(super) struct KnownLink {
     pub(super) is_paused: bool,
     pub(super) is_throttled: bool,
     pub(super) writes_back: bool,
@@ -95,7 +95,7 @@ pub(super) struct Simulation {
     pub(super) clusters: [Cluster; 2],
     /// The cluster that orders the writes.
     pub(super) active: usize,
-    pub(super) link: Link,
+    pub(super) link: KnownLink,
     pub(super) is_link_cut: bool,
     /// When the last cut of the link ended.
     pub(super) link_restored_ms: u64,
@@ -156,7 +156,7 @@ impl Simulation {
             model: Rc::default(),
             clusters: [Cluster { was_active: true, ..Cluster::default() }, Cluster::default()],
             active: 0,
-            link: Link::default(),
+            link: KnownLink::default(),
             is_link_cut: false,
             link_restored_ms: 0,
             backup: None,

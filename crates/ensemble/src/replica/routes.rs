@@ -44,7 +44,7 @@ pub struct OtherVoter {
 
 /// The addresses and reachability of the other nodes.
 #[derive(Default)]
-pub(crate) struct Links {
+pub(crate) struct Routes {
     /// Addresses of leaders that are in no voter set yet, learned from responses or from a leader's first request.
     discovered: HashMap<i32, Address>,
     /// Addresses at which a request failed, and whether the connection was refused. Another known address of the node is tried
@@ -58,7 +58,7 @@ pub(crate) struct Links {
     settled: bool,
 }
 
-impl Links {
+impl Routes {
     /// Records endpoints reported by a peer. The map is bounded, because a peer could report nonexistent nodes. An evicted node
     /// is reported again.
     pub(crate) fn learn(&mut self, endpoints: impl IntoIterator<Item = (i32, Address)>) {
@@ -121,7 +121,7 @@ impl Consensus {
     /// The next address to try for a node. Tries each in turn, and starts over when all have failed.
     fn address_to_try(&mut self, cluster: &ClusterConfig, id: i32) -> Option<Address> {
         if self.untried(cluster, id).is_none() {
-            self.links.reset_addresses(id);
+            self.routes.reset_addresses(id);
         }
         self.node_address(cluster, id)
     }
@@ -129,13 +129,13 @@ impl Consensus {
     /// Records a refused connection. Returns whether the node may be at another address, including one that only timed out, where
     /// its process may still be alive.
     fn may_have_other_address(&mut self, cluster: &ClusterConfig, id: i32, at: &Address) -> bool {
-        self.links.missed(id, at, true);
-        self.known(cluster, id).any(|address| self.links.silent.get(&(id, address)) != Some(&true))
+        self.routes.missed(id, at, true);
+        self.known(cluster, id).any(|address| self.routes.silent.get(&(id, address)) != Some(&true))
     }
 
     /// The first known address of a node that has not failed.
     fn untried(&self, cluster: &ClusterConfig, id: i32) -> Option<Address> {
-        self.known(cluster, id).find(|address| !self.links.silent.contains_key(&(id, address.clone())))
+        self.known(cluster, id).find(|address| !self.routes.silent.contains_key(&(id, address.clone())))
     }
 
     /// The known addresses of a node, starting with the one in the local configuration.
@@ -147,7 +147,7 @@ impl Consensus {
         let known = [
             configured.map(|(_, address)| address.clone()),
             advertised,
-            self.links.discovered.get(&id).cloned(),
+            self.routes.discovered.get(&id).cloned(),
         ];
         known.into_iter().flatten()
     }
@@ -246,7 +246,7 @@ impl Replica {
         let config = &self.cluster;
         let address = consensus.address(config, to);
         let (Some(peers), Some(address)) = (&self.peers, address) else {
-            consensus.links.note(to, false);
+            consensus.routes.note(to, false);
             return Err(Event::RequestFailed { to, correlation, failure: Failure::Lost });
         };
         let (lane, time_limit) = match &request {
@@ -282,7 +282,7 @@ impl Replica {
         let known = |id| OtherVoter {
             id,
             address: consensus.node_address(&self.cluster, id),
-            reachability: consensus.links.reachability(id),
+            reachability: consensus.routes.reachability(id),
         };
         others.map(known).collect()
     }
@@ -355,13 +355,13 @@ impl Replica {
             return Ok(());
         }
         let own = self.cluster_id().unwrap_or_default();
-        let links = &mut consensus.links;
-        if links.other_cluster.insert(peer) {
+        let routes = &mut consensus.routes;
+        if routes.other_cluster.insert(peer) {
             tracing::warn!(?peer, cluster = own, "a peer has a different cluster ID");
         }
         let voters = consensus.quorum.voters();
         let needed = if voters.is_empty() { 1 } else { voters.majority() };
-        if links.settled || links.other_cluster.len() < needed {
+        if routes.settled || routes.other_cluster.len() < needed {
             return Ok(());
         }
         Err(format!(
@@ -377,12 +377,12 @@ impl QuorumDriver<'_> {
         // The next response may proceed from here on, because it needs the lock that the caller holds.
         let Ended { to, at, correlation, response, sample, .. } = ended;
         let consensus = &mut *self.consensus;
-        consensus.links.note(to, response.is_ok());
+        consensus.routes.note(to, response.is_ok());
         match (to, &response) {
-            (Peer::Node(id), Err(CallError::Refused(at))) => consensus.links.missed(id, at, true),
-            (Peer::Node(id), Err(CallError::Lost { to: at, .. })) => consensus.links.missed(id, at, false),
+            (Peer::Node(id), Err(CallError::Refused(at))) => consensus.routes.missed(id, at, true),
+            (Peer::Node(id), Err(CallError::Lost { to: at, .. })) => consensus.routes.missed(id, at, false),
             // Its process may have exited, which the next request will show, or another process has taken the address.
-            (Peer::Node(id), Err(CallError::Closed(_)) | Ok(Err(_))) => consensus.links.reset_addresses(id),
+            (Peer::Node(id), Err(CallError::Closed(_)) | Ok(Err(_))) => consensus.routes.reset_addresses(id),
             _ => {}
         }
         if !matches!(response, Ok(Ok(_))) {
@@ -406,14 +406,14 @@ impl QuorumDriver<'_> {
                 return Ok(failed(Failure::Lost));
             }
         };
-        consensus.links.learn(response.endpoints);
+        consensus.routes.learn(response.endpoints);
         if let (Peer::Node(id), Response::Fetch(fetch)) = (to, &response.response)
             && fetch.error == quorum::message::ErrorCode::NotLeaderOrFollower
             && fetch.leader.id == Some(id)
         {
             // The leader itself returned NOT_LEADER_OR_FOLLOWER: this address has become its client listener, and the response
             // contains its peer address.
-            consensus.links.missed(id, &at, false);
+            consensus.routes.missed(id, &at, false);
         }
         if let Response::Fetch(fetch) = &mut response.response {
             fetch.records = range_of(&batches);
@@ -487,7 +487,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (replica, log) = replica(dir.path(), true);
         let mut turn = replica.turn(&log);
-        turn.consensus.links.learn([(2, at(2))]);
+        turn.consensus.routes.learn([(2, at(2))]);
         let silence = CallError::Lost { to: at(1), reason: "the request timed out".to_owned() };
         let ended = Ended {
             to: Peer::Node(2),
@@ -508,18 +508,18 @@ mod tests {
         for votes in [true, false] {
             let dir = tempfile::tempdir().unwrap();
             let (replica, log) = replica(dir.path(), votes);
-            replica.turn(&log).consensus.links.learn([(2, at(2))]);
+            replica.turn(&log).consensus.routes.learn([(2, at(2))]);
             assert_eq!(replica.address_of(2), Some(at(1)), "learned addresses come second");
         }
     }
 
     #[test]
     fn learned_addresses_are_bounded() {
-        let mut links = Links::default();
+        let mut routes = Routes::default();
         for node in 0..10_000 {
-            links.learn([(node, Address { host: "nowhere".to_owned(), port: 1 })]);
-            assert!(links.discovered.len() <= DISCOVERED_ADDRESSES_MAX);
-            assert!(links.discovered.contains_key(&node), "the newest is known");
+            routes.learn([(node, Address { host: "nowhere".to_owned(), port: 1 })]);
+            assert!(routes.discovered.len() <= DISCOVERED_ADDRESSES_MAX);
+            assert!(routes.discovered.contains_key(&node), "the newest is known");
         }
     }
 }

@@ -19,18 +19,18 @@ const UPFRONT_BYTES: usize = 1 << 20;
 
 /// A connection.
 #[derive(Debug)]
-pub(crate) struct Link {
+pub(crate) struct Framed {
     pub(crate) to: Address,
     stream: Stream,
     frames: Frames,
     unsent: BytesMut,
 }
 
-impl Link {
-    pub(crate) async fn open<L>(to: &Address, access: &Access<L>) -> Result<Link, Error> {
+impl Framed {
+    pub(crate) async fn open<L>(to: &Address, access: &Access<L>) -> Result<Framed, Error> {
         let stream = connect(to, access).await?;
         let frames = Frames::new(RESPONSE_BYTES_MAX, UPFRONT_BYTES);
-        Ok(Link { to: to.clone(), stream, frames, unsent: BytesMut::new() })
+        Ok(Framed { to: to.clone(), stream, frames, unsent: BytesMut::new() })
     }
 
     /// The send buffer, which is written while waiting for a response.

@@ -25,7 +25,7 @@ const ALLOWANCE_TIMEOUTS_MAX: u32 = 32;
 const ALLOWANCE_FACTOR: u32 = 4;
 
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct Bandwidth {
     /// `remote.log.storage.idle.timeout.ms`
     pub(super) timeout: Duration,
     pub(super) progress: Arc<Progress>,
@@ -38,9 +38,9 @@ pub(super) struct Link {
     part_allowance_ms: AtomicU64,
 }
 
-impl Link {
-    pub(super) fn new(timeout: Duration, progress: Arc<Progress>) -> Link {
-        Link {
+impl Bandwidth {
+    pub(super) fn new(timeout: Duration, progress: Arc<Progress>) -> Bandwidth {
+        Bandwidth {
             timeout,
             progress,
             has_responded: AtomicBool::new(false),
@@ -105,7 +105,7 @@ mod tests {
     use object_store::client::{HttpError, HttpErrorKind};
 
     /// Sends 60 parts over a shared link. Returns the number of concurrent parts when the last one starts.
-    async fn send_parts(link: &Link, bytes_per_second: u64) -> u32 {
+    async fn send_parts(bandwidth: &Bandwidth, bytes_per_second: u64) -> u32 {
         let (active, last) = (AtomicU32::new(0), AtomicU32::new(0));
         let part = || async {
             last.store(active.fetch_add(1, Relaxed) + 1, Relaxed);
@@ -117,30 +117,33 @@ mod tests {
             active.fetch_sub(1, Relaxed);
             Ok(())
         };
-        join_all((0..60).map(|_| link.upload(PART_BYTES, part()))).await;
+        join_all((0..60).map(|_| bandwidth.upload(PART_BYTES, part()))).await;
         last.into_inner()
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_concurrency_follows_the_bandwidth() {
-        let link = Link::new(Duration::from_secs(30), Arc::default());
-        assert_eq!(send_parts(&link, 50_000).await, 1);
-        assert!(link.part_allowance() > Duration::from_secs(600));
-        assert!((4..=8).contains(&send_parts(&link, 2_000_000).await));
-        send_parts(&link, 1_000_000_000).await;
-        assert_eq!((link.concurrency.load(Relaxed), link.part_allowance()), (CONCURRENCY_MAX, link.timeout));
+        let bandwidth = Bandwidth::new(Duration::from_secs(30), Arc::default());
+        assert_eq!(send_parts(&bandwidth, 50_000).await, 1);
+        assert!(bandwidth.part_allowance() > Duration::from_secs(600));
+        assert!((4..=8).contains(&send_parts(&bandwidth, 2_000_000).await));
+        send_parts(&bandwidth, 1_000_000_000).await;
+        assert_eq!(
+            (bandwidth.concurrency.load(Relaxed), bandwidth.part_allowance()),
+            (CONCURRENCY_MAX, bandwidth.timeout)
+        );
     }
 
     #[tokio::test(start_paused = true)]
     async fn parts_that_time_out_together_halve_the_concurrency_once() {
-        let link = Link::new(Duration::from_secs(30), Arc::default());
+        let bandwidth = Bandwidth::new(Duration::from_secs(30), Arc::default());
         let part = || async {
-            tokio::time::sleep(link.timeout).await;
+            tokio::time::sleep(bandwidth.timeout).await;
             let source =
-                HttpError::new(HttpErrorKind::Timeout, crate::progress::Stalled(link.timeout)).into();
+                HttpError::new(HttpErrorKind::Timeout, crate::progress::Stalled(bandwidth.timeout)).into();
             Err::<(), _>(Error::Generic { store: "test", source })
         };
-        join_all((0..CONCURRENCY_FIRST).map(|_| link.upload(PART_BYTES, part()))).await;
-        assert_eq!(link.concurrency.load(Relaxed), CONCURRENCY_FIRST / 2);
+        join_all((0..CONCURRENCY_FIRST).map(|_| bandwidth.upload(PART_BYTES, part()))).await;
+        assert_eq!(bandwidth.concurrency.load(Relaxed), CONCURRENCY_FIRST / 2);
     }
 }

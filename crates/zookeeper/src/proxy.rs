@@ -3,7 +3,7 @@
 //! Bytes are copied unchanged, so the old servers terminate TLS, authenticate clients and own their sessions. Four-letter
 //! commands on the plaintext port are served locally.
 //!
-//! Invariant: once [`Relay::connections`] returns 0 on a closed relay, no byte reaches a client until it is opened again.
+//! Invariant: once [`Proxy::connections`] returns 0 on a closed relay, no byte reaches a client until it is opened again.
 use crate::config::ZooKeeperConfig;
 use crate::four_letter::{self, FourLetterCommand, Whitelist};
 use crate::frontend::ACCEPT_PAUSE;
@@ -38,7 +38,7 @@ pub struct RelayTargets {
 }
 
 /// A running relay, which is closed at first. Dropping it closes its ports.
-pub struct Relay {
+pub struct Proxy {
     shared: Arc<Shared>,
     accepting: JoinSet<()>,
 }
@@ -57,14 +57,14 @@ struct Shared {
     connections_by_address: Mutex<HashMap<IpAddr, usize>>,
 }
 
-impl Relay {
+impl Proxy {
     /// Starts to listen.
     pub fn start(
         port: BoundPort,
         config: &ZooKeeperConfig,
         world: &World,
         targets: RelayTargets,
-    ) -> io::Result<Relay> {
+    ) -> io::Result<Proxy> {
         let limit = |configured: u32| match configured {
             0 => CONNECTIONS_MAX_DEFAULT,
             limit => limit as usize,
@@ -83,7 +83,7 @@ impl Relay {
         });
         let mut accepting = JoinSet::new();
         accepting.spawn(accept(port.listen(config)?, shared.clone()));
-        Ok(Relay { shared, accepting })
+        Ok(Proxy { shared, accepting })
     }
 
     /// Admits clients, or disconnects and rejects them.

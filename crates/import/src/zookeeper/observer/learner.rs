@@ -44,7 +44,7 @@ const SRVR_TIMEOUT: Duration = Duration::from_secs(1);
 const COMMAND_BYTES_MAX: u64 = 4 << 10;
 
 /// A connection to a leader.
-pub(super) struct Link {
+pub(super) struct Learner {
     input: Input<BufReader<Connection>>,
     proposed: VecDeque<Txn>,
     /// The data of each response to a ping: IDs and timeouts of sessions that the leader must keep.
@@ -59,7 +59,7 @@ pub(super) enum Sent {
     Transactions(Zxid),
 }
 
-/// Opens the connection for [`Link::join`].
+/// Opens the connection for [`Learner::join`].
 pub(super) fn connect_to_leader(server: &Address, connect_timeout: Duration) -> io::Result<TcpStream> {
     connect(server, connect_timeout, LEADER_TIMEOUT)
 }
@@ -92,7 +92,7 @@ pub(super) fn node_count(client_port: &Address) -> Option<usize> {
     srvr(client_port)?.lines().find_map(|line| line.strip_prefix("Node count: ")?.parse().ok())
 }
 
-impl Link {
+impl Learner {
     /// Joins as the observer `id`, and reads until the leader reports that `followed` is up to date. During a full sync, `count`
     /// receives the number of znodes so far.
     pub(super) fn join(
@@ -100,27 +100,27 @@ impl Link {
         id: i64,
         followed: &mut Followed,
         count: &mut dyn FnMut(usize),
-    ) -> Parsed<(Link, Sent)> {
-        let mut link = Link {
+    ) -> Parsed<(Learner, Sent)> {
+        let mut learner = Learner {
             input: Input(BufReader::new(stream)),
             proposed: VecDeque::new(),
             active_sessions: Vec::new(),
         };
-        link.send(
+        learner.send(
             OBSERVER_INFO,
             0,
             Some(&[&id.to_be_bytes()[..], &PROTOCOL_VERSION.to_be_bytes(), &[0; 8]].concat()),
         )?;
-        let epoch = match link.receive()? {
+        let epoch = match learner.receive()? {
             (LEADER_INFO, zxid, _) => zxid.0 >> 32,
             (kind, ..) => return Err(unexpected(kind)),
         };
-        link.send(ACK_EPOCH, followed.last.0, Some(&NO_EPOCH.to_be_bytes()))?;
-        let sent = match link.receive()? {
+        learner.send(ACK_EPOCH, followed.last.0, Some(&NO_EPOCH.to_be_bytes()))?;
+        let sent = match learner.receive()? {
             (DIFF, ..) => Sent::Transactions(followed.last),
             (SNAP, zxid, _) => {
-                let znodes = read_znodes(&mut link.input, count)?;
-                let _signature = link.input.text()?;
+                let znodes = read_znodes(&mut learner.input, count)?;
+                let _signature = learner.input.text()?;
                 *followed = Followed::new(znodes, zxid);
                 Sent::Tree
             }
@@ -132,10 +132,10 @@ impl Link {
             (kind, ..) => return Err(unexpected(kind)),
         };
         followed.epoch = epoch;
-        while link.step(followed)? != UP_TO_DATE {}
+        while learner.step(followed)? != UP_TO_DATE {}
         followed.synced_epoch = epoch;
-        match link.proposed.is_empty() {
-            true => Ok((link, sent)),
+        match learner.proposed.is_empty() {
+            true => Ok((learner, sent)),
             false => Err(damaged("the leader sent a proposal to an observer")),
         }
     }
