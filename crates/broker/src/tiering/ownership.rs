@@ -331,19 +331,31 @@ impl Tiering {
         if known.is_empty() {
             return Ok(());
         }
-        if !known.values().any(|it| it.addresses == own.addresses || it.directory == own.directory) {
-            return Err(TieringError::NotOwner(format!(
+        let has_moved = !known.values().any(|it| *it == own);
+        let is_foreign =
+            !known.values().any(|it| it.addresses == own.addresses || it.directory == own.directory);
+        let foreign = || {
+            TieringError::NotOwner(format!(
                 "this cluster has other addresses and other directories than the bucket's owner had, so it is a copy or \
                  was moved; {TAKE_OVER_ADVICE}"
-            )));
+            ))
+        };
+        let is_recorded = known.contains_key(&self.controller.node_id());
+        if is_foreign && is_recorded {
+            return Err(foreign());
         }
-        let has_moved = !known.values().any(|it| *it == own);
+        // The broker with the best evidence goes first. One that has not moved shows that the cluster has not, and one that
+        // never recorded its location shows nothing.
+        let turns = match (has_moved, is_recorded) {
+            (true, false) => 3,
+            (true, true) if known.len() > 1 => 2,
+            _ => 1,
+        };
         let owner_silence_ms = silence_ms(ownership.znode.heartbeat_interval_ms.unwrap_or(0));
-        // A broker that has not moved goes first, because it shows that the cluster has not.
-        let turns = if has_moved && known.len() > 1 { 2 } else { 1 };
         let silence_ms = self.silence_ms().max(owner_silence_ms).saturating_mul(turns);
         match seen.heartbeat.observe(self.store.heartbeat().await?, self.now_ms(), silence_ms) {
             Verdict::Unknown => Err(TieringError::Outdated),
+            _ if is_foreign => Err(foreign()),
             Verdict::Running => Err(TieringError::NotOwner(format!(
                 "the bucket's owner is running elsewhere, so this cluster is a copy; {TAKE_OVER_ADVICE}"
             ))),
