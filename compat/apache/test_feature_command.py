@@ -1,4 +1,4 @@
-"""Apache's kafka-features.sh shows and changes the levels of features, which lie in the znode /feature."""
+"""Apache's kafka-features.sh shows and changes the feature levels, which are stored in the znode /feature."""
 
 import json
 import re
@@ -28,7 +28,7 @@ def test_a_new_cluster_has_the_highest_levels(node):
 
 
 @pytest.mark.long
-def test_levels_go_down_and_up_and_lie_in_the_tree(node):
+def test_levels_are_lowered_and_raised_and_stored_in_the_tree(node):
     assert "was downgraded to 1" in tool(node, "downgrade", "--feature", "transaction.version=1")
     assert "was disabled" in tool(node, "disable", "--feature", "share.version")
     assert "Supported levels are 0 to 2" in tool(node, "upgrade", "--feature", "transaction.version=3")
@@ -38,7 +38,7 @@ def test_levels_go_down_and_up_and_lie_in_the_tree(node):
     client.start()
     try:
         assert set(json.loads(client.get("/feature")[0])["features"]) == set(HIGHEST) - {"share.version"}
-        # As Kafka 3.9 has it.
+        # The format of Kafka 3.9.
         client.set("/feature", b'{"features":{},"version":2,"status":1}')
         wait_until(lambda: levels(node) == dict.fromkeys(HIGHEST, 0))
     finally:

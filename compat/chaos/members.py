@@ -1,4 +1,4 @@
-"""Members of a consumer group of KIP-848, which share a topic, come and go, and commit what they have read."""
+"""Members of a KIP-848 consumer group, which share a topic, join and leave, and commit what they have read."""
 
 import random
 from collections import defaultdict
@@ -9,12 +9,12 @@ from confluent_kafka import KafkaException, TopicPartition
 from chaos.actor import Actor
 from chaos.consumers import consumer
 
-# The share of its steps in which a member leaves and joins again.
+# The fraction of its steps in which a member leaves and joins again.
 REJOINS = 0.01
 
 
 class Progress:
-    """How far a group has come, by partition: the offset behind what any member got, and behind what one has committed."""
+    """A group's progress by partition: the offset after the last record that any member received, and the committed offset."""
 
     def __init__(self) -> None:
         self.delivered: dict[int, int] = defaultdict(int)
@@ -23,7 +23,7 @@ class Progress:
 
 
 class Member(Actor):
-    """Who gets a partition goes on behind the last acknowledged commit, and skips nothing. The topic must have no gaps."""
+    """A partition's new owner resumes at the last acknowledged commit, and skips nothing. The topic must have no gaps."""
 
     kind = "group of KIP-848"
 
@@ -50,7 +50,7 @@ class Member(Actor):
             self.consumer.subscribe([self.topic], on_assign=self.assigned)
         message = self.consumer.poll(0.1)
         ends = {}
-        # One by one, so that every record is judged by the assignment that it came under.
+        # One by one, so that every record is checked against the assignment under which it arrived.
         while message is not None:
             if message.error() is None:
                 ends[message.partition()] = self.take(message.partition(), message.offset())
@@ -61,7 +61,7 @@ class Member(Actor):
         self.commit({partition: end for partition, end in ends.items() if partition in owned})
 
     def take(self, partition: int, offset: int) -> int:
-        """One record; the offset behind it."""
+        """Checks one record, and returns the next offset."""
         if offset > self.progress.delivered[partition]:
             skipped = self.progress.delivered[partition]
             self.progress.problems.append(f"{self.name} got {partition}/{offset}, but nobody got {skipped}")
@@ -77,10 +77,10 @@ class Member(Actor):
             return
         offsets = [TopicPartition(self.topic, *one) for one in ends.items()]
         try:
-            answers = offsets if self.forgets else self.consumer.commit(offsets=offsets, asynchronous=False)
+            responses = offsets if self.forgets else self.consumer.commit(offsets=offsets, asynchronous=False)
         except KafkaException:
             return
-        self.progress.committed.update({one.partition: one.offset for one in answers if one.error is None})
+        self.progress.committed.update({one.partition: one.offset for one in responses if one.error is None})
 
     def end(self) -> None:
         """Ends the thread and leaves the group."""

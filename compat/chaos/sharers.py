@@ -12,7 +12,7 @@ from chaos.actor import Actor
 
 GROUP = "chaos-sharers"
 CALL_SECONDS = 10.0
-# For so long a record may have lain in a client that has lost its lock.
+# How long a record may stay in a client that has lost its lock.
 STALE_SECONDS = 30.0
 # The planted bug forgets the accept of one record in so many.
 FORGOTTEN_ONE_IN = 20
@@ -20,7 +20,7 @@ FORGOTTEN_ONE_IN = 20
 
 @dataclass(frozen=True, slots=True)
 class Delivery:
-    """To whom a record was given, for which time, and when."""
+    """The member that received a record, the delivery count, and the time."""
 
     member: str
     count: int
@@ -36,14 +36,14 @@ class Shares:
         self.problems: list[str] = []
 
     def deliver(self, partition: int, offset: int, delivery: Delivery) -> None:
-        """A member got a record. Another one than its accepter may have got it earlier, and only now look at it."""
+        """Records a delivery. A member other than the one that accepted the record may have received it earlier."""
         self.delivered[partition].add(offset)
         done = self.confirmed.get((partition, offset))
         if done and (delivery.member == done.member or delivery.count > done.count or delivery.at > done.at + STALE_SECONDS):
             self.problems.append(f"{delivery.member} got {partition}/{offset}, whose accept was confirmed to {done.member}")
 
     def missing(self, ends: dict[int, int]) -> dict[int, int]:
-        """How many records below the ends nobody got, of the partitions that have such."""
+        """The number of records below the end offset that no member received, for each partition that has any."""
         counts = {partition: len(set(range(end)) - self.delivered[partition]) for partition, end in ends.items()}
         return {partition: count for partition, count in counts.items() if count}
 
@@ -75,7 +75,7 @@ class Sharer(Actor):
         self.consumer.subscribe([topic])
 
     def step(self) -> None:
-        """Polls, accepts, and waits to hear whether that counts."""
+        """Polls, accepts, and waits for the broker's confirmation."""
         try:
             messages = [message for message in self.consumer.poll(0.1) if message.error() is None]
         except KafkaException as error:

@@ -1,4 +1,4 @@
-"""Kafka Streams in a streams group, which counts the values of a topic exactly once, and the judge of its counts."""
+"""Kafka Streams in a streams group, which counts the values of a topic exactly once, and the checker of its counts."""
 
 import subprocess
 from collections import Counter, defaultdict
@@ -22,11 +22,11 @@ class Streams(Actor):
 
     kind = "streams group"
 
-    def __init__(self, bootstrap: str, topic: str, replicas: int, folder: Path, counts_twice: bool = False) -> None:
+    def __init__(self, bootstrap: str, topic: str, replicas: int, directory: Path, counts_twice: bool = False) -> None:
         super().__init__("streams")
         self.topic = topic
         self.counts_twice = counts_twice
-        self.folder = folder / "streams"
+        self.folder = directory / "streams"
         self.folder.mkdir(parents=True)
         word_count.compile_into(self.folder)
         topics.create(bootstrap, COUNTS, copies=replicas, min_insync_replicas=max(1, replicas - 1))
@@ -76,7 +76,7 @@ class Streams(Actor):
         return sum(map(len, list(self.counts.values())))
 
     def uncounted(self, values: Counter[bytes]) -> int:
-        """Of how many values not every record is counted yet."""
+        """The number of values whose records are not all counted yet."""
         return sum(len(self.counts.get(value, ())) < count for value, count in values.items())
 
     def end(self) -> None:
@@ -88,7 +88,7 @@ class Streams(Actor):
         self.reader.close()
 
 
-def judge(counts: dict[bytes, list[int]], values: Counter[bytes]) -> list[str]:
+def check(counts: dict[bytes, list[int]], values: Counter[bytes]) -> list[str]:
     """Each value's counts are 1, 2, 3 and so on, and go no further than the topic has it."""
     return [
         f"Kafka Streams has counted {value!r} as {seen}, and the topic has it {values[value]} times"

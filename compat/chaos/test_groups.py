@@ -1,4 +1,4 @@
-"""The judges of share groups and of Kafka Streams find what they are there to find."""
+"""The checkers of share groups and of Kafka Streams detect each violation."""
 
 from collections import Counter
 
@@ -22,4 +22,4 @@ def test_a_record_that_is_done_with_comes_no_more(again, is_wrong):
 
 @pytest.mark.parametrize(("seen", "is_wrong"), [([1], False), ([1, 2], False), ([1, 1], True), ([2], True), ([1, 2, 3], True)])
 def test_each_record_is_counted_once(seen, is_wrong):
-    assert bool(streams.judge({b"7": seen}, Counter({b"7": 2}))) == is_wrong
+    assert bool(streams.check({b"7": seen}, Counter({b"7": 2}))) == is_wrong

@@ -1,4 +1,4 @@
-"""A transactional producer of the load, and the judge of what a reader of committed data got of it."""
+"""A transactional producer of the load, and the checker of what a `read_committed` consumer received from it."""
 
 import random
 import threading
@@ -19,16 +19,16 @@ from chaos.producers import PARTITIONS, QUICK
 from harness.waiting import wait_until
 
 CALL_SECONDS = 5.0
-# How often a call is made whose error says that it may be made again.
+# The number of attempts of a call that fails with a retriable error.
 ATTEMPTS = 3
 PAUSE_SECONDS = 0.02
-# All attempts of a call have ended by then, answered or not, unless the client has forgotten it.
+# All attempts of a call have ended by then, with or without a response, unless the client has lost track of it.
 FORGOTTEN_SECONDS = (ATTEMPTS + 2) * CALL_SECONDS
 
 
 @dataclass(slots=True)
 class Transaction:
-    """One record for each partition. `outcome` is REFUSED as long as nobody has asked for a commit."""
+    """One record for each partition. `outcome` is REFUSED until a commit is requested."""
 
     records: list[Sent] = field(default_factory=list)
     outcome: str = REFUSED
@@ -94,25 +94,25 @@ class Transactor(Actor):
         """Queues one record."""
         record = Sent(self.topic, partition, value, None)
 
-        def answered(error: Any, message: Any) -> None:
+        def on_delivery(error: Any, message: Any) -> None:
             if error is None:
                 record.offset = message.offset()
 
-        self.producer.produce(self.topic, value=value, partition=partition, on_delivery=answered)
+        self.producer.produce(self.topic, value=value, partition=partition, on_delivery=on_delivery)
         return record
 
     def check_offset(self) -> int | None:
-        """The group's offset, if it can be had; never that of a transaction which nobody has committed."""
+        """The group's offset, if it is available. It must never be that of an uncommitted transaction."""
         try:
-            (answer,) = self.group.committed([TopicPartition(self.topic, 0)], timeout=CALL_SECONDS)
+            (response,) = self.group.committed([TopicPartition(self.topic, 0)], timeout=CALL_SECONDS)
         except KafkaException:
             return None
-        if answer.offset >= 0 and self.transactions[answer.offset].outcome == REFUSED:
-            self.problem(f"the group has the offset of transaction {answer.offset}, which nobody has committed")
-        return None if answer.error else answer.offset
+        if response.offset >= 0 and self.transactions[response.offset].outcome == REFUSED:
+            self.problem(f"the group has the offset of transaction {response.offset}, which nobody has committed")
+        return None if response.error else response.offset
 
     def finish(self, seconds: float) -> None:
-        """Commits once more, while the thread is paused: whoever reads that has seen the end of all before."""
+        """Commits once more while the thread is paused. A consumer that reads this has seen all earlier transactions end."""
         wait_until(lambda: self.attempt("commit"), seconds, "a last commit")
         last = len(self.transactions) - 1
         wait_until(lambda: self.check_offset() == last, seconds, f"the offset of transaction {last}")
@@ -130,7 +130,7 @@ class Transactor(Actor):
 
 
 def patiently(call: Any, *arguments: Any) -> None:
-    """Makes a call of the transactional interface, again if its error allows that."""
+    """Makes a transactional call, and retries it after a retriable error."""
     for left in reversed(range(ATTEMPTS)):
         try:
             call(*arguments, CALL_SECONDS)
@@ -158,8 +158,8 @@ def unless_forgotten(call: Callable[[], None], seconds: float) -> None:
         raise KafkaException(KafkaError(KafkaError._TIMED_OUT)) from None
 
 
-def judge(transactions: list[Transaction], held: dict[int, dict[int, bytes]]) -> Verdict:
-    """What a reader of committed data got, {partition: {offset: value}}: each transaction whole and once, or not at all."""
+def check(transactions: list[Transaction], held: dict[int, dict[int, bytes]]) -> Verdict:
+    """Checks the committed data, {partition: {offset: value}}: each transaction is complete and unique, or absent."""
     verdict = Verdict()
     counts = Counter((partition, value) for partition, records in held.items() for value in records.values())
     for number, transaction in enumerate(transactions):

@@ -54,7 +54,7 @@ def clickhouse(directory: Path, servers: str, options: str = LONG_XIDS) -> Itera
     command = [sys.executable, str(HERE / "chdb_session.py"), f"{directory}/data?config-file={config}"]
     with Running(command, {"PYTHONPATH": str(PACKAGES), "HOME": str(directory), "AWS_EC2_METADATA_DISABLED": "true"}) as process:
         def sql(statement: str) -> str:
-            process.say(statement)
+            process.write_line(statement)
             result = json.loads(process.line())
             assert "rows" in result, f"{statement}: {result['error']}"
             return result["rows"]

@@ -42,7 +42,7 @@ class Inserter(Worker):
         self.ending.wait(0.3)
 
 
-def test_clickhouse_lives_through_a_replacement_and_the_way_back(tmp_path: Path) -> None:
+def test_clickhouse_survives_a_replacement_and_its_rollback(tmp_path: Path) -> None:
     with closing(Ensemble(3)) as ensemble, clickhouse(tmp_path, ensemble.start().hosts, options="") as sql:
         # In chDB, a ReplicatedMergeTree table stays read-only.
         sql("CREATE TABLE map (key UInt64, value UInt64) ENGINE = KeeperMap('/map') PRIMARY KEY key")

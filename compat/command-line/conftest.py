@@ -1,4 +1,4 @@
-"""The command line, aimed at a node of ours or at Apache's servers."""
+"""The command line, connected to a Zoolog node or to Apache's servers."""
 
 import contextlib
 import types
@@ -23,13 +23,13 @@ def servers(request):
 
 @pytest.fixture
 def zoolog(servers):
-    """The program with the variables that name these servers."""
+    """The CLI with the environment variables that name these servers."""
     return Zoolog(ZOOLOG_ZK=servers.zk, ZOOLOG_KAFKA=servers.kafka)
 
 
 @pytest.fixture
 def kazoo(servers):
-    """A client that isn't ours."""
+    """A third-party client."""
     client = KazooClient(servers.zk)
     client.start(30)
     yield client

@@ -48,7 +48,7 @@ def test_replicas_are_moved_and_a_dead_node_is_named():
         with zoolog.start("lock", "/lock", "--", "sh", "-c", "echo held; read line") as holder:
             assert holder.line() == "held"
             cluster.kill(1)
-            holder.say("done")
+            holder.write_line("done")
             assert holder.process.wait(60) == 0
         zoolog("lock", "/lock", "--wait", 0, "--", "true")
         wait_for(["t"], "{topic}", "topic", "list", "--offline", "^[^_]")

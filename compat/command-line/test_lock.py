@@ -16,7 +16,7 @@ def test_commands_run_one_at_a_time(zoolog, kazoo, name):
         with zoolog.start("lock", path, *HOLD) as second:
             wait_until(lambda: len(kazoo.get_children(path)) == 2, what="a second contender")
             assert "is held by" in zoolog.fails(1, "lock", path, "--wait", 0, "--", "true")
-            first.say("7")
+            first.write_line("7")
             assert first.process.wait(60) == 7 and int(second.line()) > token
             second.process.terminate()
             assert (second.line(), second.process.wait(60)) == ("stopped", 9)

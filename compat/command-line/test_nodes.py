@@ -1,4 +1,4 @@
-"""The command line while nodes come and go, and where they have TLS and logins."""
+"""The command line while nodes start and stop, and with TLS and authentication."""
 
 import json
 import socket
@@ -48,10 +48,10 @@ def test_nothing_is_lost_or_doubled_when_a_node_is_and_votes_are_given_and_taken
         zoolog("topic", "create", "t", "-p", 3)
         lines = [f"k{number}\t{number}" for number in range(60)]
         with zoolog.start("write", "t", "--keyed") as writer, zoolog.start("read", "t", "-f") as reader:
-            writer.say("\n".join(lines[:30]))
+            writer.write_line("\n".join(lines[:30]))
             assert sorted(reader.line() for _ in range(30)) == sorted(lines[:30])
             cluster.nodes[3].stop()
-            writer.say("\n".join(lines[30:]))
+            writer.write_line("\n".join(lines[30:]))
             assert sorted(reader.line() for _ in range(30)) == sorted(lines[30:])
         assert sorted(zoolog("read", "t").splitlines()) == sorted(lines)
         wait_until(lambda: [row["node"] for row in zoolog.json("node", "list") if row["kafka"]] == [1, 2], what="two brokers")
@@ -84,7 +84,7 @@ def test_nothing_is_lost_or_doubled_when_a_node_is_and_votes_are_given_and_taken
         assert zoolog.json("node", "remove", 4, "-y")["removed"]
 
 
-def test_both_doors_are_entered_with_tls_and_logins(new_node, tmp_path):
+def test_both_protocols_work_with_tls_and_authentication(new_node, tmp_path):
     key, certificate, both, jaas = (tmp_path / name for name in ("key.pem", "certificate.pem", "both.pem", "jaas.conf"))
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",

@@ -1,4 +1,4 @@
-"""The program as a person meets it: help, completions, its log, a start without arguments."""
+"""Interactive use: help, completions, the log, and a start without arguments."""
 
 import json
 import re
@@ -13,7 +13,7 @@ from harness.command import Person, Running, Zoolog, environment
 from harness.paths import ROOT, server_binary
 from harness.waiting import wait_until
 
-# A node without arguments takes 2181 and 9092, so it gets a network in which nobody else has them.
+# A node without arguments binds 2181 and 9092, so it gets a private network namespace.
 OWN_NETWORK = (
     "unshare", "--map-root-user", "--net", sys.executable, "-c",
     f"import os, sys; sys.path.insert(0, {str(ROOT / 'compat')!r}); from manual.__main__ import raise_loopback; "
@@ -51,25 +51,25 @@ def test_a_configuration_is_checked_and_nothing_is_started(tmp_path):
     assert not (tmp_path / "data").exists()
 
 
-def test_a_mistyped_level_is_refused(tmp_path):
+def test_a_mistyped_level_is_rejected(tmp_path):
     assert "debg is neither a log level" in Zoolog().fails(2, "serve", "--log-level", "debg", tmp_path / "never-read")
 
 
-def test_a_person_is_asked_before_a_node_starts_in_a_new_folder(tmp_path):
-    for answer in ("\n", "y\n", None):
-        with Person(Zoolog(), folder=tmp_path, before=OWN_NETWORK) as person:
-            if answer:
+def test_a_user_is_prompted_before_a_node_starts_in_a_new_directory(tmp_path):
+    for response in ("\n", "y\n", None):
+        with Person(Zoolog(), directory=tmp_path, before=OWN_NETWORK) as person:
+            if response:
                 assert "Usage" in person.sees("[y/N]") and not (tmp_path / "zoolog-data").exists()
-                person.types(answer)
-            if answer != "\n":
+                person.types(response)
+            if response != "\n":
                 person.sees("\nready")
                 person.types("\x03")
-            assert person.code() == (2 if answer == "\n" else 0)
+            assert person.code() == (2 if response == "\n" else 0)
 
 
 def test_cargo_run_and_scripts_start_a_node_without_a_question(tmp_path):
     (tmp_path / "cargo").mkdir()
-    with Person(Zoolog(CARGO_PKG_NAME="zoolog"), folder=tmp_path / "cargo", before=OWN_NETWORK) as person:
+    with Person(Zoolog(CARGO_PKG_NAME="zoolog"), directory=tmp_path / "cargo", before=OWN_NETWORK) as person:
         assert "kafka listening on 127.0.0.1:9092" in person.sees("\nready")
     with Running(["env", "-C", str(tmp_path), *OWN_NETWORK, str(server_binary())], environment({})) as script:
         assert f"data in {tmp_path / 'zoolog-data'}" in script.until("ready")
@@ -81,23 +81,23 @@ def test_the_log_is_for_people(new_node, variables, has_colour):
         assert ("\x1b[" in person.sees("\nready")) == has_colour
 
 
-def test_a_cluster_for_trying_out_says_and_writes_what_people_read(tmp_path):
+def test_a_development_cluster_prints_and_logs_readable_output(tmp_path):
     first = ports.block(4)
     words = ["dev", "--nodes", 2, "--dir", tmp_path, "--zookeeper-port", first, "--kafka-port", first + 2]
     with Person(Zoolog(NO_COLOR="1"), *words) as person:
-        said = person.sees("\nready")
+        message = person.sees("\nready")
         person.types("\x03")
         assert person.code() == 0
-    assert re.search(r"leader=\d", said) and not re.search(r"Some\(|=None", said), said
+    assert re.search(r"leader=\d", message) and not re.search(r"Some\(|=None", message), message
     assert f"PLAINTEXT://localhost:{first + 2}\n" in (tmp_path / "node1.properties").read_text()
 
 
-@pytest.mark.parametrize(("sent", "said"), [
+@pytest.mark.parametrize(("sent", "message"), [
     (b"GET / HTTP/1.1\r\n\r\n", "an HTTP request"), (b"\x16\x03\x01\x02\x00", "a TLS handshake"),
     (b"ruok", "a four-letter command"),
 ])
-def test_another_protocol_at_the_kafka_port_is_named(node, sent, said):
+def test_another_protocol_at_the_kafka_port_is_named(node, sent, message):
     host, port = node.kafka.split(":")
     with socket.create_connection((host, int(port))) as connection:
         connection.sendall(sent)
-        wait_until(lambda: said in node.said(), what=said)
+        wait_until(lambda: message in node.said(), what=message)

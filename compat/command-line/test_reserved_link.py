@@ -11,7 +11,7 @@ DIGEST = base64.b64encode(hashlib.sha1(b"root:hunter2").digest()).decode()
 WARNING = "/cluster/link holds an application's data"
 
 
-def test_errors_and_the_log_say_that_the_path_is_reserved() -> None:
+def test_errors_and_the_log_report_that_the_path_is_reserved() -> None:
     with Node({"superDigest": f"root:{DIGEST}"}) as node, Node() as source:
         zoolog = Zoolog(ZOOLOG_ZK=str(node.zk), ZOOLOG_KAFKA=str(node.kafka))
         assert "the path is reserved" in zoolog.fails(1, "create", "/cluster/link", "mine")

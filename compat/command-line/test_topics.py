@@ -18,7 +18,7 @@ def records(zoolog, *words):
     return [json.loads(line) for line in zoolog("read", *words, "-o", "json").splitlines()]
 
 
-def test_a_cluster_that_serves_is_well(zoolog, servers):
+def test_a_cluster_that_serves_is_healthy(zoolog, servers):
     status = zoolog.json("status", "--wait")
     assert (status["status"], status["healthy"], status["problems"], status["offline"]) == ("well", True, [], 0)
     assert [server["server"] for server in status["zookeeper"]] == servers.zk.split(",")
@@ -40,10 +40,10 @@ def test_a_topic_from_its_creation_to_its_end(zoolog, name):
     assert [row["end"] for row in zoolog.json("topic", "show", name)["partitions"]] == [0, 0, 0]
     assert "retention.ms" in zoolog.fails(1, "topic", "set", name, "retention.ms=soon")
     assert "--yes" in zoolog.fails(2, "topic", "delete", name)
-    for answer, code in (("n", 1), ("y", 0)):
+    for reply, code in (("n", 1), ("y", 0)):
         with Person(zoolog, "topic", "delete", name) as person:
             person.sees("[y/N]")
-            person.types(f"{answer}\n")
+            person.types(f"{reply}\n")
             assert person.code() == code
     for words in (["topic", "show", name], ["read", name], ["topic", "delete", name, "-y"], ["topic", "set", name, "-p", 9]):
         assert zoolog.fails(3, *words) == f"zoolog: there is no topic {name}\n"
@@ -83,7 +83,7 @@ def test_much_input_arrives_whole_in_the_partitions_of_its_keys(zoolog, name):
     assert (piped.returncode, piped.stdout.count(b"\n"), piped.stderr) == (0, 1, b"")
 
 
-def test_reading_begins_and_ends_where_it_is_told(zoolog, servers, name):
+def test_reading_begins_and_ends_at_the_given_positions(zoolog, servers, name):
     zoolog("topic", "create", name, "retention.ms=-1", "-p", 1)
     producer = Producer({"bootstrap.servers": servers.kafka, "linger.ms": 1000})
     for number in range(6):
@@ -100,11 +100,11 @@ def test_reading_begins_and_ends_where_it_is_told(zoolog, servers, name):
 
 def test_lines_are_followed_as_they_are_written(zoolog, name):
     with zoolog.start("write", name) as writer:
-        writer.say("first")
+        writer.write_line("first")
         wait_until(lambda: name in zoolog("topic", "list"), what="the topic")
         with zoolog.start("read", name, "-f") as reader:
             assert reader.line() == "first"
-            writer.say("second")
+            writer.write_line("second")
             assert reader.line() == "second"
             assert reader.interrupt() == 0
 

@@ -1,4 +1,4 @@
-"""Commands say what will be lost and what has no effect."""
+"""Commands report what will be lost and what has no effect."""
 
 import pytest
 

@@ -59,7 +59,7 @@ def test_a_login_opens_what_an_acl_closes(zoolog, name):
     assert zoolog("get", f"/{name}/closed") == "hers\n"
 
 
-def test_a_watch_tells_what_happens_below_a_chroot(zoolog, servers, kazoo, name):
+def test_a_watch_reports_changes_below_a_chroot(zoolog, servers, kazoo, name):
     kazoo.create(f"/{name}")
     with zoolog.start("watch", "/a", "--zk", f"{servers.zk}/{name}") as watch:
         assert watch.line() == "missing\t/a"
@@ -93,7 +93,7 @@ def test_a_script_has_one_session_and_ends_at_its_first_failure(zoolog, kazoo, n
     zoolog.fails(2, "shell", stdin=b"frobnicate\n")
 
 
-def test_a_person_in_the_shell_completes_interrupts_and_goes_on(zoolog, kazoo, name):
+def test_a_user_in_the_shell_completes_interrupts_and_continues(zoolog, kazoo, name):
     kazoo.create(f"/{name}/with space", b"\x1b[2Jvalue", makepath=True)
     with Person(zoolog, "shell") as person:
         person.sees("zoolog> ")

@@ -26,8 +26,8 @@ def submit(page: Page, verb: str, **values: str) -> None:
 
 
 def screenshot(page: Page, name: str) -> None:
-    """Saves the page in both themes if `ZOOLOG_PICTURES` is set."""
-    if directory := os.environ.get("ZOOLOG_PICTURES"):
+    """Saves the page in both themes if `ZOOLOG_SCREENSHOTS` is set."""
+    if directory := os.environ.get("ZOOLOG_SCREENSHOTS"):
         for scheme in ("dark", "light"):
             page.emulate_media(color_scheme=scheme)
             page.screenshot(path=Path(directory) / f"{name}-{scheme}.png", animations="disabled")

@@ -10,11 +10,11 @@ from harness.cluster import Cluster
 from harness.node import from_environment
 
 HTTP = {"admin.enableServer": None, "admin.serverPort": "0", "admin.serverAddress": "127.0.0.1"}
-# The browser is to talk to nobody but the node.
+# The browser must connect only to the node.
 QUIET = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update", "--disable-sync"]
-PATIENCE_MS = 60_000
+TIMEOUT_MS = 60_000
 
-expect.set_options(timeout=PATIENCE_MS)
+expect.set_options(timeout=TIMEOUT_MS)
 
 
 @pytest.fixture(scope="session")
@@ -30,14 +30,14 @@ def browser():
 
 @pytest.fixture(scope="session")
 def cluster(browser):
-    """Three nodes that answer HTTP."""
+    """Three nodes that serve HTTP."""
     with Cluster(settings={**HTTP, "offsets.topic.num.partitions": "3"}) as nodes:
         yield nodes
 
 
 @pytest.fixture(scope="session")
 def shop(cluster):
-    """Clients at work; those of ZooKeeper at the node whose console is looked at."""
+    """Running clients. The ZooKeeper clients connect to the node whose console is tested."""
     opened = Shop(cluster.nodes[1].zk, cluster.kafka)
     opened.open()
     yield opened
@@ -48,7 +48,7 @@ def shop(cluster):
 def tab(browser):
     """The one tab, which saves each test the start of another process."""
     page = browser.new_page(viewport={"width": 1280, "height": 760})
-    page.set_default_timeout(PATIENCE_MS)
+    page.set_default_timeout(TIMEOUT_MS)
     return page
 
 
@@ -92,5 +92,5 @@ def console(visit, cluster, shop):
 
 @pytest.fixture
 def new_console_node(new_node):
-    """Starts a node of the test's own that answers HTTP."""
+    """Starts a node that serves HTTP, for this test only."""
     return lambda settings: new_node({**HTTP, **settings}).start()

@@ -1,4 +1,4 @@
-"""A small shop at work on a cluster: something for every page of the console to show."""
+"""The workload of a small shop, which gives every page of the console something to show."""
 
 import json
 import random
@@ -49,7 +49,7 @@ class Shop:
         self._locks()
 
     def order(self, count: int) -> None:
-        """Writes so many orders, and what goes with them."""
+        """Writes this many orders, and their related records."""
         for _ in range(count):
             self.orders += 1
             item, city = self.dice.choice(ITEMS), self.dice.choice(CITIES)
@@ -60,7 +60,7 @@ class Shop:
         assert self.producer.flush(60) == 0
 
     def work(self, turn: int) -> None:
-        """A moment of business in both worlds."""
+        """A short burst of ZooKeeper and Kafka activity."""
         self.order(5 + turn * 7 % 23)
         self.zk.create(f"/shop/jobs/pack-{turn}", json.dumps({"order": 1000 + self.orders}).encode(), makepath=True)
         if turn % 2:

@@ -1,4 +1,4 @@
-"""What people do at the console."""
+"""Common tasks in the console."""
 
 import os
 
@@ -10,7 +10,7 @@ from harness import topics
 from harness.waiting import wait_until
 
 MARKUP = "<img src=x onerror=alert(1)><b>bold"
-# Each page with something that it shows only once the node has answered.
+# Each page, with a text that it shows only after the node has responded.
 PAGES = {
     "overview": ("overview", ".feed tbody tr"),
     "topics": ("topics", "tbody tr"),
@@ -28,7 +28,7 @@ PAGES = {
 
 
 def test_every_page_shows_the_cluster_and_fits_the_window(console, shop):
-    pictures = os.environ.get("ZOOLOG_PICTURES")
+    screenshots = os.environ.get("ZOOLOG_SCREENSHOTS")
     assert console().url.endswith("/console/")
     for name, (where, shown) in PAGES.items():
         page = console(where)
@@ -36,7 +36,7 @@ def test_every_page_shows_the_cluster_and_fits_the_window(console, shop):
         expect(page.get_by_role("alert")).to_have_count(0)
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), name
         # The charts span at least two minutes.
-        for turn in range(100 if pictures and name == "overview" else 0):
+        for turn in range(100 if screenshots and name == "overview" else 0):
             shop.work(turn)
             page.wait_for_timeout(300 + turn // 12 % 3 * 700)
         screenshot(page, name)
@@ -175,7 +175,7 @@ def test_a_digest_opens_what_names_it(console):
     expect(page.locator("pre.value")).to_have_text("gold")
 
 
-def test_a_node_with_logins_asks_for_one(visit, new_console_node):
+def test_a_node_with_authentication_shows_a_login_form(visit, new_console_node):
     users = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_ann="secret";'
     node = new_console_node({
         "listeners": "SASL_PLAINTEXT://127.0.0.1:0",

@@ -29,7 +29,7 @@ def small_disk(mount_point: Path) -> Iterator[Path]:
 
 
 def fill(node: Node) -> Path:
-    """Takes all free space of a node's small disk, as another program would. Returns the file that holds it."""
+    """Takes all free space of a node's small disk, as another process would. Returns the file that holds it."""
     path: Path = node.data.parent / "filler"
     with path.open("ab", buffering=0) as file:
         try:

@@ -73,12 +73,12 @@ def test_all_partitions_serve_through_restarts_and_their_deletion(limited):
         assert read(node, 3) == [[b"a" * SIZE, b"b" * SIZE, b"c" * SIZE]] * PARTITIONS
         admin = AdminClient({"bootstrap.servers": node.kafka})
         admin.delete_topics(["many"])["many"].result(30)
-        wait_until(lambda: not list(node.data.glob("many-*")), 60, "the folders to go")
+        wait_until(lambda: not list(node.data.glob("many-*")), 60, "the directories to go")
         assert " ERROR " not in log(node)
 
 
-@pytest.mark.parametrize("door", ["zk", "kafka"])
-def test_too_many_clients_are_turned_away_and_take_no_partition_offline(limited, door):
+@pytest.mark.parametrize("protocol", ["zk", "kafka"])
+def test_too_many_clients_are_turned_away_and_take_no_partition_offline(limited, protocol):
     with Node({"maxClientCnxns": 0, "socket.listen.backlog.size": LIMIT}, binary=limited) as node:
         create(node.kafka, "many", PARTITIONS, copies=1)
         # It gets its connection in time. Every other first batch needs new files.
@@ -88,7 +88,7 @@ def test_too_many_clients_are_turned_away_and_take_no_partition_offline(limited,
         assert producer.flush(30) == 0
         with contextlib.ExitStack() as crowd:
             for _ in range(LIMIT - node.open_files() + 10):
-                crowd.enter_context(connect(getattr(node, door)))
+                crowd.enter_context(connect(getattr(node, protocol)))
             wait_until(lambda: "too many open files" in log(node).lower(), 30, "a client to be turned away")
             write(producer, b"a")
         assert read(node, 1) == [[b"a" * SIZE]] * PARTITIONS

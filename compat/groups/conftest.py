@@ -1,4 +1,4 @@
-"""Nodes whose groups are quick, and members for them."""
+"""Nodes with short group timeouts, and members of their groups."""
 
 import pytest
 
@@ -9,7 +9,7 @@ from harness.node import Node, from_environment
 
 @pytest.fixture(scope="module")
 def address():
-    """The Kafka door of a node for all tests of a file, or of the external server."""
+    """The Kafka address of a node that all tests of a file share, or of the external server."""
     outside = from_environment()
     if outside:
         yield outside.kafka
@@ -34,7 +34,7 @@ def member(name):
 
 @pytest.fixture(scope="session")
 def classes(tmp_path_factory):
-    """The folder of the compiled word count."""
-    folder = tmp_path_factory.mktemp("classes")
-    compile_into(folder)
-    return folder
+    """The directory of the compiled word count."""
+    directory = tmp_path_factory.mktemp("classes")
+    compile_into(directory)
+    return directory

@@ -8,7 +8,7 @@ from confluent_kafka.admin import AdminClient, ConsumerGroupDescription
 
 from harness.waiting import wait_until
 
-# Settings of a node on which nobody waits five seconds for a heartbeat.
+# Settings that shorten the heartbeat interval from five seconds.
 QUICK = {
     **{f"group.{kind}.{key}": value for kind in ("consumer", "streams") for key, value in (
         ("min.heartbeat.interval.ms", 100),

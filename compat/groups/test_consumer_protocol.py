@@ -101,7 +101,7 @@ def test_a_group_has_a_session_timeout_of_its_own(address, name, member):
     wait_until(lambda: len(first.assigned) == 2, 40, "the end of the session")
 
 
-def test_an_unknown_assignor_is_refused(address, name, member):
+def test_an_unknown_assignor_is_rejected(address, name, member):
     one = member(address, group_remote_assignor="mine")
     wait_until(lambda: one.errors, what="the refusal")
     assert one.errors[0].code() == KafkaError._FATAL
@@ -113,22 +113,22 @@ def test_a_running_group_changes_to_the_consumer_protocol_and_back(address, name
     topics.create(address, name, partitions=6)
     classic = {**CLASSIC, "partition_assignment_strategy": strategy}
     running = [member(address, **classic), member(address, **classic)]
-    everybody = list(running)
+    members = list(running)
     wait_for_shares(running, [3, 3])
-    sent = feed(address, name, everybody, "before")
+    sent = feed(address, name, members, "before")
     kinds = []
     # One member after the other is started with the other protocol, and then the oldest is stopped.
     for step, settings in enumerate([{}, {}, classic, classic]):
         running.append(member(address, **settings))
-        everybody.append(running[-1])
+        members.append(running[-1])
         wait_for_shares(running, [2, 2, 2])
         running.pop(0).close()
         wait_for_shares(running, [3, 3])
-        sent += feed(address, name, everybody, step)
+        sent += feed(address, name, members, step)
         kinds.append(describe(address, name).type)
     assert kinds == [ConsumerGroupType.CONSUMER] * 3 + [ConsumerGroupType.CLASSIC]
-    assert set(read_by(everybody)) == set(sent)
-    assert [one.errors for one in everybody] == [[]] * 6
+    assert set(read_by(members)) == set(sent)
+    assert [one.errors for one in members] == [[]] * 6
 
 
 def test_members_keep_their_partitions_when_the_node_is_killed(new_node, name, member):

@@ -20,11 +20,11 @@ def test_the_verifiable_consumer_shares_a_group_with_librdkafka(address, name, m
     other = member(address, group_remote_assignor="range", group_instance_id="first", enable_auto_commit=False)
     wait_for_shares([other], [2])
     topics.produce(address, name, [(None, b"x")] * 50, partition=1)
-    said = tool(
+    output = tool(
         address, "VerifiableConsumer", "--topic", name, "--group-id", name, "--group-protocol", "consumer",
         "--group-remote-assignor", "range", "--max-messages", 50, "--reset-policy", "earliest",
     )
-    events = [json.loads(line) for line in said.splitlines() if line.startswith("{")]
+    events = [json.loads(line) for line in output.splitlines() if line.startswith("{")]
     assigned = [it["partition"] for event in events if event["name"] == "partitions_assigned" for it in event["partitions"]]
     commits = [event for event in events if event["name"] == "offsets_committed"]
     assert assigned == [1]

@@ -24,7 +24,7 @@ PARTS_OF_0113 = [
 ]
 LONG = [(number, parts) for number in OTHERS for parts in (PARTS_OF_0113 if number == "0113" else [None])]
 CONSUMER = {"TEST_CONSUMER_GROUP_PROTOCOL": "consumer"}
-# Nodes that share a machine with the tests need more time than librdkafka's authors give.
+# Nodes that share a host with the tests need more time than librdkafka's tests allow.
 PATIENT = {"test.timeout.multiplier": "3"}
 # As in the clusters that librdkafka's authors test with.
 SETTINGS = {

@@ -111,8 +111,8 @@ def test_apache_kafka_reads_the_records_of_both_kinds(new_node, name, classes, t
     wait_for_shares([old], [2])
     wait_for_shares([old, member(node.kafka, f"^{name}-ap+")], [1, 1])
     logs = ",".join(str(file) for file in node.data.glob("__consumer_offsets-*/*.log") if file.stat().st_size)
-    said = java.run("kafka-4.3.1", "org.apache.kafka.tools.DumpLogSegments", "--offsets-decoder", "--files", logs).stdout
-    assert set(map(int, re.findall(r'key: {"type":"(\d+)"', said))) == {1, 2, 3, 5, 6, 7, 8, 16, 17, 19, 20, 21, 22, 23}
-    assert not re.search("error|exception|unknown", said, re.IGNORECASE), said
-    assert '"classicMemberMetadata":null' in said
-    assert '"classicMemberMetadata":{"sessionTimeoutMs":45000' in said
+    output = java.run("kafka-4.3.1", "org.apache.kafka.tools.DumpLogSegments", "--offsets-decoder", "--files", logs).stdout
+    assert set(map(int, re.findall(r'key: {"type":"(\d+)"', output))) == {1, 2, 3, 5, 6, 7, 8, 16, 17, 19, 20, 21, 22, 23}
+    assert not re.search("error|exception|unknown", output, re.IGNORECASE), output
+    assert '"classicMemberMetadata":null' in output
+    assert '"classicMemberMetadata":{"sessionTimeoutMs":45000' in output

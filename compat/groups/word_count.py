@@ -22,18 +22,18 @@ SETTINGS = {
 }
 
 
-def compile_into(folder: Path) -> None:
+def compile_into(directory: Path) -> None:
     """Compiles WordCount.java."""
     source = Path(__file__).with_name("WordCount.java")
     options = [f"-J{option}" for option in java.TOOL_OPTIONS]
-    subprocess.run(["javac", *options, "-proc:none", "-cp", jars(JARS), "-d", folder, source], check=True, timeout=120)
+    subprocess.run(["javac", *options, "-proc:none", "-cp", jars(JARS), "-d", directory, source], check=True, timeout=120)
 
 
 class WordCount:
     """The application `name`, which reads the topic of that name. `classes` is where it was compiled to."""
 
-    def __init__(self, address: str, name: str, classes: Path, folder: Path, copies: int = 1) -> None:
-        self.address, self.name, self.classes, self.folder = address, name, classes, folder
+    def __init__(self, address: str, name: str, classes: Path, directory: Path, copies: int = 1) -> None:
+        self.address, self.name, self.classes, self.folder = address, name, classes, directory
         self.running: list[subprocess.Popen[bytes]] = []
         self.sent: Counter[str] = Counter()
         self.seen: defaultdict[str, list[int]] = defaultdict(list)

@@ -1,4 +1,4 @@
-"""Our own command line, as a script and as a person at a terminal use it."""
+"""Runs the `zoolog` CLI, as a script or as a user at a terminal does."""
 
 import json
 import os
@@ -19,7 +19,7 @@ SECONDS = 90.0
 
 
 def environment(more: Mapping[str, str]) -> dict[str, str]:
-    """That of a user who has set nothing but `more`; cargo and the suites leave variables that the program reads."""
+    """An environment with only the variables in `more`. Cargo and the suites set variables that the CLI reads."""
     own = ("ZOOLOG_", "CARGO_", "KAFKA_", "ZOO", "RUST_LOG", "NO_COLOR", "COLUMNS")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(own)}
     # The developer's default profile must not apply.
@@ -27,7 +27,7 @@ def environment(more: Mapping[str, str]) -> dict[str, str]:
 
 
 class Zoolog:
-    """Calls the program with these variables."""
+    """Runs the CLI with these environment variables."""
 
     def __init__(self, **variables: str) -> None:
         self.variables = variables
@@ -41,7 +41,7 @@ class Zoolog:
         return done
 
     def __call__(self, *words: object, stdin: bytes = b"") -> str:
-        """What a command prints that succeeds."""
+        """The output of a command that must succeed."""
         return self.run(*words, stdin=stdin).stdout.decode()
 
     def json(self, *words: object) -> Any:
@@ -49,16 +49,16 @@ class Zoolog:
         return json.loads(self(*words, "-o", "json"))
 
     def fails(self, code: int, *words: object, stdin: bytes = b"") -> str:
-        """Why a command ends with `code`."""
+        """The error output of a command that must exit with `code`."""
         return self.run(*words, stdin=stdin, code=code).stderr.decode()
 
     def start(self, *words: object) -> "Running":
-        """A command that goes on."""
+        """Starts a long-running command."""
         return Running([str(server_binary()), *map(str, words)], environment(self.variables))
 
 
 class Running:
-    """A command that goes on, and the lines that it prints."""
+    """A long-running command, and the lines that it prints."""
 
     def __init__(self, line: list[str], variables: Mapping[str, str]) -> None:
         self.process = subprocess.Popen(line, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
@@ -71,7 +71,7 @@ class Running:
         self._lines.put(None)
 
     def line(self) -> str:
-        """The next one."""
+        """The next line."""
         line = self._lines.get(timeout=SECONDS)
         assert line is not None, f"it has ended with {self.process.wait()}"
         return line
@@ -80,17 +80,17 @@ class Running:
         """The lines up to this one."""
         return list(iter(self.line, wanted))
 
-    def say(self, line: str) -> None:
-        """A line of its input."""
+    def write_line(self, line: str) -> None:
+        """Writes a line to its standard input."""
         print(line, file=self.process.stdin, flush=True)
 
     def interrupt(self) -> int:
-        """Ctrl-C; gives the exit code."""
+        """Sends SIGINT, and returns the exit code."""
         self.process.send_signal(signal.SIGINT)
         return self.process.wait(SECONDS)
 
     def __enter__(self) -> "Running":
-        """It is ended afterwards."""
+        """Leaving the block kills the process."""
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -102,16 +102,16 @@ class Running:
 class Person:
     """Types a command at a terminal of its own."""
 
-    def __init__(self, zoolog: Zoolog, *words: object, folder: Path | None = None, before: tuple[str, ...] = ()) -> None:
+    def __init__(self, zoolog: Zoolog, *words: object, directory: Path | None = None, before: tuple[str, ...] = ()) -> None:
         self._master, terminal = pty.openpty()
         self.process = subprocess.Popen(
-            ["setsid", "--ctty", *before, str(server_binary()), *map(str, words)], env=environment(zoolog.variables), cwd=folder,
-            stdin=terminal, stdout=terminal, stderr=terminal)
+            ["setsid", "--ctty", *before, str(server_binary()), *map(str, words)], env=environment(zoolog.variables),
+            cwd=directory, stdin=terminal, stdout=terminal, stderr=terminal)
         os.close(terminal)
         self._unseen = b""
 
     def sees(self, text: str) -> str:
-        """Waits for a text; gives what was shown up to it."""
+        """Waits for a text, and returns the output up to it."""
         def is_shown() -> bool:
             while text.encode() not in self._unseen and select.select([self._master], [], [], 0)[0]:
                 try:
@@ -133,7 +133,7 @@ class Person:
         return self.process.wait(SECONDS)
 
     def __enter__(self) -> "Person":
-        """It is ended afterwards."""
+        """Leaving the block kills the process."""
         return self
 
     def __exit__(self, *_: object) -> None:

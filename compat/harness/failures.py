@@ -1,6 +1,6 @@
 """Notes which tests failed, so that `cargo xtask e2e` can list them, and rerun those of upstream suites.
 
-ZOOLOG_FAILURES names the file for the notes, one test a line; ZOOLOG_AGAIN the notes of the run before. Tests of somebody else's
+ZOOLOG_FAILURES names the file for the notes, one test a line; ZOOLOG_AGAIN the notes of the run before. Tests of an upstream
 suite, which run below one test of ours (see `ledger.py`), are noted with the word `ledger` before them.
 """
 
@@ -30,6 +30,6 @@ def listed_before() -> set[str] | None:
 
 
 def pytest_runtest_logreport(report: pytest.TestReport) -> None:
-    """Notes a test of ours that failed, or whose beginning or end did."""
+    """Notes a test of ours that failed, also in its setup or teardown."""
     if report.failed:
         note(report.nodeid)

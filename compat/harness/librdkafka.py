@@ -1,4 +1,4 @@
-"""librdkafka's own program of tests, with some of them.
+"""Builds and runs a subset of librdkafka's own tests.
 
 The sources come with Confluent's package for Node.js. The library itself isn't compiled: that of the Python package is used.
 """
@@ -22,8 +22,8 @@ SHARED = ["test.c", "rusage.c", "../src/tinycthread.c", "../src/tinycthread_extr
 CONFIG = ["WITH_SSL", "HAVE_STRNDUP", "HAVE_STRLCPY 0", "HAVE_STRERROR_R", "HAVE_RAND_R", "HAVE_STRCASESTR", "HAVE_GETRUSAGE"]
 
 
-def _run(folder: Path, *line: str) -> str:
-    done = subprocess.run(line, cwd=folder, capture_output=True, text=True, check=False)
+def _run(directory: Path, *line: str) -> str:
+    done = subprocess.run(line, cwd=directory, capture_output=True, text=True, check=False)
     assert done.returncode == 0, (done.stdout + done.stderr)[-5000:]
     return done.stdout
 
@@ -33,15 +33,15 @@ class Runner:
 
     def __init__(self, name: str, numbers: Sequence[str]) -> None:
         [library] = (Path(confluent_kafka.__file__).resolve().parents[1] / "confluent_kafka.libs").glob("librdkafka*")
-        folder = TOOLS / f"librdkafka-{name}"
-        self.tests = folder / "package/deps/librdkafka/tests"
-        stamp, wanted = folder / "built.txt", f"{library}\n{numbers}\n{Path(__file__).read_text()}"
+        directory = TOOLS / f"librdkafka-{name}"
+        self.tests = directory / "package/deps/librdkafka/tests"
+        stamp, wanted = directory / "built.txt", f"{library}\n{numbers}\n{Path(__file__).read_text()}"
         if stamp.exists() and stamp.read_text() == wanted:
             return
-        shutil.rmtree(folder, ignore_errors=True)
-        folder.mkdir(parents=True)
-        with tarfile.open(folder / _run(folder, "npm", "pack", "--silent", PACKAGE).strip()) as archive:
-            archive.extractall(folder, [member for member in archive if member.isfile() and ".." not in member.name])
+        shutil.rmtree(directory, ignore_errors=True)
+        directory.mkdir(parents=True)
+        with tarfile.open(directory / _run(directory, "npm", "pack", "--silent", PACKAGE).strip()) as archive:
+            archive.extractall(directory, [member for member in archive if member.isfile() and ".." not in member.name])
         self._compile(numbers, library)
         stamp.write_text(wanted)
 
@@ -76,9 +76,9 @@ class Runner:
         done = subprocess.run(
             [program, "-p1"], cwd=program.parent, env=variables, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT, text=True, errors="replace", check=False)
-        said = re.sub(r"\x1b\[[0-9;]*m", "", done.stdout)
-        ends = re.findall(rf"^\| {number}_\w+ +\| +(\w+)", said, re.MULTILINE)
-        # The library tells why a client is beyond use long before a test stumbles over it.
-        fatal = "".join(re.findall(r"^.*\|FATAL\|.*\n", said, re.MULTILINE)[-10:])
-        assert done.returncode == 0 and set(ends) == {"PASSED"}, fatal + said[-8000:]
-        assert parts is None or re.search(rf"{re.escape(parts)}.*: PASS", said), said[-8000:]
+        output = re.sub(r"\x1b\[[0-9;]*m", "", done.stdout)
+        ends = re.findall(rf"^\| {number}_\w+ +\| +(\w+)", output, re.MULTILINE)
+        # The library reports a client's fatal error long before a test fails because of it.
+        fatal = "".join(re.findall(r"^.*\|FATAL\|.*\n", output, re.MULTILINE)[-10:])
+        assert done.returncode == 0 and set(ends) == {"PASSED"}, fatal + output[-8000:]
+        assert parts is None or re.search(rf"{re.escape(parts)}.*: PASS", output), output[-8000:]

@@ -15,7 +15,7 @@ LEFT_OUT = {
 }
 UPSTREAM_LEFT_OUT = "outside this sample of an upstream suite: runs in `cargo xtask soak`"
 
-# At most so many tests of a ledger are part of the slice: at even distances in the sorted list, so that each file has its share.
+# The maximum number of an allow-list's tests in the slice. They are evenly spaced in the sorted list, to cover each file.
 LEDGER_SLICE = 30
 
 
@@ -25,7 +25,7 @@ def is_slice() -> bool:
 
 
 def of_ledger(listed: Iterable[str]) -> set[str]:
-    """The listed tests that run. A cluster gets those that lie between the ones of a single node."""
+    """The listed tests that run. A cluster runs those between the ones that a single node runs."""
     tests = sorted(set(listed))
     distance = max(math.ceil(len(tests) / LEDGER_SLICE), 1) if is_slice() else 1
     is_clustered = os.environ.get("ZOOLOG_NODES", "1") != "1"

@@ -23,7 +23,7 @@ def children() -> list[int]:
 
 
 def give_up(item: pytest.Item) -> None:
-    """Says where every thread stands, and ends this process and its servers."""
+    """Prints the stack of every thread, and ends this process and its servers."""
     for left in item.session.items[item.session.items.index(item):]:
         failures.note(left.nodeid)
     if capture := item.config.pluginmanager.getplugin("capturemanager"):

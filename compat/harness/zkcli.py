@@ -22,9 +22,9 @@ class Cli:
         """Run the commands in their order."""
         marked: list[str] = []
         for number, command in enumerate(commands):
-            # A marker's error message stands between the outputs of two commands.
+            # A marker's error message separates the outputs of two commands.
             marked += [command, f"get /--mark-{number}"]
-        # Without waiting, the event of the connection, which another thread prints, may come between the answers.
+        # Without waiting, the connection event, which another thread prints, may appear between the responses.
         connect = ["-waitforconnection", "-server", self.address]
         done = java.run("zookeeper-3.9.5", MAIN, *connect, stdin="\n".join([*marked, "quit", ""]), merge=True, check=False)
         self.events = re.findall(r"WatchedEvent state:SyncConnected type:(\w+) path:(/\S+)", done.stdout)

@@ -1,4 +1,4 @@
-"""Kafka's ACLs, set by librdkafka's admin client: they hold at once, and lie in the tree as Kafka 3.9 has them."""
+"""Kafka ACLs that librdkafka's admin client sets apply at once, and are stored in the tree in Kafka 3.9's format."""
 
 import json
 
@@ -17,7 +17,7 @@ from confluent_kafka.admin import (
 
 WAIT = 30
 ANONYMOUS = "User:ANONYMOUS"
-# Everybody may do what no ACL is about, so that a client without a login can set some.
+# Resources without an ACL are open to all, so that an unauthenticated client can create ACLs.
 SETTINGS = {
     "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
     "allow.everyone.if.no.acl.found": "true",

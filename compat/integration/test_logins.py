@@ -1,4 +1,4 @@
-"""Logins at the Kafka door, by clients that aren't ours: librdkafka, kafka-python and Apache's tools."""
+"""SASL authentication on a Kafka listener, with librdkafka, kafka-python and Apache's tools."""
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, Producer
@@ -28,7 +28,7 @@ MECHANISMS = {"SCRAM-SHA-256": ScramMechanism.SCRAM_SHA_256, "SCRAM-SHA-512": Sc
 
 @pytest.fixture
 def guarded(new_node):
-    """A node whose last listener asks for logins."""
+    """A node whose last listener requires authentication."""
     return new_node(SETTINGS).start()
 
 
@@ -38,7 +38,7 @@ def administrator(guarded):
 
 
 def local(node):
-    """The address where nobody logs in."""
+    """The address of the listener without authentication."""
     return next(line for line in node.lines if line.startswith(KAFKA_LINE))[len(KAFKA_LINE) :]
 
 
@@ -67,7 +67,7 @@ def passes_a_record_on(settings, topic):
 
 
 def is_refused(settings):
-    """Whether the node refuses the login."""
+    """Whether the node rejects the credentials."""
     errors = []
     producer = Producer({**settings, "error_cb": errors.append})
     for _ in range(WAIT):
@@ -78,7 +78,7 @@ def is_refused(settings):
 
 
 @pytest.mark.parametrize("mechanism", MECHANISMS)
-def test_a_user_of_scram_gets_in_until_his_credential_goes(guarded, administrator, name, mechanism):
+def test_a_scram_user_authenticates_until_the_credential_is_deleted(guarded, administrator, name, mechanism):
     info = ScramCredentialInfo(MECHANISMS[mechanism], 4096)
     new = UserScramCredentialUpsertion("ann", info, b"in the tree")
     administrator.alter_user_scram_credentials([new])["ann"].result(WAIT)

@@ -50,7 +50,7 @@ KUBELET = {
     "oomScoreAdj": 0,
     "makeIPTablesUtilChains": False,
     "volumePluginDir": "/var/lib/kubelet/volume-plugins",
-    # The disk is shared with other programs, and a deleted image could not be pulled again.
+    # The disk is shared with other processes, and a deleted image could not be pulled again.
     "evictionHard": {"memory.available": "1Mi"},
     "imageGCHighThresholdPercent": 100,
     "localStorageCapacityIsolation": False,

@@ -86,7 +86,7 @@ class Host:
         return True
 
     def start(self, *words: object, log: str = "") -> subprocess.Popen[bytes]:
-        """Starts a program whose output goes to `log`, by default to PROGRAM.log."""
+        """Starts a process whose output goes to `log`, by default to PROGRAM.log."""
         with open(self.directory / (log or f"{words[0]}.log"), "ab") as output:
             command = [*self._enter, *map(str, words)]
             process = subprocess.Popen(command, env=self._environment, stdin=subprocess.PIPE, stdout=output, stderr=output)

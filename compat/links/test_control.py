@@ -1,4 +1,4 @@
-"""Changing a running link, what a switch refuses to lose, and what the status and the failover report say without a source."""
+"""Changing a running link, what a switch must not lose, and the status and the failover report without a source."""
 
 import time
 

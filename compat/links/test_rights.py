@@ -1,4 +1,4 @@
-"""No client gains a permission and no guarantee weakens through a link: ACLs, authentication, defaults and the way back."""
+"""No client gains a permission and no guarantee weakens through a link: ACLs, authentication, defaults and rollback."""
 
 from contextlib import closing
 

@@ -1,4 +1,4 @@
-"""The commands that change a link's state: what they refuse, how they fence the source, and what an interruption leaves."""
+"""The commands that change a link's state: what they reject, how they fence the source, and what an interruption leaves."""
 
 from concurrent.futures import ThreadPoolExecutor
 
@@ -52,7 +52,7 @@ def open_transaction(one):
     return producer
 
 
-def test_refused_commands_say_why_and_change_nothing(cluster, zk_client, tmp_path):
+def test_rejected_commands_report_why_and_change_nothing(cluster, zk_client, tmp_path):
     source, target = cluster(), cluster()
     start = ("link", "start", "--no-tree", "--from")
     for one in (source, target):

@@ -18,9 +18,9 @@ from harness.waiting import wait_until
 from manual import pages
 from manual.terminal import Terminal
 
-# The zoo.cfg of this page is for three machines.
+# The zoo.cfg of this page is for three hosts.
 CLUSTER = Path("docs/operating/cluster-setup.md")
-MACHINES = {f"zoo{number}": f"127.0.0.{number}" for number in (1, 2, 3)}
+HOSTS = {f"zoo{number}": f"127.0.0.{number}" for number in (1, 2, 3)}
 
 
 def raise_loopback() -> None:
@@ -35,7 +35,7 @@ def type_pages(terminal: Terminal, paths: list[Path]) -> None:
     """Every step in the order of the text."""
     steps = [step for path in paths for step in pages.read(path)]
     if not any(isinstance(step, pages.Command) and step.server for step in steps):
-        # The page takes for granted that a node runs.
+        # The page assumes that a node is running.
         terminal.start("zoolog")
     for step in steps:
         match step:
@@ -57,7 +57,7 @@ def type_pages(terminal: Terminal, paths: list[Path]) -> None:
 
 
 def mode(address: str) -> str | None:
-    """What a node says it is, or None while it says nothing."""
+    """The mode that a node reports, or None until it responds."""
     try:
         found = re.search(r"^Mode: (\w+)$", raw.four_letters(address, "srvr", 5), re.MULTILINE)
     except OSError:
@@ -65,24 +65,24 @@ def mode(address: str) -> str | None:
     return found and found[1]
 
 
-def start_three_machines(terminal: Terminal, zoo_cfg: str) -> None:
-    """Starts the ensemble of a zoo.cfg that names zoo1 to zoo3; here they are three addresses of one machine."""
-    for number, address in enumerate(MACHINES.values(), 1):
-        folder = terminal.folder / f"machine{number}"
-        data = folder / "data"
+def start_three_hosts(terminal: Terminal, zoo_cfg: str) -> None:
+    """Starts the ensemble of a zoo.cfg that names zoo1 to zoo3; here they are three addresses of one host."""
+    for number, address in enumerate(HOSTS.values(), 1):
+        directory = terminal.folder / f"machine{number}"
+        data = directory / "data"
         data.mkdir(parents=True)
         (data / "myid").write_text(f"{number}\n", encoding="utf-8")
         config = re.sub(r"^dataDir=.*$", f"dataDir={data}", zoo_cfg, flags=re.MULTILINE)
-        for name, its_address in MACHINES.items():
+        for name, its_address in HOSTS.items():
             config = config.replace(name, its_address)
-        (folder / "zoo.cfg").write_text(config, encoding="utf-8")
-        # Each machine has its ports to itself; on one, each address must be asked for.
+        (directory / "zoo.cfg").write_text(config, encoding="utf-8")
+        # The nodes use the same ports, so on one host each must bind only its own address.
         terminal.start(
-            f"zoolog serve {folder / 'zoo.cfg'} --override clientPortAddress={address} "
+            f"zoolog serve {directory / 'zoo.cfg'} --override clientPortAddress={address} "
             f"--override listeners=PLAINTEXT://{address}:9092")
     wanted = ["follower", "follower", "leader"]
-    doors = [f"{address}:2181" for address in MACHINES.values()]
-    wait_until(lambda: sorted(str(mode(door)) for door in doors) == wanted, 60, f"the modes {wanted}", every=0.2)
+    addresses = [f"{address}:2181" for address in HOSTS.values()]
+    wait_until(lambda: sorted(str(mode(server)) for server in addresses) == wanted, 60, f"the modes {wanted}", every=0.2)
     assert "[1, 2, 3]" in terminal.run("zkCli.sh -server 127.0.0.2:2181 ls /brokers/ids")
     terminal.stop()
 
@@ -91,12 +91,12 @@ def main(names: list[str]) -> None:
     """Runs the pages, whose paths are relative to the root of the checkout."""
     raise_loopback()
     paths = [ROOT / name for name in names]
-    with tempfile.TemporaryDirectory(prefix="zoolog-manual-") as folder:
-        terminal = Terminal(Path(folder))
+    with tempfile.TemporaryDirectory(prefix="zoolog-manual-") as directory:
+        terminal = Terminal(Path(directory))
         try:
             type_pages(terminal, paths)
             if ROOT / CLUSTER in paths:
-                start_three_machines(terminal, (terminal.folder / "zoo.cfg").read_text(encoding="utf-8"))
+                start_three_hosts(terminal, (terminal.folder / "zoo.cfg").read_text(encoding="utf-8"))
         finally:
             terminal.close()
 

@@ -1,6 +1,6 @@
-"""What a page tells its reader to do, in order: commands to type, output to expect, servers to stop.
+"""The steps of a page, in order: commands to type, output to expect, servers to stop.
 
-A fenced block `sh` holds commands, and a block `text` behind it what they print. A block of another language whose first
+A fenced block `sh` holds commands, and a block `text` after it what they print. A block of another language whose first
 line is `# NAME` is the file of that name. "Press Ctrl-C" in the text between blocks ends what runs. Everything else is for
 the reader alone.
 
@@ -21,7 +21,7 @@ ALWAYS_VARYING = (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", r"\(\d+s ago\)", r"
 # The space between two columns of a table. Its width depends on the values.
 PADDING = r"(?<=\S) {2,}"
 
-# What builds the program and tests it is not done again by a test of the built program.
+# A test of the built binary skips the commands that build and test it.
 BUILDS = (["cargo", "build", "--release"], ["cargo", "xtask", "test"], ["pip", "install"])
 # The ways in which the pages call the program.
 PROGRAMS = ("zoolog", "target/release/zoolog")
@@ -31,7 +31,7 @@ SERVES: tuple[list[str], ...] = ([], ["serve"], ["dev"])
 
 @dataclass(frozen=True)
 class Command:
-    """One command, which may go on over several lines."""
+    """One command, which may span several lines."""
 
     line: str
 
@@ -97,7 +97,7 @@ class Output:
 
 @dataclass(frozen=True)
 class File:
-    """A file that the reader writes into the folder."""
+    """A file that the reader creates in the working directory."""
 
     name: str
     content: str
@@ -112,13 +112,13 @@ Step = Command | Output | File | Stop
 
 
 def commands(block: str) -> list[Command]:
-    """The commands of a block, those that go on behind a backslash as one."""
+    """The commands of a block, with lines that end in a backslash joined."""
     lines = re.sub(r"\\\n\s*", "", block).splitlines()
     return [Command(line.strip()) for line in lines if line.strip() and not line.lstrip().startswith("#")]
 
 
 def steps(text: str) -> list[Step]:
-    """Everything that a page tells its reader to do."""
+    """All steps of a page."""
     found: list[Step] = []
     end = 0
     for fence in FENCE.finditer(text):

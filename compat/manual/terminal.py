@@ -1,4 +1,4 @@
-"""A folder and a shell as a new user of a fresh checkout has them, with Apache's tools on the path."""
+"""The directory and the shell of a new user with a fresh checkout and Apache's tools on the PATH."""
 
 import contextlib
 import os
@@ -50,14 +50,14 @@ def read_lines(descriptor: int) -> Iterator[str]:
 
 
 class Server:
-    """A process that goes on until it is stopped, and what it printed."""
+    """A process that runs until it is stopped, and its output."""
 
-    def __init__(self, line: str, folder: Path, environment: dict[str, str]) -> None:
+    def __init__(self, line: str, directory: Path, environment: dict[str, str]) -> None:
         """Starts it."""
         self.line = line
         self._output, writer = pty.openpty() if ON_TERMINAL.fullmatch(line) else os.pipe()
         self.process = subprocess.Popen(
-            ["bash", "-c", f"exec {line}"], cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=writer,
+            ["bash", "-c", f"exec {line}"], cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=writer,
             stderr=writer)
         os.close(writer)
         self.printed = ""
@@ -70,7 +70,7 @@ class Server:
             print(f"  | {line}", end="", flush=True)
 
     def wait_ready(self) -> None:
-        """Waits for the line by which a server says that it serves."""
+        """Waits for the line with which a server reports that it is ready."""
         def is_ready() -> bool:
             assert self.process.poll() is None, f"`{self.line}` ended with {self.process.returncode}"
             return "ready" in self.printed.splitlines()
@@ -88,26 +88,26 @@ class Server:
         return code
 
     def kill(self) -> None:
-        """What a failed page leaves."""
+        """Kills the process after a failure."""
         self.process.kill()
         self.process.wait()
 
 
 class Terminal:
-    """Types commands. `folder` is empty but for what a checkout has."""
+    """Types commands in a directory that has only the files of a checkout."""
 
-    def __init__(self, folder: Path) -> None:
-        """Puts into `folder` what a reader has."""
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        """Prepares `directory`."""
+        self.folder = directory
         self.servers: list[Server] = []
         self.followers: list[Server] = []
-        # What was printed since the page last showed some of it; a server goes on printing.
+        # The output since the page's last `text` block. A server keeps printing.
         self._printed: list[str | Server] = []
-        release = folder / "target" / "release"
+        release = directory / "target" / "release"
         release.mkdir(parents=True)
         (release / "zoolog").symlink_to(server_binary())
-        (folder / "examples").symlink_to(ROOT / "examples")
-        tools = folder / "target" / "tools"
+        (directory / "examples").symlink_to(ROOT / "examples")
+        tools = directory / "target" / "tools"
         tools.mkdir()
         for name, (jars, main) in TOOLS.items():
             script = tools / name
@@ -117,7 +117,7 @@ class Terminal:
         self.environment = {**os.environ, "PATH": os.pathsep.join(map(str, path)), "XDG_CONFIG_HOME": str(self.folder)}
 
     def run(self, line: str) -> str:
-        """A command to its end, once every server serves; returns what it printed."""
+        """Waits until every server is ready, runs a command to completion, and returns its output."""
         self.wait_ready()
         print(f"$ {line}", flush=True)
         if ON_TERMINAL.fullmatch(line):
@@ -138,14 +138,14 @@ class Terminal:
         return done.stdout
 
     def start(self, line: str) -> None:
-        """A command that goes on, in a terminal of its own."""
+        """Starts a long-running command in a terminal of its own."""
         print(f"$ {line} &", flush=True)
         server = Server(line, self.folder, self.environment)
         self.servers.append(server)
         self._printed.append(server)
 
     def follow(self, line: str) -> None:
-        """A command that goes on printing what happens, once it has begun to."""
+        """Starts a command that prints events, and waits for its first output."""
         self.wait_ready()
         print(f"$ {line} &", flush=True)
         follower = Server(line, self.folder, self.environment)

@@ -28,7 +28,7 @@ LONG_PAGES = [
 def test_every_command_of_a_page_does_what_it_says(page: str) -> None:
     if from_environment():
         pytest.skip("the pages start their own servers")
-    # The pages name 2181 and 9092, so each gets a network in which nobody else has them.
+    # The pages use 2181 and 9092, so each gets a private network namespace.
     done = subprocess.run(
         ["unshare", "--map-root-user", "--net", sys.executable, "-m", "manual", *page.split()],
         stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=580, check=False)
@@ -60,10 +60,10 @@ Press Ctrl-C.
 
 
 def test_a_page_is_read_as_its_reader_reads_it() -> None:
-    start, ready, ask, version, config, stop = pages.steps(PAGE)
+    start, ready, query, version, config, stop = pages.steps(PAGE)
     assert isinstance(start, pages.Command) and start.server == "zoolog dev --nodes 3"
     assert ready == pages.Output(["ready"])
-    assert isinstance(ask, pages.Command) and ask.server is None and ask.words == ["zkCli.sh", "ls", "/"]
+    assert isinstance(query, pages.Command) and query.server is None and query.words == ["zkCli.sh", "ls", "/"]
     assert isinstance(version, pages.Command) and version.server is None
     assert config == pages.File("zoo.cfg", "# zoo.cfg\ntickTime=1000\n")
     assert stop == pages.Stop()

@@ -1,1 +1,1 @@
-"""An operator's steps: who belongs to an ensemble changes by the lines of its files, while clients go on."""
+"""Membership changes through the configuration files, while clients keep running."""

@@ -1,4 +1,4 @@
-"""Fixtures of the suite: an ensemble with clients at work, which every test leaves with three voters."""
+"""Fixtures of the suite: an ensemble with running clients, which every test leaves with three voters."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -12,11 +12,11 @@ from members.work import Work
 
 @pytest.fixture(scope="module")
 def work(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Work]:
-    """Clients of three servers, at work for as long as the tests of a file run."""
+    """Clients of three servers, which run as long as the tests of a file."""
     if from_environment():
         pytest.skip("the suite starts its own servers")
-    folder: Path = tmp_path_factory.mktemp("ensemble")
-    ensemble = Ensemble(folder)
+    directory: Path = tmp_path_factory.mktemp("ensemble")
+    ensemble = Ensemble(directory)
     ensemble.name([ensemble.add() for _ in range(3)])
     clients = None
     try:
@@ -31,9 +31,9 @@ def work(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Work]:
 
 @pytest.fixture
 def ensemble(work: Work, request: pytest.FixtureRequest) -> Iterator[Ensemble]:
-    """The servers. What they say is shown if the test fails."""
+    """The servers. Their logs are shown if the test fails."""
     one = work.ensemble
-    # The files of a server that is alone name nobody.
+    # The files of a standalone server have no `server.N` lines.
     assert len(one.voters) in {0, 3}, "a test before left the ensemble as it was"
     yield one
     if request.session.testsfailed:

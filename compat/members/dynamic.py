@@ -11,7 +11,7 @@ from kazoo.exceptions import ConnectionLoss, NewConfigNoQuorumError, ReconfigInP
 
 from harness.paths import server_binary
 from harness.waiting import wait_until
-from members.ensemble import PATIENCE, Server
+from members.ensemble import TIMEOUT, Server
 
 # The super user's password is `test`.
 ZOO_CFG = """# Written by the operator.
@@ -26,7 +26,7 @@ RECONFIG = "reconfigEnabled=true\nstandaloneEnabled=false\n"
 
 def entry(server: Server, role: str = "participant") -> str:
     """A server's entry as ZooKeeper formats it."""
-    return f"server.{server.number}={server.host}:{server.peer_port}:{server.election_port}:{role};{server.door}"
+    return f"server.{server.number}={server.host}:{server.peer_port}:{server.election_port}:{role};{server.client_address}"
 
 
 def zoo_cfg(server: Server) -> Path:
@@ -57,12 +57,12 @@ def stored(server: Server) -> list[str]:
 
 def wait_stored(servers: list[Server], entries: list[str]) -> None:
     """Waits until each server's dynamic file has these entries."""
-    wait_until(lambda: all(stored(server) == entries for server in servers), PATIENCE, f"the entries {entries}")
+    wait_until(lambda: all(stored(server) == entries for server in servers), TIMEOUT, f"the entries {entries}")
 
 
 def wait_voting(*servers: Server) -> None:
     """Waits until the servers are voters."""
-    wait_until(lambda: all(server.mode() in {"leader", "follower"} for server in servers), PATIENCE, "voters", every=0.1)
+    wait_until(lambda: all(server.mode() in {"leader", "follower"} for server in servers), TIMEOUT, "voters", every=0.1)
 
 
 def start(*servers: Server) -> None:
@@ -70,7 +70,7 @@ def start(*servers: Server) -> None:
     for server in servers:
         server.launch()
     for server in servers:
-        server.wait_ready(PATIENCE)
+        server.wait_ready(TIMEOUT)
 
 
 def lose_disk(server: Server) -> None:
@@ -84,14 +84,14 @@ def lose_disk(server: Server) -> None:
 def run(server: Server, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs a subcommand with the server's files."""
     command = [str(server_binary()), *arguments, *server.files]
-    return subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
 
 
 @contextmanager
 def client(server: Server) -> Iterator[KazooClient]:
     """A session of the super user."""
-    session = KazooClient(server.door, auth_data=[("digest", "super:test")])
-    session.start(timeout=PATIENCE)
+    session = KazooClient(server.client_address, auth_data=[("digest", "super:test")])
+    session.start(timeout=TIMEOUT)
     try:
         yield session
     finally:
@@ -107,4 +107,4 @@ def reconfig(server: Server, joining: str | None = None, leaving: str | None = N
         return False
 
     with client(server) as session:
-        wait_until(is_done, PATIENCE, "the reconfig", every=0.2)
+        wait_until(is_done, TIMEOUT, "the reconfig", every=0.2)

@@ -14,7 +14,7 @@ from harness import ports, raw
 from harness.node import Node
 from harness.waiting import wait_until
 
-# A minimal session of 2 s lets the voters notice within a second that one is silent.
+# A minimum session timeout of 2 s lets the voters detect an unresponsive one within a second.
 ZOO_CFG = """tickTime=1000
 initLimit=10
 syncLimit=5
@@ -29,44 +29,44 @@ offsets.topic.replication.factor={copies}
 offsets.topic.num.partitions=1
 group.initial.rebalance.delay.ms=0
 """
-PATIENCE = 60.0
-# Each server takes five, and five others when it moves.
+TIMEOUT = 60.0
+# Each server takes five ports, and five others when it moves.
 PORTS = 100
 
-# Every broker has a copy of it, also one that won't come back.
+# Every broker has a replica of it, including one that will not return.
 ZNODES = "__znodes"
 
 
 class Server(Node):
-    """One server. What its files say is all that it is told; `own_host` stands in its own line instead of its address."""
+    """One server, configured only by its files. In its own line, `own_host` replaces its address."""
 
     def __init__(
-        self, number: int, folder: Path, free_ports: Iterator[int], host: str, own_host: str | None, binary: Path | None,
+        self, number: int, directory: Path, free_ports: Iterator[int], host: str, own_host: str | None, binary: Path | None,
     ) -> None:
-        super().__init__(folder=folder, files=[folder / "zoo.cfg", folder / "server.properties"], binary=binary)
+        super().__init__(folder=directory, files=[directory / "zoo.cfg", directory / "server.properties"], binary=binary)
         self.number = number
         self.free_ports = free_ports
         self.own_host = own_host
         self.move(host)
 
     def move(self, host: str) -> None:
-        """Other ports, at an address of this machine."""
+        """Allocates new ports on an address of this host."""
         self.host = host
         self.client_port, self.kafka_port, self.broker_port, self.peer_port, self.election_port = islice(self.free_ports, 5)
 
     def swap(self, other: "Server") -> None:
-        """Takes the place of another one, which takes this one's."""
+        """Swaps addresses with another server."""
         for name in ("host", "client_port", "kafka_port", "broker_port", "peer_port", "election_port"):
             own, theirs = getattr(self, name), getattr(other, name)
             setattr(self, name, theirs)
             setattr(other, name, own)
 
     def arguments(self) -> list[str]:
-        """The files."""
+        """The configuration files."""
         return self.files
 
     @property
-    def door(self) -> str:
+    def client_address(self) -> str:
         """Where ZooKeeper clients connect."""
         return f"{self.host}:{self.client_port}"
 
@@ -81,44 +81,44 @@ class Server(Node):
         return f"server.{self.number}={host}:{self.peer_port}:{self.election_port}{':observer' if observes else ''}\n"
 
     def mode(self) -> str | None:
-        """What `srvr` says it is."""
+        """The mode that `srvr` reports."""
         with suppress(OSError):
-            for line in raw.four_letters(self.door, "srvr", 5).splitlines():
+            for line in raw.four_letters(self.client_address, "srvr", 5).splitlines():
                 if line.startswith("Mode: "):
                     return line.split()[1]
         return None
 
 
 class Ensemble:
-    """Servers by number, and what the lines in their files say."""
+    """Servers by ID, and the `server.N` lines of their files."""
 
-    def __init__(self, folder: Path, listeners: str = LISTENERS) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, listeners: str = LISTENERS) -> None:
+        self.folder = directory
         self.properties = listeners + SERVER_PROPERTIES
         first = ports.block(PORTS)
         self.free_ports = iter(range(first, first + PORTS))
         self.servers: dict[int, Server] = {}
-        # Whom the lines name, and whether only as an observer.
+        # The IDs in the lines, and whether each is an observer.
         self.lines: dict[int, bool] = {}
 
     def __getitem__(self, number: int) -> Server:
-        """A server by its number."""
+        """A server by its ID."""
         return self.servers[number]
 
     def add(self, host: str = "127.0.0.1", own_host: str | None = None, binary: Path | None = None) -> int:
-        """A new machine with an empty disk; returns its number, which no other one ever had."""
+        """Adds a host with an empty disk, and returns its ID, which was never used before."""
         number = max(self.servers, default=0) + 1
-        folder = self.folder / f"machine{number}"
-        self.servers[number] = Server(number, folder, self.free_ports, host, own_host, binary)
+        directory = self.folder / f"machine{number}"
+        self.servers[number] = Server(number, directory, self.free_ports, host, own_host, binary)
         return number
 
     def name(self, voters: Iterable[int], observers: Iterable[int] = ()) -> None:
-        """Says who is to stand in the files; each server's is written when it starts next."""
+        """Sets the members. Each server's files are written at its next start."""
         self.lines = dict.fromkeys(voters, False) | dict.fromkeys(observers, True)
 
     @property
     def voters(self) -> list[int]:
-        """Who votes, by the lines."""
+        """The voters according to the lines."""
         return [number for number, observes in self.lines.items() if not observes]
 
     @property
@@ -129,7 +129,7 @@ class Ensemble:
     @property
     def zk(self) -> str:
         """The connect string for ZooKeeper clients."""
-        return ",".join(self[number].door for number in self.lines or self.servers)
+        return ",".join(self[number].client_address for number in self.lines or self.servers)
 
     @property
     def kafka(self) -> str:
@@ -164,10 +164,10 @@ class Ensemble:
         """Starts servers with their new files, and waits until they serve."""
         self.launch(*numbers)
         for number in numbers:
-            self[number].wait_ready(PATIENCE)
+            self[number].wait_ready(TIMEOUT)
 
     def restart(self, *numbers: int) -> None:
-        """One after the other, each with its new files and once the one before is back in sync."""
+        """Restarts servers with their new files, each after the previous one is in sync again."""
         for number in numbers:
             self.wait_in_sync()
             code = self[number].stop()
@@ -179,11 +179,11 @@ class Ensemble:
         def leads() -> list[int]:
             return [server.number for server in self.running if server.mode() in {"leader", "standalone"}]
 
-        found: list[int] = wait_until(lambda: found if len(found := leads()) == 1 else None, PATIENCE, "one leader", every=0.1)
+        found: list[int] = wait_until(lambda: found if len(found := leads()) == 1 else None, TIMEOUT, "one leader", every=0.1)
         return found[0]
 
     def wait_voters(self) -> None:
-        """Waits until those vote whom the lines name, and nobody else."""
+        """Waits until the voters are exactly those in the lines."""
         wanted, seen = sorted(self.voters), [[-1]]
 
         def agree() -> bool:
@@ -195,7 +195,7 @@ class Ensemble:
 
         with self.admin() as admin:
             try:
-                wait_until(agree, PATIENCE, every=0.2)
+                wait_until(agree, TIMEOUT, every=0.2)
             except AssertionError:
                 raise AssertionError(f"the files name {wanted}, but {seen[0]} vote") from None
 
@@ -226,16 +226,16 @@ class Ensemble:
                 return all(running & set(replicas) <= set(isr) for replicas, isr in self.replicas().values())
             return False
 
-        wait_until(in_sync, PATIENCE, "the replicas to be in sync", every=0.1)
+        wait_until(in_sync, TIMEOUT, "the replicas to be in sync", every=0.1)
 
     def wait_out_of_sync(self, number: int) -> None:
-        """Waits until no partition counts on a server."""
+        """Waits until no partition has a replica on a server."""
         def is_out() -> bool:
             with suppress(KafkaException):
                 return all(number not in isr for _, isr in self.replicas().values())
             return False
 
-        wait_until(is_out, PATIENCE, f"server {number} to be out of sync", every=0.1)
+        wait_until(is_out, TIMEOUT, f"server {number} to be out of sync", every=0.1)
 
     def move_partitions(self, brokers: Sequence[int]) -> None:
         """Gives every partition its replicas on these servers, as kafka-reassign-partitions does."""
@@ -247,7 +247,7 @@ class Ensemble:
         def moved() -> bool:
             return all(sorted(replicas) == sorted(isr) == sorted(brokers) for replicas, isr in self.replicas().values())
 
-        wait_until(moved, PATIENCE, f"the partitions to be on {brokers}", every=0.1)
+        wait_until(moved, TIMEOUT, f"the partitions to be on {brokers}", every=0.1)
 
     def said(self) -> str:
         """What the servers printed, for messages of failed tests."""

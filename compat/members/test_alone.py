@@ -1,4 +1,4 @@
-"""A server that ran alone gets company."""
+"""A standalone server becomes an ensemble."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +13,7 @@ from members.work import Work
 
 @pytest.fixture
 def work(tmp_path: Path) -> Iterator[Work]:
-    """Clients of a server whose files name nobody, and that has no number."""
+    """Clients of a server that has neither `server.N` lines nor an ID."""
     if from_environment():
         pytest.skip("the suite starts its own servers")
     ensemble = Ensemble(tmp_path)
@@ -30,7 +30,7 @@ def work(tmp_path: Path) -> Iterator[Work]:
 
 def test_a_server_that_ran_alone_becomes_the_first_of_three(ensemble: Ensemble, work: Work) -> None:
     (alone,) = ensemble.servers
-    work.goes_on()
+    work.assert_progress()
     ensemble.name([alone, ensemble.add(), ensemble.add()])
     ensemble[alone].stop()
     ensemble.start(*ensemble.voters)

@@ -12,7 +12,7 @@ from kazoo.protocol.states import KeeperState
 from harness.node import from_environment
 from harness.waiting import wait_until
 from members.dynamic import RECONFIG, client, configure, entry, reconfig, run, start, wait_voting
-from members.ensemble import PATIENCE, Ensemble, Server
+from members.ensemble import TIMEOUT, Ensemble, Server
 
 
 @pytest.fixture
@@ -39,7 +39,7 @@ def config_of(server: Server) -> list[str]:
 
 
 def leader_of(servers: list[Server]) -> Server:
-    return wait_until(lambda: next((it for it in servers if it.mode() == "leader"), None), PATIENCE, "a leader")
+    return wait_until(lambda: next((it for it in servers if it.mode() == "leader"), None), TIMEOUT, "a leader")
 
 
 @pytest.mark.parametrize("survivor", ["leader", "follower"])
@@ -53,8 +53,8 @@ def test_a_new_client_is_read_only_right_after_the_quorum_is_lost(servers: list[
     with client(remaining) as session:
         session.create("/kept", b"value")
     stopped.kill()
-    reader = KazooClient(remaining.door, read_only=True)
-    reader.start(PATIENCE)
+    reader = KazooClient(remaining.client_address, read_only=True)
+    reader.start(TIMEOUT)
     try:
         assert reader.client_state == KeeperState.CONNECTED_RO
         assert reader.get("/kept")[0] == b"value"
@@ -93,11 +93,11 @@ def test_no_client_sees_the_membership_before_a_pending_reconfig(seven: list[Ser
     for server in old:
         (server.folder / "zoo.cfg.dynamic.next").write_text("\n".join([*wanted, "version=200000000"]), encoding="utf-8")
         server.launch()
-    wait_until(lambda: all("completing a pending reconfig" in it.said() for it in old), PATIENCE, "a quorum")
+    wait_until(lambda: all("completing a pending reconfig" in it.said() for it in old), TIMEOUT, "a quorum")
     assert [server.mode() for server in old] == [None] * 3
     without_broker(joining, [*entries, entry(joining)])
     start(joining)
-    observer.wait_ready(PATIENCE)
+    observer.wait_ready(TIMEOUT)
     assert config_of(observer) == config_of(joining) == [*wanted, "version=200000000"]
     with client(old[0]) as removed:
         removed.create("/still-served")
@@ -122,7 +122,7 @@ def test_one_reconfig_changes_roles_and_ports_right_after_servers_have_stopped(s
     for server in voters[:2] + observers:
         assert config_of(server)[:-1] == wanted
         assert server.mode() in ({"leader", "follower"} if server in voters else {"observer"})
-        wait_until(lambda it=server: "listening on the quorum port" in it.said(), PATIENCE, "its new port")
+        wait_until(lambda it=server: "listening on the quorum port" in it.said(), TIMEOUT, "its new port")
         socket.create_connection((server.host, server.peer_port)).close()
     for server in observers:
         server.kill()

@@ -1,4 +1,4 @@
-"""Every server's own line says 0.0.0.0, as in container images, and no machine can resolve the name of another one."""
+"""Every server's own line has 0.0.0.0, as in container images, and no host can resolve the name of another."""
 
 import json
 from collections.abc import Iterator
@@ -10,27 +10,27 @@ from kazoo.client import KazooClient
 from harness import topics
 from harness.node import from_environment
 from harness.paths import server_binary
-from members.ensemble import PATIENCE, Ensemble
+from members.ensemble import TIMEOUT, Ensemble
 
-# Clients are told an address. Brokers are told the name of the machine, because their listener has no host.
+# Clients get an IP address. Brokers get the host name, because their listener has no host.
 LISTENERS = """listeners=PLAINTEXT://:{broker_port},CLIENTS://{host}:{kafka_port}
 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CLIENTS:PLAINTEXT
 """
-# A machine has a name that stands in its own file of hosts, and asks nobody else.
-MACHINE = """#!/bin/sh
+# A host resolves only its own name, from its own hosts file.
+LAUNCHER = """#!/bin/sh
 exec unshare --map-root-user --mount --uts sh -c '
   cd "$0" && mount --bind hosts /etc/hosts && mount --bind nsswitch.conf /etc/nsswitch.conf && hostname "$1" && shift && exec "$@"
-' "{folder}" "{name}" "{binary}" "$@"
+' "{directory}" "{name}" "{binary}" "$@"
 """
 
 
-def machine(folder: Path, name: str, address: str) -> Path:
-    """The server's program on a machine of this name."""
-    folder.mkdir()
-    (folder / "hosts").write_text(f"127.0.0.1 localhost\n{address} {name}.internal {name}\n", encoding="utf-8")
-    (folder / "nsswitch.conf").write_text("hosts: files\n", encoding="utf-8")
-    program = folder / "zoolog"
-    program.write_text(MACHINE.format(folder=folder, name=name, binary=server_binary()), encoding="utf-8")
+def launcher_for(directory: Path, name: str, address: str) -> Path:
+    """A launcher that runs the server on a host of this name."""
+    directory.mkdir()
+    (directory / "hosts").write_text(f"127.0.0.1 localhost\n{address} {name}.internal {name}\n", encoding="utf-8")
+    (directory / "nsswitch.conf").write_text("hosts: files\n", encoding="utf-8")
+    program = directory / "zoolog"
+    program.write_text(LAUNCHER.format(directory=directory, name=name, binary=server_binary()), encoding="utf-8")
     program.chmod(0o755)
     return program
 
@@ -42,7 +42,7 @@ def ensemble(tmp_path: Path) -> Iterator[Ensemble]:
     one = Ensemble(tmp_path, LISTENERS)
     for number in (1, 2, 3):
         address = f"127.0.0.{number}"
-        one.add(address, "0.0.0.0", machine(tmp_path / f"system{number}", f"machine{number}", address))
+        one.add(address, "0.0.0.0", launcher_for(tmp_path / f"system{number}", f"machine{number}", address))
     one.name(one.servers)
     try:
         one.start(*one.voters)
@@ -53,10 +53,10 @@ def ensemble(tmp_path: Path) -> Iterator[Ensemble]:
 
 
 def create_on_each(ensemble: Ensemble, name: str) -> None:
-    """Every server takes a write, and those that follow pass it on."""
+    """Every server accepts a write, and followers forward it."""
     for server in ensemble.running:
-        client = KazooClient(server.door)
-        client.start(timeout=PATIENCE)
+        client = KazooClient(server.client_address)
+        client.start(timeout=TIMEOUT)
         try:
             client.create(f"/{name}-{server.number}")
             registered = json.loads(client.get(f"/brokers/ids/{server.number}")[0])
@@ -81,7 +81,7 @@ def test_servers_find_each_other_where_their_own_files_say(ensemble: Ensemble, n
 
 def test_one_server_is_left_and_gets_company_again(ensemble: Ensemble) -> None:
     last, *others = three = ensemble.voters
-    # It has to find the others until they have no vote any more, and only its own lines say where they are.
+    # It must reach the others until they are no longer voters, and only its own lines have their addresses.
     ensemble.name([last], observers=others)
     ensemble.restart(last)
     ensemble.wait_voters()

@@ -1,4 +1,4 @@
-"""What operators do less often, or in another order than the manual says."""
+"""Less common steps, and steps in another order than the manual's."""
 
 import pytest
 

@@ -22,7 +22,7 @@ from members.dynamic import (
     wait_voting,
     zoo_cfg,
 )
-from members.ensemble import PATIENCE, Server
+from members.ensemble import TIMEOUT, Server
 
 
 def bootstrap(servers: list[Server]) -> list[str]:
@@ -68,10 +68,10 @@ def test_the_files_follow_roles_and_removals(servers: list[Server]) -> None:
         assert int(version, 16) > 0
         assert (dynamic_file(server).name, stored(server)) == (f"zoo.cfg.dynamic.{version}", entries)
         assert "server." not in zoo_cfg(server).read_text(encoding="utf-8")
-    leader = wait_until(lambda: next((it for it in servers if it.mode() == "leader"), None), PATIENCE, "a leader")
+    leader = wait_until(lambda: next((it for it in servers if it.mode() == "leader"), None), TIMEOUT, "a leader")
     reconfig(leader, entry(leader, "observer"))
     wait_stored(servers, [entry(it, "observer" if it is leader else "participant") for it in servers])
-    wait_until(lambda: "peerType=1" in raw.four_letters(leader.door, "conf", 5), PATIENCE, "an observer")
+    wait_until(lambda: "peerType=1" in raw.four_letters(leader.client_address, "conf", 5), TIMEOUT, "an observer")
     # The readiness probe of Pravega's operator removes an observer and adds it as a participant.
     reconfig(leader, leaving=str(leader.number))
     wait_stored(servers, [entry(it) for it in servers if it is not leader])
@@ -95,7 +95,7 @@ def test_a_reconfig_moves_the_client_port(servers: list[Server]) -> None:
         established.create("/still-connected")
     moved.kill()
     start(moved)
-    assert moved.zk == moved.door
+    assert moved.zk == moved.client_address
 
 
 @pytest.mark.long
@@ -132,6 +132,6 @@ def test_a_start_completes_a_pending_reconfig(servers: list[Server]) -> None:
         configure(server, [entry(first), entry(second), entry(third, "observer")])
         (server.folder / "zoo.cfg.dynamic.next").write_text("\n".join([*wanted, "version=200000000"]), encoding="utf-8")
     start(*servers)
-    wait_until(lambda: all("dynamicConfigFile" in zoo_cfg(it).read_text("utf-8") for it in servers), PATIENCE, "the files")
+    wait_until(lambda: all("dynamicConfigFile" in zoo_cfg(it).read_text("utf-8") for it in servers), TIMEOUT, "the files")
     wait_stored(servers, wanted)
     assert not any((server.folder / "zoo.cfg.dynamic.next").exists() for server in servers)

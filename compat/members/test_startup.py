@@ -6,8 +6,8 @@ from pathlib import Path
 from harness import raw
 from harness.waiting import wait_until
 from members.dynamic import RECONFIG, client, configure, entry, run, start, wait_voting
-from members.ensemble import PATIENCE, Server
-from members.test_names import machine
+from members.ensemble import TIMEOUT, Server
+from members.test_names import launcher_for
 
 
 def test_a_majority_bootstraps_if_each_running_server_allows_it(servers: list[Server]) -> None:
@@ -23,7 +23,7 @@ def test_a_majority_bootstraps_if_each_running_server_allows_it(servers: list[Se
 
 def test_a_server_waits_for_its_own_host_name(servers: list[Server], tmp_path: Path) -> None:
     server = servers[0]
-    server.binary = machine(tmp_path / "system", "machine", server.host)
+    server.binary = launcher_for(tmp_path / "system", "machine", server.host)
     own = entry(server).replace(server.host, "late.invalid", 1)
     configure(server, [own], "standaloneEnabled=false\nelectionPortBindRetry=0\n")
     server.launch()
@@ -31,14 +31,14 @@ def test_a_server_waits_for_its_own_host_name(servers: list[Server], tmp_path: P
     def is_ok() -> bool:
         assert server.alive()
         with suppress(OSError):
-            return bool(raw.four_letters(server.door, "ruok", 5) == "imok")
+            return bool(raw.four_letters(server.client_address, "ruok", 5) == "imok")
         return False
 
-    wait_until(is_ok, PATIENCE, "a response to ruok")
+    wait_until(is_ok, TIMEOUT, "a response to ruok")
     assert server.mode() is None
     with (tmp_path / "system" / "hosts").open("a", encoding="utf-8") as hosts:
         hosts.write(f"{server.host} late.invalid\n")
-    server.wait_ready(PATIENCE)
+    server.wait_ready(TIMEOUT)
     with client(server) as session:
         assert own in session.get("/zookeeper/config")[0].decode()
 

@@ -1,22 +1,22 @@
-"""Who belongs to an ensemble changes by its files: each server gets the new lines and is restarted, one after the other."""
+"""Membership changes through the files: each server gets the new lines and is restarted in turn."""
 
 from members.ensemble import Ensemble
 from members.work import Work
 
 
 def hold(ensemble: Ensemble, work: Work) -> None:
-    """What is true after every step: the files' voters vote, nothing is lost, and the clients have gone on."""
+    """After every step, the voters match the files, nothing is lost, and the clients have made progress."""
     ensemble.wait_voters()
-    work.goes_on()
+    work.assert_progress()
     work.lost_nothing()
 
 
 def bear_a_loss(ensemble: Ensemble, work: Work) -> None:
-    """One server less, the one that leads, and the clients go on."""
+    """Stops the leader, and checks that the clients make progress."""
     ensemble.wait_in_sync()
     leader = ensemble.leader()
     ensemble[leader].kill()
-    work.goes_on()
+    work.assert_progress()
     ensemble.start(leader)
 
 
@@ -79,7 +79,7 @@ def test_three_servers_become_one_and_three_again(ensemble: Ensemble, work: Work
     ensemble.restart(last)
     ensemble.wait_voters()
     # librdkafka forgets a broker that is missing from the metadata, as `last` is during its restart.
-    work.goes_on()
+    work.assert_progress()
     for number in leaving:
         ensemble[number].stop()
     hold(ensemble, work)

@@ -1,4 +1,4 @@
-"""Clients that go on through every step of an operator, and what they were told was done.
+"""Clients that keep running through every step of an operator, and record what was acknowledged.
 
 None of them may give up: a ZooKeeper client may move to another server, but its session must not expire; a producer may
 send again, but no record may fail.
@@ -21,25 +21,25 @@ ROOT = "/work"
 TOPIC = "work"
 SESSION_SECONDS = 15.0
 PAUSE_SECONDS = 0.01
-PATIENCE = 60.0
+TIMEOUT = 60.0
 # A client tries the next server at once.
 RETRY = {"max_tries": -1, "delay": 0.05, "backoff": 1, "max_delay": 0.2}
 
 
 class Worker(threading.Thread):
-    """Does one thing after the other, each with a number, until it is stopped."""
+    """Performs numbered operations in sequence until it is stopped."""
 
     def __init__(self, name: str, step: Callable[[int], None]) -> None:
         super().__init__(name=name, daemon=True)
         self.step = step
-        # What is done next.
+        # The number of the next operation.
         self.number = 0
         self.done: set[int] = set()
         self.stopping = threading.Event()
         self.failure: BaseException | None = None
 
     def run(self) -> None:
-        """Goes on."""
+        """The loop of the thread."""
         try:
             while not self.stopping.wait(PAUSE_SECONDS):
                 self.step(self.number)
@@ -48,20 +48,20 @@ class Worker(threading.Thread):
             self.failure = error
             raise
 
-    def goes_on(self) -> None:
-        """Waits until something is done that was begun after this call."""
+    def assert_progress(self) -> None:
+        """Waits until an operation that began after this call has completed."""
         begun = self.number + 1
 
         def is_done() -> bool:
             assert self.failure is None, f"{self.name} gave up: {self.failure!r}"
             return any(number >= begun for number in self.done.copy())
 
-        wait_until(is_done, PATIENCE, f"{self.name} to go on")
+        wait_until(is_done, TIMEOUT, f"{self.name} to make progress")
 
     def end(self) -> None:
         """Stops it."""
         self.stopping.set()
-        self.join(PATIENCE)
+        self.join(TIMEOUT)
 
 
 class Work:
@@ -72,7 +72,7 @@ class Work:
         self.expired = False
         self.zk = KazooClient(ensemble.zk, timeout=SESSION_SECONDS, connection_retry=RETRY, command_retry=RETRY)
         self.zk.add_listener(self._listen)
-        self.zk.start(timeout=PATIENCE)
+        self.zk.start(timeout=TIMEOUT)
         self.zk.ensure_path(f"{ROOT}/znodes")
         self.zk.create(f"{ROOT}/alive", ephemeral=True)
         self.session = self.zk.client_id[0]
@@ -93,7 +93,7 @@ class Work:
         self.expired |= state == KazooState.LOST and not self.znodes.stopping.is_set()
 
     def _create(self, number: int) -> None:
-        # One that exists was created by a try whose answer was lost.
+        # If it exists, it was created by an attempt whose response was lost.
         with suppress(NodeExistsError):
             self.zk.retry(self.zk.create, f"{ROOT}/znodes/{number}")
         self.znodes.done.add(number)
@@ -112,17 +112,17 @@ class Work:
             self.consumed.done.add(int(message.value() or b""))
 
     def know_servers(self) -> None:
-        """The ZooKeeper client is told of servers that are new, or elsewhere. The others ask, as they do every five minutes."""
+        """Updates the ZooKeeper client's server list. The others refresh their metadata, as they do every five minutes."""
         self.zk.set_hosts(self.ensemble.zk)
         for client in (self.producer, self.consumer):
-            client.list_topics(timeout=PATIENCE)
+            client.list_topics(timeout=TIMEOUT)
 
-    def goes_on(self) -> None:
+    def assert_progress(self) -> None:
         """Waits until each client has done something that it began after this call."""
-        self.znodes.goes_on()
-        self.records.goes_on()
+        self.znodes.assert_progress()
+        self.records.assert_progress()
         newest = max(self.records.done.copy())
-        wait_until(lambda: self.consumed.failure or newest in self.consumed.done, PATIENCE, "the consumer to go on")
+        wait_until(lambda: self.consumed.failure or newest in self.consumed.done, TIMEOUT, "the consumer to make progress")
         assert self.consumed.failure is None, f"the consumer gave up: {self.consumed.failure!r}"
         assert not self.expired, "the session expired"
 
@@ -130,8 +130,8 @@ class Work:
         """Everything that was acknowledged is there, on every server, and the session is the same."""
         created, produced = self.znodes.done.copy(), self.records.done.copy()
         for server in self.ensemble.running:
-            reader = KazooClient(server.door, timeout=SESSION_SECONDS)
-            reader.start(timeout=PATIENCE)
+            reader = KazooClient(server.client_address, timeout=SESSION_SECONDS)
+            reader.start(timeout=TIMEOUT)
             try:
                 reader.sync(ROOT)
                 missing = created - {int(name) for name in reader.get_children(f"{ROOT}/znodes")}

@@ -1,1 +1,1 @@
-"""Moving in from Apache's servers, and out again."""
+"""Migration from Apache's servers, and back."""

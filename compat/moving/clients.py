@@ -1,4 +1,4 @@
-"""Clients that go on working while their servers change, and remember what was acknowledged."""
+"""Clients that keep working while their servers change, and record what was acknowledged."""
 
 import itertools
 import threading
@@ -23,17 +23,17 @@ from kazoo.exceptions import ConnectionLoss
 
 from harness.waiting import wait_until
 
-PATIENCE = 150.0
+TIMEOUT = 150.0
 PAUSE = 0.01
-# Clients of tests come back quickly.
+# Short reconnect delays.
 QUICK = {"reconnect.backoff.max.ms": 300, "topic.metadata.refresh.interval.ms": 2000, "log_level": 0}
 
 
 def connected(hosts: str) -> KazooClient:
-    """A client whose session outlasts the start of a JVM on a busy machine."""
-    # Apache's server never answers who connects while it starts, and kazoo gives each address its share of the timeout.
+    """A client whose session outlasts the start of a JVM on a busy host."""
+    # Apache's server does not respond while it starts, and kazoo gives each address an equal share of the timeout.
     client = KazooClient(hosts=",".join([hosts] * 12), timeout=100, connection_retry={"max_tries": -1, "max_delay": 0.3})
-    client.start(timeout=PATIENCE)
+    client.start(timeout=TIMEOUT)
     return client
 
 
@@ -46,8 +46,8 @@ def dump(client: KazooClient, path: str) -> dict[str, Any]:
 
 
 def results(futures: dict[Any, Any]) -> list[Any]:
-    """What an administrator's calls give."""
-    return [future.result(PATIENCE) for future in futures.values()]
+    """The results of an admin client's calls."""
+    return [future.result(TIMEOUT) for future in futures.values()]
 
 
 def create(servers: str, topic: str, replicas: int = 1) -> None:
@@ -60,7 +60,7 @@ def create(servers: str, topic: str, replicas: int = 1) -> None:
         except KafkaException:
             return False
 
-    wait_until(has_brokers, PATIENCE, "the brokers", every=0.3)
+    wait_until(has_brokers, TIMEOUT, "the brokers", every=0.3)
     results(admin.create_topics([NewTopic(topic, 3, replicas, config={"retention.ms": "123456789"})]))
 
 
@@ -97,13 +97,13 @@ class Worker:
     def progress(self, count: int) -> None:
         """Waits until so many more were acknowledged."""
         due = len(self.acknowledged) + count
-        wait_until(lambda: self.errors or len(self.acknowledged) >= due, PATIENCE, f"{count} more of {type(self).__name__}")
+        wait_until(lambda: self.errors or len(self.acknowledged) >= due, TIMEOUT, f"{count} more of {type(self).__name__}")
         assert not self.errors, self.errors
 
     def end(self) -> None:
         """Takes no more steps."""
         self.ending.set()
-        self.thread.join(PATIENCE)
+        self.thread.join(TIMEOUT)
         assert not self.thread.is_alive() and not self.errors, self.errors
 
 
@@ -131,7 +131,7 @@ class Creator(Worker):
     def assert_nothing_is_lost(self, client: KazooClient) -> None:
         """Every acknowledged znode is there, and later ones have higher numbers and zxids."""
         client.sync("/")
-        found = [answer.get() for answer in [client.get_async(path) for path, _ in self.acknowledged]]
+        found = [response.get() for response in [client.get_async(path) for path, _ in self.acknowledged]]
         assert [data for data, _ in found] == [data for _, data in self.acknowledged]
         for rising in ([stat.czxid for _, stat in found], [path for path, _ in self.acknowledged]):
             assert rising == sorted(set(rising))
@@ -154,16 +154,16 @@ class Sender(Worker):
         time.sleep(PAUSE)
 
     def delivered(self, error: KafkaError | None, record: Any) -> None:
-        """Notes where a record lies."""
+        """Records the position of an acknowledged record."""
         if error:
             self.errors.append(error)
         else:
             self.acknowledged.append((record.partition(), record.offset(), record.value()))
 
     def end(self) -> None:
-        """Waits for the last answers, too."""
+        """Also waits for the last responses."""
         super().end()
-        assert self.producer.flush(PATIENCE) == 0 and not self.errors, self.errors
+        assert self.producer.flush(TIMEOUT) == 0 and not self.errors, self.errors
 
 
 class Member(Worker):
@@ -193,11 +193,11 @@ def records_of(servers: str, topic: str, isolation: str = "read_committed") -> l
     settings = {"group.id": "nobody", "enable.partition.eof": True, "enable.auto.commit": False, "isolation.level": isolation}
     consumer = Consumer({"bootstrap.servers": servers, **settings, **QUICK})
     try:
-        unread = set(consumer.list_topics(topic, PATIENCE).topics[topic].partitions)
+        unread = set(consumer.list_topics(topic, TIMEOUT).topics[topic].partitions)
         consumer.assign([TopicPartition(topic, partition, OFFSET_BEGINNING) for partition in unread])
         found: list[Any] = []
         while unread:
-            record: Any = consumer.poll(PATIENCE)
+            record: Any = consumer.poll(TIMEOUT)
             assert record is not None, f"the partitions {unread} of {topic} have no end"
             if not record.error():
                 found.append((record.partition(), record.offset(), record.value()))

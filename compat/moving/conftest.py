@@ -1,4 +1,4 @@
-"""What the tests of moving have in common."""
+"""The fixtures of the migration tests."""
 
 import contextlib
 

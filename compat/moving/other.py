@@ -1,6 +1,6 @@
-"""A stand-in for servers that speak Kafka's protocol and are no Kafka: a proxy that offers only old versions of the requests.
+"""Imitates other implementations of the Kafka protocol, with a proxy that offers only old versions of the requests.
 
-So its clients get no ids of topics, no word of diverging epochs, and no kinds of groups.
+Its clients therefore get no topic IDs, no diverging epochs and no group types.
 """
 
 import contextlib
@@ -19,19 +19,19 @@ def frame(source: socket.socket) -> bytes:
     return head + source.recv(int.from_bytes(head), socket.MSG_WAITALL) if len(head) == 4 else b""
 
 
-def older(answer: bytes, version: int) -> bytes:
-    """An answer to ApiVersions with the versions of `NEWEST`."""
-    changed = bytearray(answer)
-    is_flexible = version >= 3 and answer[8:10] == bytes(2)
-    count, first, step = (answer[10] - 1, 11, 7) if is_flexible else (int.from_bytes(answer[10:14]), 14, 6)
+def older(response: bytes, version: int) -> bytes:
+    """An ApiVersions response with the versions of `NEWEST`."""
+    changed = bytearray(response)
+    is_flexible = version >= 3 and response[8:10] == bytes(2)
+    count, first, step = (response[10] - 1, 11, 7) if is_flexible else (int.from_bytes(response[10:14]), 14, 6)
     for at in range(first, first + count * step, step):
-        key, oldest, newest = struct.unpack_from(">hhh", answer, at)
+        key, oldest, newest = struct.unpack_from(">hhh", response, at)
         struct.pack_into(">hhh", changed, at, key, oldest, NEWEST.get(key, newest))
     return bytes(changed)
 
 
 class OtherServer:
-    """Stands before the node at a port of this machine, which advertises `address`."""
+    """A proxy for the node on a local port. The node advertises `address`."""
 
     def __init__(self, port: int):
         self.port = port
@@ -49,10 +49,10 @@ class OtherServer:
             while request := frame(client):
                 node.sendall(request)
                 key, version = struct.unpack_from(">hh", request, 4)
-                answer = frame(node)
-                if not answer:
+                response = frame(node)
+                if not response:
                     return
-                client.sendall(older(answer, version) if key == API_VERSIONS else answer)
+                client.sendall(older(response, version) if key == API_VERSIONS else response)
 
     def close(self) -> None:
         """Takes no more clients."""

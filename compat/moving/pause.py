@@ -1,6 +1,6 @@
 """Measures the longest pause in writes during a migration, side by side with a rolling restart of Apache ZooKeeper.
 
-`cargo xtask migration-pause [ZNODES ...]` prints a table, and exits with 1 if the replacement or the way back pauses more
+`cargo xtask migration-pause [ZNODES ...]` prints a table, and exits with 1 if the replacement or the rollback pauses more
 than twice as long as the restart. One client per server writes continuously; during a pause no write is acknowledged.
 """
 

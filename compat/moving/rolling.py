@@ -27,7 +27,7 @@ CURATOR_JARS = "curator-5.9.0"
 COUNTER = "/rolling/counter"
 FENCE = "version-2/log.7fffffffffffffff"
 WAIT_SECONDS = 150.0
-# Curator gives up a session after one timeout without a connection, and a JVM starts slowly on a busy machine.
+# Curator gives up a session after one timeout without a connection, and a JVM starts slowly on a busy host.
 LONG_SESSION_SECONDS = 100
 SHORT_SESSION_SECONDS = 6
 
@@ -97,7 +97,7 @@ class Ensemble:
         return self.places[number].zoolog(settings=self.overrides)
 
     def stop(self, number: int, how: str = "stop") -> None:
-        """Stops or kills the program that runs on a server."""
+        """Stops or kills the process that runs on a server."""
         place = self.places[number]
         if place.node is not None and place.node.process is not None:
             if how == "kill":
@@ -178,7 +178,7 @@ def secure_quorum(directory: Path, *ensembles: Ensemble) -> None:
     for ensemble in ensembles:
         for place in ensemble.places.values():
             place.configure(settings)
-        # Apache ZooKeeper refuses DIGEST-MD5 in its FIPS mode.
+        # Apache ZooKeeper rejects DIGEST-MD5 in its FIPS mode.
         ensemble.java_options = [f"-Djava.security.auth.login.config={jaas}", "-Dzookeeper.fips-mode=false"]
         ensemble.overrides["java.security.auth.login.config"] = jaas
 

@@ -1,4 +1,4 @@
-"""One server's place: a configuration file and folders, on which Apache's server and Zoolog take turns."""
+"""A server's configuration file and directories, which Apache's server and Zoolog use in turn."""
 
 import struct
 import subprocess
@@ -31,12 +31,12 @@ def succeeded(*arguments: object) -> str:
     return done.stdout
 
 
-def node_on(folder: Path, *files: Path, settings: Mapping[str, object] | None = None) -> Node:
-    """A node that is told the files, and beyond them only free ports for what they leave open."""
+def node_on(directory: Path, *files: Path, settings: Mapping[str, object] | None = None) -> Node:
+    """A node that is configured by the files, with free ports for the listeners that they omit."""
     text = "".join(file.read_text() for file in files)
-    said = {line.partition("=")[0] for line in text.splitlines()}
-    unsaid = {"log.dirs": None} | dict.fromkeys(said & {"clientPort", "listeners"})
-    return Node(unsaid | dict(settings or {}), folder=folder, files=files)
+    keys = {line.partition("=")[0] for line in text.splitlines()}
+    omitted = {"log.dirs": None} | dict.fromkeys(keys & {"clientPort", "listeners"})
+    return Node(omitted | dict(settings or {}), folder=directory, files=files)
 
 
 def snapshot_of(znodes: Mapping[str, str | None]) -> bytes:
@@ -83,7 +83,7 @@ class Place(Peer):
         return self.node
 
     def close(self) -> None:
-        """Ends whatever runs, and removes the folders."""
+        """Ends the running process, and removes the directories."""
         if self.node is not None:
             self.node.close()
         if self.process is not None:
@@ -97,8 +97,8 @@ class ZooKeeperPlace(Place):
     def __init__(self, port: int, number: int = 0, members: Mapping[int, int] | None = None, version: str = CURRENT):
         lines = {f"server.{one}": f"127.0.0.1:{first}:{first + 1}" for one, first in (members or {}).items()}
         common = {"tickTime": 2000, "initLimit": 20, "syncLimit": 10, "snapCount": 200, "maxSessionTimeout": 120_000}
-        door = {"clientPort": port, "clientPortAddress": "127.0.0.1", "admin.enableServer": "false"}
-        super().__init__("zoo.cfg", port, lines | common | door | {"extendedTypesEnabled": "true", "preAllocSize": 64})
+        listener = {"clientPort": port, "clientPortAddress": "127.0.0.1", "admin.enableServer": "false"}
+        super().__init__("zoo.cfg", port, lines | common | listener | {"extendedTypesEnabled": "true", "preAllocSize": 64})
         self.jars = jar_set(version)
         self.configure({"dataDir": self.data})
         self.data.mkdir()
@@ -112,9 +112,9 @@ class ZooKeeperPlace(Place):
     def move_out(self) -> str:
         """Stops Zoolog, exports, and points the file to the result."""
         assert self.node is not None and self.node.stop() == 0
-        said = succeeded("export", self.file, "--to-zookeeper", self.folder / "back")
+        output = succeeded("export", self.file, "--to-zookeeper", self.folder / "back")
         self.configure({"dataDir": self.folder / "back", "dataLogDir": self.folder / "back"})
-        return said
+        return output
 
 
 class KafkaPlace(Place):
@@ -140,15 +140,15 @@ class KafkaPlace(Place):
 
     def format(self, cluster: str) -> None:
         """Writes what kafka-storage.sh would, without a JVM of its own; Kafka does without bootstrap.checkpoint."""
-        for folder in self.dirs:
-            folder.mkdir()
-            (folder / "meta.properties").write_text(f"version=1\ncluster.id={cluster}\nnode.id={self.settings['node.id']}\n")
+        for directory in self.dirs:
+            directory.mkdir()
+            (directory / "meta.properties").write_text(f"version=1\ncluster.id={cluster}\nnode.id={self.settings['node.id']}\n")
 
     def export(self) -> str:
         """Exports, and points the file to the result."""
-        said = succeeded("export", self.file, "--to-kafka", self.folder / "back")
+        output = succeeded("export", self.file, "--to-kafka", self.folder / "back")
         self.configure({"log.dirs": self.folder / "back"})
-        return said
+        return output
 
 
 def kraft_places(first_port: int, count: int) -> list[KafkaPlace]:

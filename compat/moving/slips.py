@@ -1,6 +1,6 @@
 """One run of a migration procedure on a real ZooKeeper release, with one operator's slip. Each `slips_*.py` defines `PROCEDURES`.
 
-A run passes if every step either is refused with a clear message or loses nothing. After a refusal the procedure corrects the
+A run passes if every step either is rejected with a clear message or loses nothing. After a rejection the procedure corrects the
 slip and continues, so every run ends with a check of the clients.
 """
 

@@ -12,9 +12,9 @@ from moving.rolling import WAIT_SECONDS, srvr
 from moving.servers import START_SECONDS, succeeded, zoolog
 from moving.slips import Clients, Procedure, Run
 
-NOBODY = 65534
+UNPRIVILEGED_ID = 65534
 RELEASE_ZNODE = "/zookeeper/migration/release"
-# The configuration of a node that lacks a volume or a key, and how it is refused.
+# The configuration of a node that lacks a volume or a key, and the error that it causes.
 MISSING = {
     "no-log-volume": ({"dataLogDir": "unmounted"}, "dataLogDir"),
     "no-log-key": ({"dataLogDir": ""}, "dataLogDir"),
@@ -39,17 +39,17 @@ class Operator:
                 (place.folder / "logs").mkdir()
                 place.configure({"dataLogDir": place.folder / "logs"})
         if run.slip == "as-root" and os.geteuid() == 0:
-            ensemble.user = NOBODY
+            ensemble.user = UNPRIVILEGED_ID
             for place in ensemble.places.values():
                 for path in [place.folder, *place.folder.rglob("*")]:
-                    os.chown(path, NOBODY, NOBODY)
+                    os.chown(path, UNPRIVILEGED_ID, UNPRIVILEGED_ID)
             run.stack.callback(os.umask, os.umask(0o027))
         self.clients: Clients = run.clients(ensemble.start().hosts)
         self.clients.progress(5)
 
     @contextlib.contextmanager
     def missing(self, number: int, slip: str) -> Iterator[str]:
-        """Changes a server's configuration meanwhile. Yields the text of a refusal."""
+        """Changes a server's configuration meanwhile. Yields the expected error text."""
         place, (changes, text) = self.ensemble.places[number], MISSING[slip]
         before = {key: place.settings[key] for key in changes}
         place.configure({key: value and place.folder / value for key, value in changes.items()})
@@ -134,7 +134,7 @@ class Operator:
         self.reach("replaced")
 
     def revert_all(self) -> None:
-        """The rolling way back."""
+        """The rolling rollback."""
         ensemble, slip = self.ensemble, self.slip
         order = self.run.random.sample(sorted(ensemble.places), 3)
         if slip == "apache-without-volumes":

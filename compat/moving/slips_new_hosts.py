@@ -12,8 +12,8 @@ from moving.rolling import FENCE, WAIT_SECONDS, Ensemble, connect
 from moving.servers import START_SECONDS, succeeded, zoolog
 from moving.slips import Procedure, Run
 
-NOBODY = 65534
-# The limit must not depend on the speed of the machine.
+UNPRIVILEGED_ID = 65534
+# The limit must not depend on the speed of the host.
 LONG_PAUSE = ("--max-pause", 40)
 
 
@@ -29,10 +29,10 @@ class Move:
                 (place.folder / "logs").mkdir()
                 place.configure({"dataLogDir": place.folder / "logs"})
         if run.slip == "as-root" and os.geteuid() == 0:
-            old.user = NOBODY
+            old.user = UNPRIVILEGED_ID
             for place in old.places.values():
                 for path in [place.folder, *place.folder.rglob("*")]:
-                    os.chown(path, NOBODY, NOBODY)
+                    os.chown(path, UNPRIVILEGED_ID, UNPRIVILEGED_ID)
             run.stack.callback(os.umask, os.umask(0o077))
         self.new = run.own(NewHosts(old))
         self.new.overrides["listeners"] = ""
@@ -44,7 +44,7 @@ class Move:
         return self.new.promote("--stop-command", self.new.stop_command(*numbers), *LONG_PAUSE)
 
     def assert_refused(self, text: str) -> None:
-        """Checks that a promotion is refused, and has stopped no server."""
+        """Checks that a promotion is rejected, and has stopped no server."""
         self.run.refused(self.promote(), text)
         assert all(place.process and place.process.poll() is None for place in self.old.places.values())
         self.clients.progress()
@@ -170,7 +170,7 @@ class Import:
     def __init__(self, run: Run, new: NewHosts, source: Ensemble, number: int = 1):
         place = new.places[number]
         self.output = place.folder / "import.txt"
-        # The command asks for the source's state on the client port in its own configuration.
+        # The command queries the source's state on the client port in its own configuration.
         client_port = f"--override=clientPort={source.places[1].port}"
         quorum_ports = ",".join(":".join(str(source.places[1].settings[f"server.{it}"]).split(":")[:2]) for it in source.places)
         line = [str(server_binary()), "import", str(place.file), client_port, "--from-zookeeper", quorum_ports]

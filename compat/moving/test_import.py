@@ -1,4 +1,4 @@
-"""Copies of clusters that run."""
+"""Imports from running clusters."""
 
 import shutil
 import signal
@@ -14,7 +14,7 @@ from harness.node import Node
 from harness.paths import server_binary
 from harness.peers import SINGLE_NODE
 from harness.waiting import wait_until
-from moving.clients import PATIENCE, QUICK, Creator, Sender, create, dump, protect, records_of, results
+from moving.clients import QUICK, TIMEOUT, Creator, Sender, create, dump, protect, records_of, results
 from moving.other import OtherServer
 from moving.servers import AUTHORIZER, START_SECONDS, ZooKeeperPlace, kraft_places, node_on, succeeded, zoolog
 
@@ -24,19 +24,19 @@ pytestmark = pytest.mark.timeout(900)
 class Import:
     """`zoolog import`, while it follows."""
 
-    def __init__(self, folder, *arguments):
-        self.output = folder / "import.txt"
+    def __init__(self, directory, *arguments):
+        self.output = directory / "import.txt"
         with open(self.output, "wb") as output:
             line = [server_binary(), "import", *map(str, arguments)]
             self.process = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
 
-    def says(self, text):
-        wait_until(lambda: text in self.output.read_text() or self.process.poll() is not None, PATIENCE, text)
+    def wait_for_output(self, text):
+        wait_until(lambda: text in self.output.read_text() or self.process.poll() is not None, TIMEOUT, text)
         assert text in self.output.read_text(), self.output.read_text()
 
     def interrupt(self):
         self.process.send_signal(signal.SIGINT)
-        assert self.process.wait(PATIENCE) == 0, self.output.read_text()
+        assert self.process.wait(TIMEOUT) == 0, self.output.read_text()
 
     def close(self):
         self.process.kill()
@@ -44,17 +44,17 @@ class Import:
 
 
 class Kfake:
-    """A cluster that others wrote from nothing but the protocol."""
+    """An independent implementation of the Kafka protocol."""
 
-    def __init__(self, folder):
+    def __init__(self, directory):
         if not shutil.which("go"):
             pytest.skip("needs Go")
-        subprocess.run(["go", "build", "-o", folder / "kfake"], cwd=Path(__file__).with_name("kfake"), check=True)
-        self.process = subprocess.Popen([folder / "kfake"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        subprocess.run(["go", "build", "-o", directory / "kfake"], cwd=Path(__file__).with_name("kfake"), check=True)
+        self.process = subprocess.Popen([directory / "kfake"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.address = self.process.stdout.readline().strip()
 
     def close(self):
-        self.process.communicate(timeout=PATIENCE)
+        self.process.communicate(timeout=TIMEOUT)
 
 
 def committed(servers, group, offset=None):
@@ -62,7 +62,7 @@ def committed(servers, group, offset=None):
     try:
         if offset is not None:
             consumer.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
-        return consumer.committed([TopicPartition("orders", 0)], PATIENCE)[0].offset
+        return consumer.committed([TopicPartition("orders", 0)], TIMEOUT)[0].offset
     finally:
         consumer.close()
 
@@ -93,32 +93,32 @@ def test_a_running_kafka_is_copied_with_its_offsets(owned, tmp_path, source):
     file = tmp_path / "new.properties"
     file.write_text(f"log.dirs={tmp_path}/new\noffsets.topic.num.partitions=7\n")
     first = owned(Import(tmp_path, file, "--from-kafka", old))
-    first.says("3 partitions")
+    first.wait_for_output("3 partitions")
     first.close()
     assert "contains partitions" in zoolog("serve", file, "--override", "clientPort=0").stderr, "no node starts on half a copy"
 
     second = owned(Import(tmp_path, file, "--from-kafka", old))
     create(old, "paid")
     payer = Producer({"bootstrap.servers": old, "transactional.id": "payer", **QUICK})
-    payer.init_transactions(PATIENCE)
+    payer.init_transactions(TIMEOUT)
     for value, end in [("yes", payer.commit_transaction), ("no", payer.abort_transaction), ("open", None)]:
         payer.begin_transaction()
         payer.produce("paid", value, partition=0)
-        assert payer.flush(PATIENCE) == 0
+        assert payer.flush(TIMEOUT) == 0
         if end:
-            end(PATIENCE)
+            end(TIMEOUT)
     sender.end()
-    second.says("6 partitions")
-    second.says("caught up")
+    second.wait_for_output("6 partitions")
+    second.wait_for_output("caught up")
     second.interrupt()
     assert "transactions are open in paid-0" in zoolog("import", file, "--from-kafka", old, "--finish").stderr
-    payer.commit_transaction(PATIENCE)
-    wait_until(lambda: len(records_of(old, "paid")) == 2, PATIENCE, "the commit")
+    payer.commit_transaction(TIMEOUT)
+    wait_until(lambda: len(records_of(old, "paid")) == 2, TIMEOUT, "the commit")
     groups = {group: committed(old, group, offset) for offset, group in enumerate(["g", "gruppe-ä", "polygenelubricants"], 2)}
     limit = ConfigEntry("max.message.bytes", "77777", incremental_operation=AlterConfigOpType.SET)
     results(admin.incremental_alter_configs([ConfigResource(ResourceType.TOPIC, "paid", incremental_configs=[limit])]))
-    said = succeeded("import", file, "--from-kafka", old, "--finish")
-    assert "1 ACL" in said and "the offsets of 3 groups" in said and "set them again for User:ann" in said, said
+    output = succeeded("import", file, "--from-kafka", old, "--finish")
+    assert "1 ACL" in output and "the offsets of 3 groups" in output and "set them again for User:ann" in output, output
     assert "it contains data" in zoolog("import", file, "--from-kafka", old).stderr
 
     new = owned(node_on(tmp_path, file)).start().kafka
@@ -146,7 +146,7 @@ def test_records_that_a_restored_source_has_replaced_are_set_aside(owned, tmp_pa
     file = tmp_path / "new.properties"
     file.write_text(f"log.dirs={tmp_path}/new\n")
     first = owned(Import(tmp_path, file, "--from-kafka", old.kafka))
-    first.says("caught up")
+    first.wait_for_output("caught up")
     first.interrupt()
     old.kill()
     shutil.rmtree(old.data)
@@ -171,27 +171,27 @@ def test_a_running_zookeeper_is_followed_until_it_stops(owned, kazoo, tmp_path):
     session, before, creator = client.client_id, dump(client, "/app"), Creator(client)
     creator.progress(50)
     following = owned(Import(tmp_path, new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}"))
-    following.says("znodes copied")
-    following.says("caught up")
+    following.wait_for_output("znodes copied")
+    following.wait_for_output("caught up")
     following.close()
     creator.progress(20)
     creator.end()
     following = owned(Import(tmp_path, new.file, "--from-zookeeper", f"127.0.0.1:{first + 2}"))
-    following.says("resumed from zxid")
-    following.says("caught up")
+    following.wait_for_output("resumed from zxid")
+    following.wait_for_output("caught up")
     old.end_apache("kill")
-    following.says("the leader disconnected")
+    following.wait_for_output("the leader disconnected")
     old.start_apache()
-    wait_until(lambda: following.output.read_text().count("stop the source servers") == 2, PATIENCE, "the next leader")
-    wait_until(lambda: client.connected, PATIENCE, "a connection")
+    wait_until(lambda: following.output.read_text().count("stop the source servers") == 2, TIMEOUT, "the next leader")
+    wait_until(lambda: client.connected, TIMEOUT, "a connection")
     client.create("/after-the-election")
     old.end_apache()
-    wait_until(lambda: following.output.read_text().count("the leader disconnected") == 2, PATIENCE, "the end")
+    wait_until(lambda: following.output.read_text().count("the leader disconnected") == 2, TIMEOUT, "the end")
     following.interrupt()
-    following.says("digest equals the leader's")
+    following.wait_for_output("digest equals the leader's")
 
     new.zoolog().wait_ready(START_SECONDS)
-    wait_until(lambda: client.connected, PATIENCE, "a connection")
+    wait_until(lambda: client.connected, TIMEOUT, "a connection")
     assert (client.client_id, dump(client, "/app")) == (session, before)
     creator.assert_nothing_is_lost(client)
     assert client.exists("/after-the-election")

@@ -16,7 +16,7 @@ from confluent_kafka.admin import (
 
 from harness import ports
 from harness.waiting import wait_until
-from moving.clients import PATIENCE, QUICK, Member, Sender, create, dump, protect, records_of, results
+from moving.clients import QUICK, TIMEOUT, Member, Sender, create, dump, protect, records_of, results
 from moving.servers import AUTHORIZER, START_SECONDS, KafkaPlace, ZooKeeperPlace, kraft_places, succeeded, zoolog
 
 pytestmark = pytest.mark.timeout(900)
@@ -29,8 +29,8 @@ def assert_metadata(servers, topics, users):
         assert config["retention.ms"].value == "123456789"
     everywhere = (ResourceType.ANY, None, ResourcePatternType.ANY)
     anything = AclBindingFilter(*everywhere, None, None, AclOperation.ANY, AclPermissionType.ANY)
-    assert sorted(acl.principal for acl in admin.describe_acls(anything).result(PATIENCE)) == [f"User:{user}" for user in users]
-    assert sorted(admin.describe_user_scram_credentials().result(PATIENCE)) == users
+    assert sorted(acl.principal for acl in admin.describe_acls(anything).result(TIMEOUT)) == [f"User:{user}" for user in users]
+    assert sorted(admin.describe_user_scram_credentials().result(TIMEOUT)) == users
 
 
 class Load:
@@ -45,7 +45,7 @@ class Load:
     def progress(self):
         self.sender.progress(100)
         due = set(self.sender.acknowledged)
-        wait_until(lambda: due <= set(self.member.acknowledged), PATIENCE, "the group to read on")
+        wait_until(lambda: due <= set(self.member.acknowledged), TIMEOUT, "the group to read on")
 
     def finish(self):
         self.progress()
@@ -79,7 +79,7 @@ def test_there_and_back_again(owned, how):
     place.start_apache()
     load.finish()
     assert_metadata(place.address, ["orders", "later"], ["ann", "bob"])
-    # A producer id that was given out before would have its first record taken for one that is there already.
+    # With a reused producer ID, the first record would be treated as a duplicate.
     newcomer = Sender(place.address, "orders")
     newcomer.progress(10)
     newcomer.end()
@@ -93,31 +93,31 @@ def test_a_transaction_stays_open_through_the_change(owned, end):
     place.start_apache()
     create(place.address, "paid")
     payer = Producer({"bootstrap.servers": place.address, "transactional.id": "p", "transaction.timeout.ms": 600_000, **QUICK})
-    payer.init_transactions(PATIENCE)
+    payer.init_transactions(TIMEOUT)
 
     def pay(value):
         payer.produce("paid", value, partition=0)
-        assert payer.flush(PATIENCE) == 0
+        assert payer.flush(TIMEOUT) == 0
 
     for value, ending in [("kept", payer.commit_transaction), ("dropped", payer.abort_transaction)]:
         payer.begin_transaction()
         pay(value)
-        ending(PATIENCE)
+        ending(TIMEOUT)
     payer.begin_transaction()
     pay("before")
     place.end_apache()
     node = place.zoolog().wait_ready(START_SECONDS)
     assert [value for *_, value in records_of(place.address, "paid")] == [b"kept"]
     pay("after")
-    getattr(payer, f"{end}_transaction")(PATIENCE)
+    getattr(payer, f"{end}_transaction")(TIMEOUT)
     payer.begin_transaction()
     pay("back")
     assert node.stop() == 0
     place.export()
     place.start_apache()
-    payer.commit_transaction(PATIENCE)
+    payer.commit_transaction(TIMEOUT)
     due = [b"kept", *([b"before", b"after"] if end == "commit" else []), b"back"]
-    wait_until(lambda: [value for *_, value in records_of(place.address, "paid")] == due, PATIENCE, "the commit", every=0.5)
+    wait_until(lambda: [value for *_, value in records_of(place.address, "paid")] == due, TIMEOUT, "the commit", every=0.5)
 
 
 @long
@@ -130,9 +130,9 @@ def test_three_nodes_of_which_one_lags(owned):
     places[0].end_apache()
     load.progress()
     create(servers, "later", replicas=2)
-    # Kafka makes the folders behind its answer, and a node refuses to start without them.
+    # Kafka creates the directories after its response, and a node does not start without them.
     wait_until(lambda: all(len(list(place.folder.glob("*/later-*/partition.metadata"))) == 3 for place in places[1:]),
-               PATIENCE, "the folders of the new topic")
+               TIMEOUT, "the directories of the new topic")
     for place in places[1:]:
         place.end_apache("kill")
 
@@ -143,9 +143,9 @@ def test_three_nodes_of_which_one_lags(owned):
     admin = AdminClient({"bootstrap.servers": servers, **QUICK})
 
     def is_in_sync():
-        return all(len(one.isrs) == 3 for one in admin.list_topics("orders", PATIENCE).topics["orders"].partitions.values())
+        return all(len(one.isrs) == 3 for one in admin.list_topics("orders", TIMEOUT).topics["orders"].partitions.values())
 
-    wait_until(is_in_sync, PATIENCE, "all three to be in sync", every=0.3)
+    wait_until(is_in_sync, TIMEOUT, "all three to be in sync", every=0.3)
     assert records_of(servers, "later") == []
     assert [node.stop() for node in nodes] == [0, 0, 0]
 
@@ -189,7 +189,7 @@ def test_a_kafka_moves_in_with_its_zookeeper(owned, nodes):
 
 
 @long
-def test_a_kafka_goes_on_while_its_zookeeper_is_changed(owned, kazoo):
+def test_kafka_keeps_running_while_its_zookeeper_is_replaced(owned, kazoo):
     zookeeper, kafka, load = kafka_with_zookeeper(owned, "")
     client = kazoo(zookeeper.address)
     before = {path: dump(client, path) for path in ("/brokers", "/controller", "/cluster", "/config")}
@@ -197,7 +197,7 @@ def test_a_kafka_goes_on_while_its_zookeeper_is_changed(owned, kazoo):
     node = zookeeper.zoolog().wait_ready(START_SECONDS)
     create(node.kafka, "ours")
     load.progress()
-    wait_until(lambda: client.connected, PATIENCE, "a connection")
+    wait_until(lambda: client.connected, TIMEOUT, "a connection")
     assert {path: dump(client, path) for path in before} == before
     assert client.exists("/zoolog/brokers/topics/ours")
     create(kafka.address, "theirs")

@@ -24,7 +24,7 @@ from security.authority import PASSWORD, Authority
 
 pytestmark = pytest.mark.timeout(900)
 long = pytest.mark.long
-# The limit must not depend on the speed of the machine.
+# The limit must not depend on the speed of the host.
 LONG_PAUSE = ("--max-pause", 30)
 
 
@@ -129,7 +129,7 @@ def test_an_ensemble_with_quorum_tls_and_sasl_moves_once_a_majority_is_fenced(ow
 
 
 @long
-def test_locks_and_watches_survive_the_move_and_the_way_back(owned):
+def test_locks_and_watches_survive_the_move_and_the_rollback(owned):
     old, new = following(owned)
     workload = owned(Workload(new.hosts))
     workload.open_session()

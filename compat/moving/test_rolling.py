@@ -336,7 +336,7 @@ def test_a_reverted_node_rejoins_and_a_node_with_a_new_disk_goes_back_too(owned)
 
 
 @long
-def test_finalizing_closes_the_way_back(owned, kazoo, monkeypatch):
+def test_finalizing_prevents_a_rollback(owned, kazoo, monkeypatch):
     ensemble = owned(Ensemble(3, dynamic=True)).start()
     admin = kazoo(ensemble.hosts)
     admin.add_auth("digest", "admin:secret")

@@ -1,4 +1,4 @@
-"""Every migration procedure, on every release, either refuses an operator's slip or loses nothing.
+"""Every migration procedure, on every release, either rejects an operator's slip or loses nothing.
 
 SLIP_SEED draws one case for each release. SLIP_CASES lists cases, such as `3.4.6/rolling/none,3.8.4/offline/skipped`.
 """

@@ -9,7 +9,7 @@ from kazoo.security import make_digest_acl
 
 from harness import ports
 from harness.waiting import wait_until
-from moving.clients import PATIENCE, Creator, dump
+from moving.clients import TIMEOUT, Creator, dump
 from moving.servers import START_SECONDS, ZooKeeperPlace, succeeded, zoolog
 
 pytestmark = pytest.mark.timeout(600)
@@ -37,8 +37,8 @@ def quiet_part(client):
 )
 def test_there_and_back_again(owned, kazoo, how, compression, logs_apart):
     place = owned(ZooKeeperPlace(ports.block(1)))
-    folders = [place.data, place.folder / "logs"] if logs_apart else [place.data]
-    place.configure({"snapshot.compression.method": compression, "dataLogDir": folders[-1]})
+    directories = [place.data, place.folder / "logs"] if logs_apart else [place.data]
+    place.configure({"snapshot.compression.method": compression, "dataLogDir": directories[-1]})
     place.start_apache()
     client = kazoo(place.address)
     furnish(client)
@@ -49,7 +49,7 @@ def test_there_and_back_again(owned, kazoo, how, compression, logs_apart):
     creator.progress(450)
     place.end_apache(how)
 
-    assert "digest equals Apache's" in succeeded("import", "--check", *folders)
+    assert "digest equals Apache's" in succeeded("import", "--check", *directories)
     old_files = {file: file.read_bytes() for file in place.folder.glob("*/version-2/*")}
     assert any(file.name.endswith(compression) for file in old_files)
     node = place.zoolog().wait_ready(START_SECONDS)
@@ -63,7 +63,7 @@ def test_there_and_back_again(owned, kazoo, how, compression, logs_apart):
     stranger.stop()
     client.get("/app/null", watch=lambda _: changed.set())
     client.set("/app/null", b"written meanwhile")
-    assert changed.wait(PATIENCE)
+    assert changed.wait(TIMEOUT)
     before = quiet_part(client)
     node.restart()
     creator.progress(10)
@@ -134,6 +134,6 @@ def test_three_servers_agree_on_the_newest_tree(owned, kazoo, others):
         place.start_apache()
     creator.progress(50)
     creator.end()
-    wait_until(lambda: client.connected, PATIENCE, "a connection")
+    wait_until(lambda: client.connected, TIMEOUT, "a connection")
     assert (client.client_id, quiet_part(client)) == (session, before)
     creator.assert_nothing_is_lost(client)

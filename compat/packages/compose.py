@@ -1,4 +1,4 @@
-"""Containers of one image that reach each other by name, in a network that is apart from the machine's."""
+"""Containers of one image that reach each other by name, in a network that is isolated from the host's."""
 
 import contextlib
 import json
@@ -15,13 +15,13 @@ from harness.waiting import wait_until
 SECONDS = 150.0
 
 
-def unpack(archive: Path, folder: Path) -> Path:
+def unpack(archive: Path, directory: Path) -> Path:
     """The bundle of an image that `docker load` would take."""
-    buildah = ["buildah", "--storage-driver", "vfs", "--root", folder / "store", "--runroot", folder / "state"]
+    buildah = ["buildah", "--storage-driver", "vfs", "--root", directory / "store", "--runroot", directory / "state"]
     image = run(*buildah, "pull", "--quiet", f"docker-archive:{archive}").strip()
-    run(*buildah, "push", "--quiet", "--disable-compression", image, f"oci:{folder / 'layout'}:zoolog")
-    run("umoci", "unpack", "--image", f"{folder / 'layout'}:zoolog", folder / "bundle")
-    return folder / "bundle"
+    run(*buildah, "push", "--quiet", "--disable-compression", image, f"oci:{directory / 'layout'}:zoolog")
+    run("umoci", "unpack", "--image", f"{directory / 'layout'}:zoolog", directory / "bundle")
+    return directory / "bundle"
 
 
 class Compose:
@@ -56,7 +56,7 @@ class Compose:
 
     def up(self, name: str, variables: Mapping[str, object], volumes: Sequence[str] = (), command: Sequence[str] = (),
            user: int = 0) -> None:
-        """Starts a service. Its volumes are folders below `folder / name`, which stay when it is stopped."""
+        """Starts a service. Its volumes are subdirectories of `name`, and remain when it is stopped."""
         config = json.loads((self._bundle / "config.json").read_text(encoding="utf-8"))
         config["root"] = {"path": str(self._bundle / "rootfs"), "readonly": True}
         config["hostname"] = name.partition(".")[0]
@@ -121,7 +121,7 @@ class Compose:
         return self._running.pop(name).wait(SECONDS)
 
     def __enter__(self) -> "Compose":
-        """All is ended afterwards."""
+        """Leaving the block ends all containers."""
         return self
 
     def __exit__(self, *_: object) -> None:

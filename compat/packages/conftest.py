@@ -9,5 +9,5 @@ from packages.tools import needs, package
 def bundle(tmp_path_factory):
     """The image as runc takes it."""
     needs("buildah", "umoci", "runc", "ip", "busybox", "bash-static", root=True)
-    folder = tmp_path_factory.mktemp("image")
-    return compose.unpack(package("image", folder), folder)
+    directory = tmp_path_factory.mktemp("image")
+    return compose.unpack(package("image", directory), directory)

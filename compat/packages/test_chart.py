@@ -12,7 +12,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 
 def block(text, head):
-    """The indented lines behind a line that ends with `head`."""
+    """The indented lines after a line that ends with `head`."""
     return textwrap.dedent(re.search(rf"{re.escape(head)}\n(( +).*\n(\2.*\n)*)", text)[1])
 
 

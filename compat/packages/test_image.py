@@ -9,7 +9,7 @@ from packages.compose import Compose
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 
-def test_without_variables_both_doors_serve_and_the_node_is_not_root(bundle):
+def test_without_variables_both_protocols_are_served_and_the_node_is_not_root(bundle):
     with Compose(bundle, ["broker"]) as compose:
         compose.up("broker", {})
         for check in (
@@ -97,6 +97,6 @@ def test_controllers_apart_from_brokers(bundle):
             "KAFKA_LISTENERS": "PLAINTEXT://:19092,PLAINTEXT_HOST://:9092",
             "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://broker:19092,PLAINTEXT_HOST://localhost:9092",
             "KAFKA_LISTENER_SECURITY_PROTOCOL_MAP": "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,PLAINTEXT_HOST:PLAINTEXT"})
-        said = compose.healthy("broker", "kafka-cluster.sh cluster-id --bootstrap-server localhost:9092")
-        assert said == f"Cluster ID: {common['CLUSTER_ID']}\n"
+        output = compose.healthy("broker", "kafka-cluster.sh cluster-id --bootstrap-server localhost:9092")
+        assert output == f"Cluster ID: {common['CLUSTER_ID']}\n"
         assert compose.healthy("broker", "zoolog write t x >&2 && zoolog read t && zoolog ls /brokers/ids") == "x\n4\n"

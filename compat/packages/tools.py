@@ -13,14 +13,14 @@ XTASK = [os.environ["ZOOLOG_XTASK"]] if "ZOOLOG_XTASK" in os.environ else ["carg
 
 
 def needs(*tools: str, root: bool = False) -> None:
-    """Skips a test on a machine that can't run it."""
+    """Skips a test on a host that cannot run it."""
     missing = [tool for tool in tools if not shutil.which(tool)] + (["root"] if root and os.geteuid() != 0 else [])
     if missing:
         pytest.skip(f"needs {', '.join(missing)}")
 
 
 def run(*words: object) -> str:
-    """What a command prints that succeeds."""
+    """The output of a command that must succeed."""
     done = subprocess.run(list(map(str, words)), cwd=ROOT, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     assert done.returncode == 0, (words, done.stdout[-3000:], done.stderr[-3000:])
     return done.stdout

@@ -1,1 +1,1 @@
-"""Data folders that released binaries have written, and what clients read from them."""
+"""Data directories that released binaries have written, and what clients read from them."""

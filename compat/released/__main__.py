@@ -1,4 +1,4 @@
-"""`python -m released BINARY VERSION`: makes the data folders of a release, and writes down what that release reads from them."""
+"""`python -m released BINARY VERSION`: creates the data directories of a release, and records what it reads from them."""
 
 import argparse
 import os
@@ -11,26 +11,26 @@ from pathlib import Path
 from harness import ports
 from harness.cluster import Cluster
 from harness.node import Node
-from released import contents, folders, level2, level3, listing, recorded_ports
+from released import contents, data_dirs, level2, level3, listing, recorded_ports
 from released.level4 import links, migrations, timelines
 
 
-def one(folder: Path, binary: Path) -> contents.Kept:
+def one(directory: Path, binary: Path) -> contents.Kept:
     """A node that was stopped, started and stopped again."""
     kept = contents.Kept()
-    node = Node(contents.SETTINGS, folder=folder / "node1", binary=binary).start()
+    node = Node(contents.SETTINGS, folder=directory / "node1", binary=binary).start()
     contents.znodes(node.zk, kept)
     contents.records(node.kafka, kept)
     node.restart()
     contents.one_more_epoch(node.kafka, 2)
-    folders.stop(node)
+    data_dirs.stop(node)
     return kept
 
 
-def three(folder: Path, binary: Path) -> contents.Kept:
+def three(directory: Path, binary: Path) -> contents.Kept:
     """A cluster whose partitions have had several leaders, and one of whose nodes is a little behind."""
     kept = contents.Kept()
-    cluster = Cluster(3, settings=contents.SETTINGS, folder=folder, binary=binary).start()
+    cluster = Cluster(3, settings=contents.SETTINGS, folder=directory, binary=binary).start()
     contents.znodes(cluster.address(1, "zk"), kept)
     contents.records(cluster.kafka, kept, copies=3)
     for number in (1, 2):
@@ -45,10 +45,10 @@ def three(folder: Path, binary: Path) -> contents.Kept:
     return kept
 
 
-def killed(folder: Path, binary: Path) -> contents.Kept:
+def killed(directory: Path, binary: Path) -> contents.Kept:
     """A node that was killed in the middle of writes."""
     kept = contents.Kept()
-    node = Node(contents.SETTINGS, folder=folder / "node1", binary=binary).start()
+    node = Node(contents.SETTINGS, folder=directory / "node1", binary=binary).start()
     contents.znodes(node.zk, kept)
     contents.records(node.kafka, kept)
     writers = contents.Writers(node.zk, node.kafka)
@@ -60,18 +60,18 @@ def killed(folder: Path, binary: Path) -> contents.Kept:
 
 
 def make(fill: Callable[[Path, Path], contents.Kept], binary: Path, target: Path) -> None:
-    """Fills a folder, packs it, and reads a copy of it by the same binary."""
-    folder = Path(tempfile.mkdtemp(prefix="zoolog-released-"))
+    """Fills a directory, packs it, and reads a copy of it by the same binary."""
+    directory = Path(tempfile.mkdtemp(prefix="zoolog-released-"))
     archive = target / f"{fill.__name__}.tar.xz"
     try:
-        kept = fill(folder / "made", binary)
-        folders.pack(folder / "made", archive)
-        folders.unpack(archive, folder / "read")
-        with folders.nodes(folder / "read", binary) as servers:
+        kept = fill(directory / "made", binary)
+        data_dirs.pack(directory / "made", archive)
+        data_dirs.unpack(archive, directory / "read")
+        with data_dirs.nodes(directory / "read", binary) as servers:
             found = listing.read(servers.zk.split(",")[0], servers.kafka)
-        listing.save(folders.listing_of(archive), {"kept": asdict(kept)} | found)
+        listing.save(data_dirs.listing_of(archive), {"kept": asdict(kept)} | found)
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
     print(f"{archive.name}: {archive.stat().st_size} bytes")
 
 
@@ -90,11 +90,11 @@ def main() -> None:
     ports.block = recorded_ports.Allocator().block
     for fill in (one, three, killed):
         if arguments.only in (None, fill.__name__):
-            make(fill, arguments.binary.resolve(), folders.HERE / arguments.version)
+            make(fill, arguments.binary.resolve(), data_dirs.HERE / arguments.version)
     for name, make_level in levels.items():
         if arguments.only in (None, name):
             with tempfile.TemporaryDirectory(prefix="zoolog-released-") as work:
-                make_level(arguments.binary.resolve(), Path(work), folders.HERE / arguments.version)
+                make_level(arguments.binary.resolve(), Path(work), data_dirs.HERE / arguments.version)
 
 
 if __name__ == "__main__":

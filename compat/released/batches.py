@@ -1,4 +1,4 @@
-"""Batches of an idempotent producer, sent again long after the first time: only who kept the producer's state knows them."""
+"""Batches of an idempotent producer that are resent much later. Only a broker with the producer's state detects them."""
 
 import struct
 
@@ -21,12 +21,12 @@ def _text(value: str) -> bytes:
 
 
 def _call(address: str, api: int, version: int, body: bytes) -> bytes:
-    """The body of one request's answer."""
+    """The body of the response to one request."""
     with raw.connect(address) as connection:
         connection.sendall(raw.frame(struct.pack(">hhi", api, version, 7) + _text("released") + body))
-        answer = raw.receive_frame(connection)
-    assert answer is not None, "the server closed the connection"
-    return answer[4:]
+        response = raw.receive_frame(connection)
+    assert response is not None, "the server closed the connection"
+    return response[4:]
 
 
 def _leader(addresses: str, topic: str) -> str:

@@ -1,4 +1,4 @@
-"""What a released binary is given to keep, through clients of both worlds."""
+"""The data that ZooKeeper and Kafka clients write to a released binary."""
 
 import struct
 import threading
@@ -39,11 +39,11 @@ SETTINGS = {
 
 @dataclass
 class Kept:
-    """What only who filled the folder knows."""
+    """What the clients know that cannot be read from the server."""
 
     sessions: list[dict[str, Any]] = field(default_factory=list)
     producer: dict[str, int] = field(default_factory=dict)
-    # Znodes whose creation was answered before the node was killed.
+    # Znodes whose creation was acknowledged before the node was killed.
     acknowledged: list[str] = field(default_factory=list)
 
 
@@ -55,7 +55,7 @@ def client(address: str) -> KazooClient:
 
 
 def _open_session(address: str, paths: list[str]) -> dict[str, Any]:
-    """A session that nobody closes, with ephemerals."""
+    """A session that is never closed, with ephemeral znodes."""
     session = raw.Session(address, timeout_ms=SESSION_MS)
     for xid, path in enumerate(paths, 1):
         assert session.call(xid, 1, raw.create_body(path, b"mine", flags=1))[2] == 0, path
@@ -103,7 +103,7 @@ def znodes(address: str, kept: Kept) -> None:
     assert not [result for result in transaction.commit() if isinstance(result, Exception)]
     kept.sessions.append(_open_session(address, [f"{ROOT}/ephemeral-1", f"{ROOT}/quota/ephemeral-2"]))
     kept.sessions.append(_open_session(address, []))
-    # Enough for snapshots, with deletions before and behind them.
+    # Enough for snapshots, with deletions before and after them.
     for number in range(70):
         zk.create(f"{ROOT}/quota/n{number}", b"x" * (number % 5))
         if number % 2:
@@ -122,7 +122,7 @@ def _compacted(address: str, copies: int) -> None:
     topics.produce(address, "compacted", [(f"k{n % 5}", f"v{n}") for n in range(50)] + [("k4", None)])
 
     def is_compacted() -> bool:
-        # A segment is closed by the first record behind its time.
+        # A segment is closed by the first record after its roll time.
         topics.produce(address, "compacted", [("tick", str(time.time()))])
         return topics.read_all(address, "compacted")[0].offset() > 0
 
@@ -164,7 +164,7 @@ def one_more_epoch(address: str, number: int) -> None:
 
 
 class Writers:
-    """Writes to both doors until the server is gone."""
+    """Writes through both protocols until the server is gone."""
 
     def __init__(self, zk: str, kafka: str) -> None:
         self.gone = threading.Event()

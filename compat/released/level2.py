@@ -24,7 +24,7 @@ from confluent_kafka.admin import (
 from harness import ports, topics
 from harness.node import Node
 from harness.waiting import wait_until
-from released import folders
+from released import data_dirs
 from released.load import SECONDS, read_committed
 
 ARCHIVE = Path("level2") / "one.tar.xz"
@@ -42,7 +42,7 @@ class SecuredNode:
     def __init__(self, directory: Path, binary: Path | None = None) -> None:
         port = ports.block(2)
         self.plain, self.sasl = f"127.0.0.1:{port}", f"127.0.0.1:{port + 1}"
-        self.node = Node(folders.SETTINGS | {
+        self.node = Node(data_dirs.SETTINGS | {
             "listeners": f"PLAINTEXT://{self.plain},SASL_PLAINTEXT://{self.sasl}",
             "sasl.enabled.mechanisms": "SCRAM-SHA-256",
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -165,7 +165,7 @@ def make(binary: Path, work: Path, target: Path) -> None:
         _access(admin)
         _transactions(secured.plain)
         found = read(secured)
-        folders.stop(secured.node)
+        data_dirs.stop(secured.node)
     target.mkdir(exist_ok=True)
-    folders.pack(work, target / ARCHIVE)
-    folders.listing_of(target / ARCHIVE).write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")
+    data_dirs.pack(work, target / ARCHIVE)
+    data_dirs.listing_of(target / ARCHIVE).write_text(json.dumps(found, indent=1) + "\n", encoding="utf-8")

@@ -11,13 +11,13 @@ from harness.bucket import SHORT_INTERVALS
 from harness.cluster import Cluster
 from harness.command import Zoolog
 from harness.waiting import wait_until
-from released import folders
+from released import data_dirs
 from released.load import SECONDS
 from schemas import support
 
 ARCHIVE = Path("level3") / "three.tar.xz"
 TOPIC, GROUP = "tiered", "billing"
-SETTINGS = folders.SETTINGS | SHORT_INTERVALS | {
+SETTINGS = data_dirs.SETTINGS | SHORT_INTERVALS | {
     "admin.enableServer": "true",
     "admin.serverAddress": "127.0.0.1",
     "admin.serverPort": "0",
@@ -108,6 +108,6 @@ def make(binary: Path, work: Path, target: Path) -> None:
         zoolog("group", "seek", GROUP, 25, TOPIC)
         found = {"data": read(cluster), "history": read_history(cluster)}
         wait_for_backup(cluster)
-        folders.stop(cluster)
-    folders.pack(work, target / ARCHIVE)
-    folders.listing_of(target / ARCHIVE).write_text(json.dumps(found) + "\n", encoding="utf-8")
+        data_dirs.stop(cluster)
+    data_dirs.pack(work, target / ARCHIVE)
+    data_dirs.listing_of(target / ARCHIVE).write_text(json.dumps(found) + "\n", encoding="utf-8")

@@ -1,4 +1,4 @@
-"""What clients of both worlds read from a server, in a form that can be written down and compared."""
+"""What ZooKeeper and Kafka clients read from a server, in a form that can be stored and compared."""
 
 import json
 from pathlib import Path
@@ -11,14 +11,14 @@ from kazoo.protocol.states import ZnodeStat
 
 from harness import topics
 from harness.feed import Feed
-from released import contents, folders
+from released import contents, data_dirs
 
-# Znodes that say who runs and leads at the moment, and news that the controller takes away after a quarter of an hour.
+# Znodes that name the current brokers and leaders, and notifications that the controller deletes after 15 minutes.
 MOMENTARY = (
     "/brokers/ids", "/brokers/seqid", "/brokers/topics", "/cluster/incarnations", "/cluster/level", "/config/changes",
     "/controller", "/controller_epoch", "/zookeeper/config", "/zookeeper/levels",
 )
-# A topic also shows what was set for the broker that answers, which is any of them.
+# A topic also shows the settings of the broker that responds, which can be any of them.
 DYNAMIC = {
     ResourceType.TOPIC: ConfigSource.DYNAMIC_TOPIC_CONFIG.value,
     ResourceType.BROKER: ConfigSource.DYNAMIC_BROKER_CONFIG.value,
@@ -39,7 +39,7 @@ def znodes(zk: KazooClient) -> dict[str, Any]:
         todo += [child for name in zk.get_children(path) if (child := f"{prefix}/{name}") not in MOMENTARY]
         data, stat = zk.get(path)
         acl = [f"{entry.id.scheme}:{entry.id.id}:{entry.perms}" for entry in zk.get_acls(path)[0]]
-        # What stands beside a momentary znode counts its changes.
+        # The parent of a transient znode counts its changes.
         known = list(stat) if path not in {"/", "/brokers", "/cluster", "/zookeeper"} else stat.version
         found[path] = [_text(data), known, acl]
     return dict(sorted(found.items()))
@@ -55,7 +55,7 @@ def partition(address: str, topic: str, number: int) -> list[Any]:
 
 
 def changes(address: str) -> list[Any]:
-    """The changes of the znodes of ours that `__znodes` tells from its beginning on."""
+    """The changes of the test's znodes in `__znodes`, from its beginning."""
     feed = Feed(address)
     try:
         return [
@@ -73,7 +73,7 @@ def settings(admin: AdminClient, names: list[str]) -> dict[str, Any]:
     wanted += [ConfigResource(ResourceType.BROKER, number) for number in brokers]
     found = {}
     for resource in wanted:
-        # Only one broker is asked at a time.
+        # A request may name only one broker.
         (future,) = admin.describe_configs([resource]).values()
         entries = future.result(30).values()
         source = DYNAMIC[resource.restype]
@@ -103,13 +103,13 @@ def read(zk_address: str, kafka_address: str) -> dict[str, Any]:
         group.close()
         zk.stop()
         zk.close()
-    # As it is once it was written down.
+    # The same form as after storing and loading it.
     return json.loads(json.dumps(found, sort_keys=True))
 
 
 def load(archive: Path) -> dict[str, Any]:
-    """What was read from a packed folder when it was made."""
-    found = json.loads(folders.listing_of(archive).read_text(encoding="utf-8"))
+    """What was read from a packed directory when it was made."""
+    found = json.loads(data_dirs.listing_of(archive).read_text(encoding="utf-8"))
     # Listings from before `/cluster/level` and `/zookeeper/levels` have the whole stats of their parents.
     for path in "/cluster", "/zookeeper":
         parent = found.get("znodes", {}).get(path)
@@ -119,7 +119,7 @@ def load(archive: Path) -> dict[str, Any]:
 
 
 def save(path: Path, found: dict[str, Any]) -> None:
-    """Writes a listing down, an entry a line."""
+    """Stores a listing, with one entry in each line."""
     lines = []
     for part, entries in found.items():
         pairs = entries.items() if isinstance(entries, dict) else [(None, entry) for entry in entries]

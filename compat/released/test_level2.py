@@ -5,17 +5,17 @@ import pytest
 from harness import topics
 from harness.node import from_environment
 from harness.waiting import wait_until
-from released import folders, level2, listing
+from released import data_dirs, level2, listing
 from released.load import SECONDS, read_committed
 
-ARCHIVES = sorted(folders.HERE.glob(f"*/{level2.ARCHIVE}"))
+ARCHIVES = sorted(data_dirs.HERE.glob(f"*/{level2.ARCHIVE}"))
 
 
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.parents[1].name)
 def test_clients_continue_where_the_release_stopped(archive, tmp_path):
     if from_environment():
         pytest.skip("the data directory needs a node of its own")
-    folders.unpack(archive, tmp_path)
+    data_dirs.unpack(archive, tmp_path)
     secured = level2.SecuredNode(tmp_path)
     with secured.node:
         assert level2.read(secured) == listing.load(archive)

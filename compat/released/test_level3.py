@@ -6,12 +6,12 @@ import pytest
 
 from harness.command import Zoolog
 from harness.node import from_environment
-from released import folders, level3, listing
+from released import data_dirs, level3, listing
 from released.releases import RELEASES
 from released.test_upgrade import give_roles, marks_of, release, replace
 from schemas import support
 
-ARCHIVES = [pytest.param(it, marks=marks_of(it.parents[1])) for it in sorted(folders.HERE.glob(f"*/{level3.ARCHIVE}"))]
+ARCHIVES = [pytest.param(it, marks=marks_of(it.parents[1])) for it in sorted(data_dirs.HERE.glob(f"*/{level3.ARCHIVE}"))]
 
 
 @pytest.fixture(params=ARCHIVES, ids=lambda archive: archive.parents[1].name)
@@ -19,7 +19,7 @@ def expected(request, tmp_path):
     """Unpacks an archive into `tmp_path`, and returns its listing."""
     if from_environment():
         pytest.skip("the data directories need nodes of their own")
-    folders.unpack(request.param, tmp_path)
+    data_dirs.unpack(request.param, tmp_path)
     return listing.load(request.param)
 
 
@@ -56,7 +56,7 @@ def test_a_cluster_continues_where_the_release_stopped(expected, tmp_path):
         data = level3.read(cluster)
         assert data["records"] == list(range(80))
         level3.wait_for_backup(cluster)
-        folders.stop(cluster)
+        data_dirs.stop(cluster)
     with restore(tmp_path) as cluster:
         assert_restored(cluster, data)
 
@@ -70,7 +70,7 @@ def test_the_bucket_of_a_release_is_restored(expected, tmp_path):
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize("commit", [commit for commit, it in RELEASES.items() if it.level >= 3])
 def test_uploads_and_backups_continue_through_a_rolling_upgrade(commit, tmp_path):
-    folders.unpack(folders.HERE / RELEASES[commit].directory / level3.ARCHIVE, tmp_path)
+    data_dirs.unpack(data_dirs.HERE / RELEASES[commit].directory / level3.ARCHIVE, tmp_path)
     old, end = release(commit), 60
     with level3.cluster_in(tmp_path, old) as cluster:
         zoolog = level3.client(cluster)
@@ -87,7 +87,7 @@ def test_uploads_and_backups_continue_through_a_rolling_upgrade(commit, tmp_path
             level3.wait_for_backup(cluster)
             data = level3.read(cluster)
             assert data["records"] == list(range(end))
-        folders.stop(cluster)
+        data_dirs.stop(cluster)
     with restore(tmp_path) as cluster:
         assert_restored(cluster, data)
 

@@ -14,7 +14,7 @@ from links.clusters import ZoologCluster
 from moving.new_hosts import NewHosts
 from moving.rolling import FENCE, Ensemble, connect
 from moving.servers import succeeded, zoolog
-from released import folders, level3
+from released import data_dirs, level3
 from released.contents import SESSION_MS
 from released.level4 import links, migrations, states, timelines
 from released.releases import RELEASES
@@ -29,7 +29,7 @@ COMMITS = [commit for commit, it in RELEASES.items() if it.level >= 4]
 
 
 def archive_of(commit, name):
-    return folders.HERE / RELEASES[commit].directory / name
+    return data_dirs.HERE / RELEASES[commit].directory / name
 
 
 def each_state(name, fast, without=None):
@@ -108,7 +108,7 @@ def test_linked_clusters_are_upgraded_one_at_a_time(commit, state, first, tmp_pa
     with links.pair_in(tmp_path, old) as pair:
         order = [pair.source.start(), pair.target.start()][::1 if first == "source" else -1]
         for cluster in order:
-            folders.stop(cluster)
+            data_dirs.stop(cluster)
             cluster.nodes[1].binary = None
             cluster.start()
             write(pair.source if state == "following" else pair.target, f"record {len(records)}", records)
@@ -198,7 +198,7 @@ def test_the_fence_of_an_old_host_holds_until_it_is_removed(commit, tmp_path):
 @pytest.mark.long
 @pytest.mark.parametrize("state", ["replaced", "new-hosts-promoted"])
 @pytest.mark.parametrize("commit", COMMITS)
-def test_the_way_back_to_apache_zookeeper_stays_open(commit, state, tmp_path):
+def test_a_rollback_to_apache_zookeeper_stays_possible(commit, state, tmp_path):
     ensemble, expected = ensemble_on(archive_of(commit, migrations.ZOOKEEPER_ARCHIVE), state, tmp_path)
     with closing(ensemble):
         for number in ensemble.places:
@@ -254,7 +254,7 @@ def test_a_timeline_continues_and_is_followed_by_a_later_one(archive, state, tmp
         assert used_zxid > expected["timeline"]["zxid"]
         level3.produce(cluster, range(len(expected["records"]), 50))
         level3.wait_for_backup(cluster)
-        folders.stop(cluster)
+        data_dirs.stop(cluster)
         timelines.import_from_bucket(cluster)
         found = timelines.read(cluster.start())
         assert found["timeline"]["zxid"] > used_zxid and found["znode"] == "red\n"

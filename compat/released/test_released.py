@@ -1,4 +1,4 @@
-"""Data folders of released binaries open whole in the binary under test, which goes on with them."""
+"""Data directories of released binaries open completely in the binary under test, which can then write to them."""
 
 import re
 from pathlib import Path
@@ -9,13 +9,13 @@ import pytest
 from harness import raw, topics
 from harness.feed import Feed, assert_same_tree
 from harness.node import from_environment
-from released import batches, contents, folders, listing
+from released import batches, contents, data_dirs, listing
 from released.test_upgrade import marks_of
 
-ARCHIVES = [pytest.param(archive, marks=marks_of(archive.parent)) for archive in folders.archives()]
+ARCHIVES = [pytest.param(archive, marks=marks_of(archive.parent)) for archive in data_dirs.archives()]
 
 
-def _go_on(servers: Any, kept: dict[str, Any]) -> None:
+def _continue_writing(servers: Any, kept: dict[str, Any]) -> None:
     """Everything that a client would do next."""
     address = servers.zk.split(",")[0]
     first, second = kept["sessions"]
@@ -29,7 +29,7 @@ def _go_on(servers: Any, kept: dict[str, Any]) -> None:
         assert zk.exists(path).ephemeralOwner == first["id"]
     _, stat = zk.get(f"{contents.ROOT}/multi")
     assert zk.set(f"{contents.ROOT}/multi", b"and on", version=stat.version).version == stat.version + 1
-    # The number goes on where the parent's counter was.
+    # The sequence number continues from the parent's counter.
     known = [name for name in zk.get_children(contents.ROOT) if name.startswith("sequential-")]
     assert zk.create(f"{contents.ROOT}/sequential-", b"and on", sequence=True) > f"{contents.ROOT}/{max(known)}"
     feed = Feed(servers.kafka)
@@ -38,7 +38,7 @@ def _go_on(servers: Any, kept: dict[str, Any]) -> None:
     zk.stop()
     zk.close()
     producer, size = kept["producer"], batches.RECORDS
-    # A batch that is there already gets its old offset; the next one is taken.
+    # A duplicate batch gets its old offset, and the next one is accepted.
     assert batches.send(servers.kafka, "idempotent", producer["id"], size) == producer["second"]
     assert batches.send(servers.kafka, "idempotent", producer["id"], 2 * size) == producer["second"] + size
     for codec in contents.CODECS:
@@ -47,30 +47,30 @@ def _go_on(servers: Any, kept: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: f"{archive.parent.name}-{archive.name.split('.')[0]}")
-def test_a_released_folder_opens_whole(archive: Path, tmp_path: Path) -> None:
+def test_a_released_directory_opens_whole(archive: Path, tmp_path: Path) -> None:
     if from_environment():
-        pytest.skip("the folders need nodes of their own")
-    folders.unpack(archive, tmp_path)
+        pytest.skip("the directories need nodes of their own")
+    data_dirs.unpack(archive, tmp_path)
     expected = listing.load(archive)
     kept = expected.pop("kept")
     for *_, headers in expected["changes"]:
         if "acl" in headers:
-            # Version 0.1.0 showed everybody the hashes of passwords.
+            # Version 0.1.0 showed password hashes to every client.
             headers["acl"] = re.sub(r"(digest:[^:]+):[^:]+", r"\1:x", headers["acl"])
-    with folders.nodes(tmp_path) as servers:
+    with data_dirs.nodes(tmp_path) as servers:
         found = listing.read(servers.zk.split(",")[0], servers.kafka)
         assert set(kept["acknowledged"]) <= set(found["znodes"])
         for part, entries in expected.items():
             assert found[part] == entries, part
-        _go_on(servers, kept)
+        _continue_writing(servers, kept)
         after = listing.read(servers.zk.split(",")[0], servers.kafka)
-        folders.stop(servers)
-    with folders.nodes(tmp_path) as servers:
+        data_dirs.stop(servers)
+    with data_dirs.nodes(tmp_path) as servers:
         again = listing.read(servers.zk.split(",")[0], servers.kafka)
         for part, entries in after.items():
             assert again[part] == entries, part
-        folders.stop(servers)
+        data_dirs.stop(servers)
 
 
-def test_there_are_folders() -> None:
+def test_there_are_directories() -> None:
     assert ARCHIVES

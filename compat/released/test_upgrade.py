@@ -225,7 +225,7 @@ def test_records_aborted_while_both_releases_ran_stay_hidden_after_the_upgrade()
         names = (f"id-{number}" for number in range(1000))
 
         def new_producer():
-            # Node 3 refuses transactions, as a coordinator and when it is asked for one.
+            # Node 3 rejects transactions, both as a coordinator and in FindCoordinator.
             producer = Producer({"bootstrap.servers": cluster.kafka, "transactional.id": next(names), "log_level": 0})
             with contextlib.suppress(KafkaException):
                 producer.init_transactions(10)

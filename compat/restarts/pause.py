@@ -65,7 +65,7 @@ def measure(fault: str, leads_quorum: bool) -> tuple[float, float]:
 
 
 def new_leader(address: str) -> int:
-    """The leader that a broker names; -1 if it gives no answer."""
+    """The leader that a broker names, or -1 if it does not respond."""
     try:
         return wire.leader(address, TOPIC)
     except OSError:

@@ -24,8 +24,8 @@ def test_a_cut_off_node_stops_acting_as_leader_and_coordinator(proxied_cluster):
 
     cluster.isolate(cut_off, clients=False)
 
-    def successor(ask, key):
-        named = ask(at[others[0]], key)
+    def successor(lookup, key):
+        named = lookup(at[others[0]], key)
         return named if named in others else None
 
     wait_until(lambda: successor(wire.leader, TOPIC), 60, "another leader", every=0.1)
@@ -33,7 +33,7 @@ def test_a_cut_off_node_stops_acting_as_leader_and_coordinator(proxied_cluster):
     assert topics.produce(addresses(cluster, others), TOPIC, [(None, b"after")] * 10, acks="all")[-1] == 19
     wait_until(lambda: wire.commit(at[coordinator], GROUP, TOPIC, 15) == Error.NONE, what="an offset commit")
 
-    # No waiting here: offset 15 is acknowledged, so any stale answer from now on would mislead a consumer.
+    # No waiting here: offset 15 is acknowledged, so any stale response from now on would mislead a consumer.
     assert wire.fetch_error(at[cut_off], TOPIC, 15) == Error.NOT_LEADER_OR_FOLLOWER
     assert wire.latest_offset(at[cut_off], TOPIC)[0] == Error.NOT_LEADER_OR_FOLLOWER
     assert wire.committed_offset(at[cut_off], GROUP, TOPIC)[0] == Error.NOT_COORDINATOR

@@ -9,7 +9,7 @@ from restarts import power, wire
 from restarts.nodes import TOPIC, addresses, create_topic, kill_all, start, start_as_first_broker
 
 VALUES = [b"%d" % number for number in range(100)]
-DAMAGED = 1
+CORRUPT = 1
 
 
 def long(*values):
@@ -17,7 +17,7 @@ def long(*values):
 
 
 def write(cluster):
-    create_topic(cluster, leader=DAMAGED)
+    create_topic(cluster, leader=CORRUPT)
     for half in (VALUES[:50], VALUES[50:]):
         topics.produce(cluster.kafka, TOPIC, [(None, value) for value in half], acks="all")
 
@@ -37,7 +37,7 @@ def stop(cluster, how):
 def bring_back(cluster, order):
     """`order` has groups of nodes that start together, such as "13 2"; "1 first" lets node 1 be the only broker for a while."""
     if order == "1 first":
-        start_as_first_broker(cluster, DAMAGED)
+        start_as_first_broker(cluster, CORRUPT)
     else:
         for together in order.split():
             start(cluster, map(int, together))
@@ -45,8 +45,8 @@ def bring_back(cluster, order):
 
 def assert_serves_everything(cluster, numbers):
     def high_watermarks():
-        answers = [wire.latest_offset(cluster.address(number, "kafka"), TOPIC) for number in numbers]
-        return [offset for error, offset in answers if error == wire.Error.NONE and offset >= len(VALUES)]
+        responses = [wire.latest_offset(cluster.address(number, "kafka"), TOPIC) for number in numbers]
+        return [offset for error, offset in responses if error == wire.Error.NONE and offset >= len(VALUES)]
 
     assert wait_until(high_watermarks, 40, "a leader that has all acknowledged records", every=0.1) == [len(VALUES)]
     assert [message.value() for message in topics.read_all(addresses(cluster, numbers), TOPIC)] == VALUES
@@ -73,7 +73,7 @@ def assert_recovers(cluster):
 def test_one_node_loses_unflushed_records(cluster, how, kept, order):
     write(cluster)
     stop(cluster, how)
-    power.lose_records(cluster.nodes[DAMAGED], TOPIC, from_offset=kept)
+    power.lose_records(cluster.nodes[CORRUPT], TOPIC, from_offset=kept)
     bring_back(cluster, order)
     assert_recovers(cluster)
 
@@ -91,7 +91,7 @@ def test_one_node_loses_unflushed_records(cluster, how, kept, order):
 def test_one_node_returns_with_an_empty_directory(cluster, how, order):
     write(cluster)
     stop(cluster, how)
-    cluster.nodes[DAMAGED].wipe()
+    cluster.nodes[CORRUPT].wipe()
     bring_back(cluster, order)
     assert_recovers(cluster)
 
@@ -112,5 +112,5 @@ def test_crashed_replicas_wait_for_a_missing_node_until_it_is_removed(cluster):
     start(cluster, [2, 3])
     wait_until(lambda: "have no leader: brokers [1] are down" in cluster.said(), 60, "the controller's warning")
     assert wire.leader(cluster.address(2, "kafka"), TOPIC) == -1
-    Zoolog(ZOOLOG_KAFKA=addresses(cluster, [2, 3]), ZOOLOG_ZK=cluster.address(2, "zk"))("node", "remove", DAMAGED, "--yes")
+    Zoolog(ZOOLOG_KAFKA=addresses(cluster, [2, 3]), ZOOLOG_ZK=cluster.address(2, "zk"))("node", "remove", CORRUPT, "--yes")
     assert_serves_everything(cluster, [2, 3])

@@ -65,23 +65,24 @@ def test_other_records_at_the_same_epoch_and_offsets_are_set_aside_and_reported(
     assert_healthy(cluster, VALUES)
 
 
-@pytest.mark.parametrize("damage", ["middle", long("first"), long("last"), long("cut"), long("bit"), long("metadata"),
+@pytest.mark.parametrize("corruption", ["middle", long("first"), long("last"), long("cut"), long("bit"), long("metadata"),
                                     long("epochs"), long("directory")])
-def test_a_damaged_replica_is_fetched_again(cluster, damage):
+def test_a_corrupt_replica_is_fetched_again(cluster, corruption):
     create_topic(cluster, leader=1, config=SMALL_SEGMENTS)
     write(cluster)
     assert cluster.terminate(1) == 0
     first, middle, last = segments(cluster, 1)
-    if damage == "cut":
+    if corruption == "cut":
         middle.write_bytes(middle.read_bytes()[:power.batches(middle)[1][0]])
-    elif damage == "bit":
+    elif corruption == "bit":
         last.write_bytes(last.read_bytes().replace(b"77", b"76", 1))
-    elif damage in ("metadata", "epochs"):
-        (directory(cluster, 1) / {"metadata": "partition.metadata", "epochs": "leader-epoch-checkpoint"}[damage]).write_text("?")
-    elif damage == "directory":
+    elif corruption in ("metadata", "epochs"):
+        name = {"metadata": "partition.metadata", "epochs": "leader-epoch-checkpoint"}[corruption]
+        (directory(cluster, 1) / name).write_text("?")
+    elif corruption == "directory":
         shutil.rmtree(directory(cluster, 1))
     else:
-        {"first": first, "middle": middle, "last": last}[damage].unlink()
+        {"first": first, "middle": middle, "last": last}[corruption].unlink()
     cluster.nodes[1].settings["log.scrub.interval.ms"] = "500"
     cluster.start_node(1)
     assert_healthy(cluster, VALUES)

@@ -5,7 +5,7 @@ import pytest
 from harness.waiting import wait_until
 from restarts import power
 from restarts.nodes import TOPIC, create_topic, kill_all, start
-from transactions.clients import PATIENCE, begin, producer, wait_for
+from transactions.clients import TIMEOUT, begin, producer, wait_for
 
 STATE = "__transaction_state"
 COMMITTED = [f"committed {number}" for number in range(3)]
@@ -14,7 +14,7 @@ COMMITTED = [f"committed {number}" for number in range(3)]
 def commit(writer, *values):
     for value in values:
         begin(writer, TOPIC, value)
-        writer.commit_transaction(PATIENCE)
+        writer.commit_transaction(TIMEOUT)
 
 
 def log_end_everywhere(cluster, topic, at_least):
@@ -63,6 +63,6 @@ def test_a_committed_transaction_whose_marker_is_lost_stays_committed(cluster):
     # The next instance of the producer aborts its own transaction, which must not take the committed records along.
     writer = producer(cluster.kafka, "remembered")
     begin(writer, TOPIC, "aborted")
-    writer.abort_transaction(PATIENCE)
+    writer.abort_transaction(TIMEOUT)
     commit(writer, "later")
     assert wait_for(cluster.kafka, TOPIC, len(COMMITTED) + 1, timeout=40) == [*COMMITTED, "later"]

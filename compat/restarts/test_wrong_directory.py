@@ -32,7 +32,7 @@ def swap(one, other):
 
 
 @pytest.mark.parametrize("together", [True, pytest.param(False, marks=pytest.mark.long)])
-def test_swapped_volumes_are_refused_unchanged_and_work_when_swapped_back(cluster, together):
+def test_swapped_volumes_are_rejected_unchanged_and_work_when_swapped_back(cluster, together):
     write(cluster)
     assert (cluster.terminate(1), cluster.terminate(2)) == (0, 0)
     one, two = cluster.nodes[1], cluster.nodes[2]
@@ -63,7 +63,7 @@ def test_a_clone_exits_and_the_cluster_does_not_notice_it(cluster, tmp_path, of_
         paths = [f"/brokers/ids/{number}", f"/brokers/topics/{TOPIC}/partitions/0/state", "/controller"]
         return cluster.leader(), [zk.get(path) for path in paths]
 
-    # It has the addresses of another machine.
+    # It has the addresses of another host.
     address = f"127.0.0.1:{ports.block(1)}"
     voters = original.settings["controller.quorum.voters"].replace(original.kafka, address)
     settings = {"controller.quorum.voters": voters, "advertised.listeners": f"PLAINTEXT://{address}"}

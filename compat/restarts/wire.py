@@ -22,7 +22,7 @@ class Response:
 
     def __init__(self, data: bytes) -> None:
         self.data = data
-        # Behind the correlation id.
+        # After the correlation ID.
         self.position = 4
 
     def number(self, kind: str) -> int:

@@ -89,8 +89,8 @@ def main() -> None:
         rows = map(row, measure(case, size // 10, wanted), measure(case, size, wanted))
         tables[title] = "\n".join([title, "", *COLUMNS, *rows, ""])
         if options.part == 1:
-            machine = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}, {OPEN_FILES:,} open files per process.\n"
-            RESULTS.write_text("\n## ".join([f"{METHOD}\n{machine}", *tables.values()]))
+            host = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}, {OPEN_FILES:,} open files per process.\n"
+            RESULTS.write_text("\n## ".join([f"{METHOD}\n{host}", *tables.values()]))
 
 
 if __name__ == "__main__":

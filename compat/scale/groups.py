@@ -9,7 +9,7 @@ from harness import raw, topics
 from harness.node import Node
 from harness.waiting import wait_until
 from scale.pipe import exchange
-from scale.step import PATIENCE, Meter, Step
+from scale.step import TIMEOUT, Meter, Step
 
 OFFSET_COMMIT, HEARTBEAT = 8, 68
 TOPIC = "read"
@@ -28,13 +28,13 @@ def compact(text: str) -> bytes:
 
 
 def commit(group: str) -> bytes:
-    """OffsetCommit 2 by nobody; the answer ends with its error."""
+    """OffsetCommit 2 without a member; the response ends with its error code."""
     head = struct.pack(">hhih", OFFSET_COMMIT, 2, 1, -1) + short(group) + struct.pack(">ihq", -1, 0, -1)
     return head + struct.pack(">i", 1) + short(TOPIC) + struct.pack(">iiqh", 1, 0, 0, 0)
 
 
 def join(group: str) -> bytes:
-    """ConsumerGroupHeartbeat 0 of a new member; the answer has its error at 9."""
+    """ConsumerGroupHeartbeat 0 of a new member; the response has its error code at byte 9."""
     head = struct.pack(">hhihx", HEARTBEAT, 0, 1, -1) + compact(group) + compact("member")
     return head + struct.pack(">ixxi", 0, 300_000) + b"\2" + compact(TOPIC) + b"\0\1\0"
 
@@ -43,27 +43,27 @@ def run(size: int) -> Iterator[Step]:
     """Each commits an offset, and gets a member."""
 
     def are_served(request: Callable[[str], bytes], error: slice, count: int = size) -> bool:
-        with raw.connect(node.kafka, PATIENCE) as connection:
-            answers = list(exchange(connection, (request(f"group-{number}") for number in range(count))))
-        return all(answer[error] == bytes(2) for answer in answers)
+        with raw.connect(node.kafka, TIMEOUT) as connection:
+            responses = list(exchange(connection, (request(f"group-{number}") for number in range(count))))
+        return all(response[error] == bytes(2) for response in responses)
 
     def served(request: Callable[[str], bytes], error: slice) -> None:
         assert are_served(request, error)
 
     def listed() -> None:
         admin = AdminClient({"bootstrap.servers": node.kafka, "log_level": 0})
-        wait_until(lambda: len(admin.list_consumer_groups().result().valid) == size, PATIENCE, "all groups")
+        wait_until(lambda: len(admin.list_consumer_groups().result().valid) == size, TIMEOUT, "all groups")
 
     with Node(SETTINGS) as node:
         topics.create(node.kafka, TOPIC, 4, 1)
         with raw.connect(node.kafka) as connection:
             # FindCoordinator makes the topic of offsets.
             list(exchange(connection, [struct.pack(">hhih", 10, 0, 1, -1) + short("any")]))
-        wait_until(lambda: are_served(commit, slice(-2, None), 100), PATIENCE, "the coordinators")
+        wait_until(lambda: are_served(commit, slice(-2, None), 100), TIMEOUT, "the coordinators")
         meter = Meter([node])
         yield meter.step("each commits", lambda: served(commit, slice(-2, None)))
         yield meter.step("each gets a member", lambda: served(join, slice(9, 11)))
         yield meter.idle()
         yield meter.step("listed", listed)
         node.kill()
-        yield meter.step("restart after kill -9, until all are listed", lambda: node.start(PATIENCE), listed)
+        yield meter.step("restart after kill -9, until all are listed", lambda: node.start(TIMEOUT), listed)

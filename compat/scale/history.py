@@ -9,7 +9,7 @@ from harness import raw
 from harness.command import Zoolog
 from harness.node import Node
 from scale.pipe import CREATE, SET_DATA, SETTINGS, Pipe
-from scale.step import PATIENCE, Meter, Step
+from scale.step import TIMEOUT, Meter, Step
 
 SUBTREES = 100
 CREATE_TAIL = raw.create_body("", b"a" * 100)[4:]
@@ -37,7 +37,7 @@ def run(size: int) -> Iterator[Step]:
         zxid = zoolog.json("get", f"/{(size - 1) % SUBTREES}")["pzxid"]
         pipe.each(SET_DATA, (path + SET_TAIL for path in paths))
         node.kill()
-        yield meter.step("restart after kill -9", lambda: node.start(PATIENCE))
+        yield meter.step("restart after kill -9", lambda: node.start(TIMEOUT))
         yield command("ls -r --at", size // SUBTREES, "ls", "-r", "/7", "--at", zxid)
         yield command("diff", 3 * size // SUBTREES, "diff", "/7", "--from", zxid)
         yield command("history of one znode", 3, "history", "/7/7")

@@ -9,7 +9,7 @@ from confluent_kafka.admin import AdminClient, NewTopic, PartitionMetadata, Topi
 
 from harness.cluster import Cluster
 from harness.waiting import wait_until
-from scale.step import PATIENCE, Meter, Step
+from scale.step import TIMEOUT, Meter, Step
 
 OF_A_TOPIC, TOPICS_AT_A_TIME = 10, 100
 
@@ -51,7 +51,7 @@ def wait_for(cluster: Cluster, size: int, holds: Callable[[PartitionMetadata], b
         awaited = max((name for name, held in ours.items() if held < OF_A_TOPIC), default=awaited)
         return sum(ours.values()) == size
 
-    wait_until(of_all, PATIENCE, "all partitions", every=0.2)
+    wait_until(of_all, TIMEOUT, "all partitions", every=0.2)
 
 
 def remove_partitions(cluster: Cluster) -> None:
@@ -79,7 +79,7 @@ def run(size: int) -> Iterator[Step]:
         yield meter.idle()
         victim = cluster.wait_leader()
         yield meter.step("a node is killed, until others lead", lose)
-        yield meter.step("it is back in sync", lambda: cluster.start_node(victim, PATIENCE), whole)
+        yield meter.step("it is back in sync", lambda: cluster.start_node(victim, TIMEOUT), whole)
         for number in cluster.ids:
             cluster.kill(number)
-        yield meter.step("all restart after kill -9", lambda: cluster.start(PATIENCE), whole)
+        yield meter.step("all restart after kill -9", lambda: cluster.start(TIMEOUT), whole)

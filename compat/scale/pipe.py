@@ -1,4 +1,4 @@
-"""Many requests on one connection, of either protocol, without waiting for each answer."""
+"""Pipelined requests on one connection, of either protocol."""
 
 import itertools
 import socket
@@ -6,7 +6,7 @@ import struct
 from collections.abc import Iterable, Iterator
 
 from harness import raw
-from scale.step import PATIENCE
+from scale.step import TIMEOUT
 
 CREATE, DELETE, EXISTS, GET_DATA, SET_DATA, GET_CHILDREN, MULTI, COUNT_BELOW, CLOSE = 1, 2, 3, 4, 5, 8, 14, 104, -11
 SESSION_MS = 1_800_000
@@ -15,13 +15,13 @@ SETTINGS = {"maxSessionTimeout": SESSION_MS, "maxClientCnxns": 0}
 
 
 def exchange(connection: socket.socket, requests: Iterable[bytes], at_a_time: int = 200) -> Iterator[bytes]:
-    """The answers. One lot of requests is on its way while the answers to the last are read."""
+    """The responses. One batch of requests is in flight while the responses to the previous one are read."""
     pending, owed = iter(requests), 0
-    with connection.makefile("rb") as answers:
+    with connection.makefile("rb") as responses:
         while (lot := list(itertools.islice(pending, at_a_time))) or owed:
             connection.sendall(b"".join(map(raw.frame, lot)))
             for _ in range(owed):
-                yield answers.read(int.from_bytes(answers.read(4)))
+                yield responses.read(int.from_bytes(responses.read(4)))
             owed = len(lot)
 
 
@@ -29,14 +29,14 @@ class Pipe:
     """A ZooKeeper session."""
 
     def __init__(self, address: str | None) -> None:
-        self.socket: socket.socket = raw.Session(address, timeout_ms=SESSION_MS, socket_timeout=PATIENCE).socket
+        self.socket: socket.socket = raw.Session(address, timeout_ms=SESSION_MS, socket_timeout=TIMEOUT).socket
 
     def each(self, opcode: int, bodies: Iterable[bytes], at_a_time: int = 200) -> bytes:
-        """Sends requests that must all succeed; returns the body of the last answer."""
-        head, answer = struct.pack(">ii", 1, opcode), b""
-        for answer in exchange(self.socket, (head + body for body in bodies), at_a_time):
-            assert answer[12:16] == bytes(4), f"operation {opcode} is answered with {answer[:16].hex()}"
-        return answer[16:]
+        """Sends requests that must all succeed, and returns the body of the last response."""
+        head, response = struct.pack(">ii", 1, opcode), b""
+        for response in exchange(self.socket, (head + body for body in bodies), at_a_time):
+            assert response[12:16] == bytes(4), f"operation {opcode} got the response {response[:16].hex()}"
+        return response[16:]
 
     def one(self, opcode: int, body: bytes = b"") -> bytes:
         """The same for one request."""

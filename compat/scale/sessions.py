@@ -12,7 +12,7 @@ from harness import raw
 from harness.cluster import Cluster
 from harness.node import Node
 from scale.pipe import CLOSE, CREATE, EXISTS, GET_DATA, SESSION_MS, SET_DATA, SETTINGS, Pipe
-from scale.step import PATIENCE, ROOM, Meter, Step
+from scale.step import ROOM, TIMEOUT, Meter, Step
 
 FULL = 100_000
 # Fewer than a node lets wait to be accepted.
@@ -24,7 +24,7 @@ EVENT = struct.pack(">i", -1)
 PATH = "/watched"
 EMPTIED = raw.text(PATH) + struct.pack(">ii", 0, -1)
 LONE_WRITES = 2_000
-# Longer than a node takes to move a silent connection to its idle poller, or to close the socket of a closed session.
+# Longer than a node takes to move an idle connection to its idle poller, or to close the socket of a closed session.
 UNTIL_IDLE_SECONDS, UNTIL_CLOSED_SECONDS = 2.5, 0.7
 
 
@@ -35,7 +35,7 @@ class Share:
         self.address, self.count = address, count
         self.sockets: list[socket.socket] = []
 
-    def _ask(self, sockets: list[socket.socket], opcode: int, body: bytes = b"") -> None:
+    def _request(self, sockets: list[socket.socket], opcode: int, body: bytes = b"") -> None:
         request = raw.frame(struct.pack(">ii", 1, opcode) + body)
         for one in sockets:
             one.sendall(request)
@@ -45,7 +45,7 @@ class Share:
         """From several addresses: once half the ports of one are taken, the system searches long for the next."""
         host, port = self.address.rsplit(":", 1)
         one = socket.socket()
-        one.settimeout(PATIENCE)
+        one.settimeout(TIMEOUT)
         one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         one.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
         one.bind((f"127.0.0.{1 + len(self.sockets) // OF_ONE_ADDRESS}", 0))
@@ -65,12 +65,12 @@ class Share:
     def work(self) -> None:
         """A tenth of them reads nine times and writes once."""
         for _ in range(9):
-            self._ask(self.sockets[::10], GET_DATA, raw.get_body(PATH))
-        self._ask(self.sockets[::10], CREATE, raw.create_body("/own-", flags=3))
+            self._request(self.sockets[::10], GET_DATA, raw.get_body(PATH))
+        self._request(self.sockets[::10], CREATE, raw.create_body("/own-", flags=3))
 
     def watch(self) -> None:
         """Half of them watch one znode."""
-        self._ask(self.sockets[::2], GET_DATA, raw.get_body(PATH, watch=True))
+        self._request(self.sockets[::2], GET_DATA, raw.get_body(PATH, watch=True))
 
     def hear(self) -> None:
         """Those get their events."""
@@ -78,22 +78,22 @@ class Share:
 
     def close(self) -> None:
         """Ends the sessions."""
-        self._ask(self.sockets, CLOSE)
+        self._request(self.sockets, CLOSE)
 
 
 def obey(share: Share, orders: Connection) -> None:
-    """Calls the methods that it is told to, and says when each has returned."""
+    """Calls the methods whose names it receives, and reports when each has returned."""
     while True:
         orders.send(getattr(share, orders.recv())())
 
 
 def crowd(size: int) -> Iterator[Step]:
-    """On as many nodes and client processes as the limit of open files asks for at the full size."""
+    """Uses as many nodes and client processes as the limit of open files requires at the full size."""
     count = max(3, -(-FULL // ROOM))
     ends: list[Connection] = []
     processes = []
 
-    def everybody(method: str) -> None:
+    def all_clients(method: str) -> None:
         for end in ends:
             end.send(method)
         for end in ends:
@@ -105,10 +105,10 @@ def crowd(size: int) -> Iterator[Step]:
 
     def fire() -> None:
         pipe.one(SET_DATA, EMPTIED)
-        everybody("hear")
+        all_clients("hear")
 
     def close() -> None:
-        everybody("close")
+        all_clients("close")
         time.sleep(UNTIL_CLOSED_SECONDS)
 
     with Cluster(count, SETTINGS) as cluster:
@@ -123,13 +123,13 @@ def crowd(size: int) -> Iterator[Step]:
                 processes[-1].start()
                 theirs.close()
                 ends.append(ours)
-            yield meter.step(f"opened, at {count} nodes", lambda: everybody("open"))
+            yield meter.step(f"opened, at {count} nodes", lambda: all_clients("open"))
             yield meter.idle()
             yield meter.step(f"one more writes {LONE_WRITES:,} times through a follower (ideal ratio: 1)", write_alone)
-            yield meter.step("a tenth of them send ten requests each", lambda: everybody("work"))
-            yield meter.step("half of them watch one znode", lambda: everybody("watch"))
+            yield meter.step("a tenth of them send ten requests each", lambda: all_clients("work"))
+            yield meter.step("half of them watch one znode", lambda: all_clients("watch"))
             yield meter.step("those watches fire", fire)
-            everybody("watch")
+            all_clients("watch")
             # Without both pauses, only the longer run would include reactivating connections and closing sockets.
             time.sleep(UNTIL_IDLE_SECONDS)
             yield meter.step("closed, half of them with that watch", close)

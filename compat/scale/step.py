@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from harness.node import Node
 
-PATIENCE = 1800.0
+TIMEOUT = 1800.0
 IDLE_SECONDS = 10
 OPEN_FILES = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
 # How many sessions one process has files for.
@@ -16,7 +16,7 @@ ROOM = OPEN_FILES - 1000
 
 @dataclass(frozen=True)
 class Step:
-    """Seconds on the clock, seconds of processors, and the memory that has come since the nodes were empty."""
+    """Elapsed seconds, CPU seconds, and the growth of memory since the nodes were empty."""
 
     name: str
     seconds: float
@@ -47,6 +47,6 @@ class Meter:
         return Step(name, seconds, processor, grown / (1 << 20))
 
     def idle(self) -> Step:
-        """Nobody asks for anything, once the nodes have had the time to finish what they owe."""
+        """An idle period, after the nodes have had time to finish their background work."""
         time.sleep(IDLE_SECONDS / 2)
         return self.step(f"idle for {self.idle_seconds} s", lambda: time.sleep(self.idle_seconds))

@@ -6,15 +6,15 @@ from collections.abc import Iterator
 from harness import raw
 from harness.node import Node
 from scale.pipe import CREATE, DELETE, GET_CHILDREN, MULTI, SETTINGS, Pipe
-from scale.step import PATIENCE, Meter, Step
+from scale.step import TIMEOUT, Meter, Step
 
-FOLDER = 1000
+PER_PARENT = 1000
 TAIL = raw.create_body("", b"x" * 20)[4:]
 
 
-def folder(number: int) -> bytes:
-    """A multi that creates a folder and its znodes."""
-    paths = [b"/tree/%d" % number, *(b"/tree/%d/%d" % (number, child) for child in range(FOLDER - 1))]
+def subtree(number: int) -> bytes:
+    """A multi that creates a parent znode and its children."""
+    paths = [b"/tree/%d" % number, *(b"/tree/%d/%d" % (number, child) for child in range(PER_PARENT - 1))]
     creates = (struct.pack(">i?ii", CREATE, False, -1, len(path)) + path + TAIL for path in paths)
     return b"".join(creates) + struct.pack(">i?i", -1, True, -1)
 
@@ -22,17 +22,17 @@ def folder(number: int) -> bytes:
 def restart(meter: Meter, node: Node, path: str, size: int) -> Step:
     """After kill -9."""
     node.kill()
-    step = meter.step("restart after kill -9", lambda: node.start(PATIENCE))
+    step = meter.step("restart after kill -9", lambda: node.start(TIMEOUT))
     assert Pipe(node.zk).count_below(path) == size
     return step
 
 
 def tree(size: int) -> Iterator[Step]:
-    """In folders of a thousand."""
+    """In groups of a thousand under one parent."""
     with Node(SETTINGS) as node:
         meter, pipe = Meter([node]), Pipe(node.zk)
         pipe.one(CREATE, raw.create_body("/tree"))
-        yield meter.step("created", lambda: pipe.each(MULTI, map(folder, range(size // FOLDER)), at_a_time=4))
+        yield meter.step("created", lambda: pipe.each(MULTI, map(subtree, range(size // PER_PARENT)), at_a_time=4))
         yield meter.idle()
         yield restart(meter, node, "/tree", size)
 

@@ -1,1 +1,1 @@
-"""TLS, logins and rights, seen by clients and tools that are not ours."""
+"""TLS, authentication and authorization, with third-party clients and tools."""

@@ -1,4 +1,4 @@
-"""An authority that signs certificates for this machine, made by OpenSSL as an operator would."""
+"""A certificate authority for this host, created with OpenSSL as an operator would."""
 
 import subprocess
 from pathlib import Path
@@ -8,17 +8,17 @@ NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes"
 
 
 class Authority:
-    """A folder with `ca.pem`, and what that has signed."""
+    """A directory with `ca.pem` and the certificates that it has signed."""
 
-    def __init__(self, folder: Path, name: str = "authority") -> None:
-        self.folder = folder
-        self.file = folder / "ca.pem"
-        folder.mkdir(parents=True, exist_ok=True)
+    def __init__(self, directory: Path, name: str = "authority") -> None:
+        self.folder = directory
+        self.file = directory / "ca.pem"
+        directory.mkdir(parents=True, exist_ok=True)
         self.openssl(f"req -x509 {NEW_KEY} -keyout ca.key -out ca.pem -days 2 -subj /CN={name}")
-        (folder / "names").write_text("subjectAltName=DNS:localhost,IP:127.0.0.1\n")
+        (directory / "names").write_text("subjectAltName=DNS:localhost,IP:127.0.0.1\n")
 
     def openssl(self, line: str) -> None:
-        """Runs a command whose words hold no blanks, in the folder."""
+        """Runs a command whose arguments contain no spaces, in the directory."""
         done = subprocess.run(["openssl", *line.split()], cwd=self.folder, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
 

@@ -1,4 +1,4 @@
-"""Wrong logins at a node of the test's own, by a schedule, each on a new connection."""
+"""Sends wrong credentials to the test's own node on a schedule, each time on a new connection."""
 
 import socket
 import struct
@@ -9,7 +9,7 @@ from harness import raw
 
 GUESSES = 5_000
 PER_SECOND = 1_000
-# The answers are read so many guesses later: Kafka's door holds a refusal back for 100 ms.
+# The responses are read this many attempts later, because a Kafka listener delays a rejection by 100 ms.
 UNDER_WAY = 300
 SASL, AUTH_FAILED = 102, struct.pack(">i", -115)
 SASL_HANDSHAKE, SASL_AUTHENTICATE, AUTHENTICATION_FAILED = 17, 36, struct.pack(">h", 58)
@@ -25,16 +25,16 @@ KAFKA = [
 ]
 
 
-def is_refused(door: str, connection: socket.socket) -> bool:
-    """Whether the last answer says that the login has failed."""
+def is_refused(protocol: str, connection: socket.socket) -> bool:
+    """Whether the last response reports an authentication failure."""
     with connection:
-        last = [raw.receive_frame(connection) for _ in (ZOOKEEPER if door == "zk" else KAFKA)][-1]
-    return bool(last[12:16] == AUTH_FAILED if door == "zk" else last[4:6] == AUTHENTICATION_FAILED)
+        last = [raw.receive_frame(connection) for _ in (ZOOKEEPER if protocol == "zk" else KAFKA)][-1]
+    return bool(last[12:16] == AUTH_FAILED if protocol == "zk" else last[4:6] == AUTHENTICATION_FAILED)
 
 
-def storm(door: str, address: str) -> tuple[int, float]:
-    """How many guesses were refused, and within how many seconds they were sent."""
-    guess = b"".join(map(raw.frame, ZOOKEEPER if door == "zk" else KAFKA))
+def guess_passwords(protocol: str, address: str) -> tuple[int, float]:
+    """How many attempts were rejected, and within how many seconds they were sent."""
+    guess = b"".join(map(raw.frame, ZOOKEEPER if protocol == "zk" else KAFKA))
     begun, refused = time.monotonic(), 0
     under_way: deque[socket.socket] = deque()
     for number in range(GUESSES):
@@ -42,6 +42,6 @@ def storm(door: str, address: str) -> tuple[int, float]:
         under_way.append(raw.connect(address))
         under_way[-1].sendall(guess)
         if len(under_way) > UNDER_WAY:
-            refused += is_refused(door, under_way.popleft())
+            refused += is_refused(protocol, under_way.popleft())
     seconds = time.monotonic() - begun
-    return refused + sum(is_refused(door, connection) for connection in under_way), seconds
+    return refused + sum(is_refused(protocol, connection) for connection in under_way), seconds

@@ -1,4 +1,4 @@
-"""A Kerberos realm on this machine, by MIT's KDC, with all its files in one folder."""
+"""A Kerberos realm on this host, with MIT's KDC and all its files in one directory."""
 
 import os
 import shutil
@@ -23,9 +23,9 @@ def is_installed() -> bool:
 class Kdc:
     """A KDC that runs. Programs find it by the file `configuration`, or by `environment`."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.configuration = folder / "krb5.conf"
+    def __init__(self, directory: Path) -> None:
+        self.folder = directory
+        self.configuration = directory / "krb5.conf"
         port = ports.block(1)
         # Nothing is looked up in the DNS, and nothing listens but on the loopback.
         self.configuration.write_text(f"""
@@ -41,12 +41,12 @@ udp_preference_limit = 1
   kdc = 127.0.0.1:{port}
   kdc_listen = 127.0.0.1:{port}
   kdc_tcp_listen = 127.0.0.1:{port}
-  database_name = {folder}/principals
-  key_stash_file = {folder}/stash
+  database_name = {directory}/principals
+  key_stash_file = {directory}/stash
 }}
 """)
         files = str(self.configuration)
-        self.environment = {"KRB5_CONFIG": files, "KRB5_KDC_PROFILE": files, "KRB5RCACHEDIR": str(folder)}
+        self.environment = {"KRB5_CONFIG": files, "KRB5_KDC_PROFILE": files, "KRB5RCACHEDIR": str(directory)}
         self._variables = {**os.environ, **self.environment, "PATH": PATH}
         self._run("kdb5_util", "create", "-s", "-P", "master", "-r", REALM)
         self._process = subprocess.Popen(["krb5kdc", "-n"], env=self._variables, stdin=subprocess.DEVNULL)

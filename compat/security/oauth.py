@@ -1,4 +1,4 @@
-"""An OAuth service on this machine: it gives tokens to whoever asks, and shows its key."""
+"""An OAuth service on this host. It issues tokens to every caller, and publishes its key."""
 
 import base64
 import json
@@ -27,15 +27,15 @@ class Service:
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                self._say({"keys": [service.key()]})
+                self._respond({"keys": [service.key()]})
 
             def do_POST(self) -> None:
                 self.rfile.read(int(self.headers["Content-Length"]))
                 service.given += 1
-                self._say({"access_token": service.token(self.path.strip("/"))})
+                self._respond({"access_token": service.token(self.path.strip("/"))})
 
-            def _say(self, answer: object) -> None:
-                body = json.dumps(answer).encode()
+            def _respond(self, response: object) -> None:
+                body = json.dumps(response).encode()
                 self.send_response(200)
                 self.send_header("Content-Type", "application/json")
                 self.send_header("Content-Length", str(len(body)))
@@ -43,7 +43,7 @@ class Service:
                 self.wfile.write(body)
 
             def log_message(self, format: str, *args: object) -> None:
-                """What it was asked is of no interest."""
+                """Suppresses the request log."""
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self._server.server_port}"
@@ -77,6 +77,6 @@ class Service:
         }
 
     def close(self) -> None:
-        """Stops answering."""
+        """Stops the service."""
         self._server.shutdown()
         self._server.server_close()

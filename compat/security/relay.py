@@ -1,4 +1,4 @@
-"""A way to a server that is some distance away: it takes a while to connect."""
+"""A relay that imitates a distant server by delaying each connection."""
 
 import contextlib
 import socket

@@ -1,4 +1,4 @@
-"""Apache's tools over TLS and with logins, at a node that has no other way in."""
+"""Apache's tools with TLS and authentication, against a node that has only secured listeners."""
 
 import re
 
@@ -84,7 +84,7 @@ def test_no_secret_is_shown_or_logged(secured, authority):
     assert "-secret" not in "".join([*values, *words, *secured.lines, (secured.folder / "stderr.txt").read_text()])
 
 
-def test_zkcli_is_who_its_certificate_says(new_node, authority):
+def test_zkcli_is_identified_by_its_certificate(new_node, authority):
     node = new_node({
         "client.portUnification": "true",
         "ssl.keyStore.location": authority.sign("node"),
@@ -99,7 +99,7 @@ def test_zkcli_is_who_its_certificate_says(new_node, authority):
         "ssl.trustStore.location": authority.file,
     }
     commands = ["create /hers apples x509:CN=ann:r", "create /his pears x509:CN=bob:r", "get /hers", "get /his", "whoami", "quit"]
-    said = java.run(
+    output = java.run(
         "zookeeper-3.9.5", MAIN, "-waitforconnection", "-server", node.zk, stdin="\n".join([*commands, ""]), merge=True,
         check=False, options=[f"-Dzookeeper.{key}={value}" for key, value in options.items()]).stdout.splitlines()
-    assert {"apples", "Insufficient permission : /his", "x509: CN=ann"} <= set(said), said
+    assert {"apples", "Insufficient permission : /his", "x509: CN=ann"} <= set(output), output

@@ -109,18 +109,18 @@ def test_an_ensemble_with_a_service_certificate_elects_a_leader(new_node: NewNod
     ("-newkey rsa:2048 -CA ann.crt -CAkey ann.key", "CA:TRUE"),
 ], ids=["short-key", "sha1", "signed-by-a-client"])
 def test_a_rejected_certificate_is_explained(new_node: NewNode, authority: Authority, options: str, reason: str) -> None:
-    folder = authority.folder
+    directory = authority.folder
     authority.sign("node")
     authority.sign("ann")
     authority.openssl(f"req -x509 {options} -nodes -keyout client.key -out client.crt -subj /CN=admin")
-    (folder / "trusted.pem").write_text(authority.file.read_text() + (folder / "ann.crt").read_text())
-    stores = {"ssl.keyStore.location": folder / "node.pem", "ssl.trustStore.location": folder / "trusted.pem"}
+    (directory / "trusted.pem").write_text(authority.file.read_text() + (directory / "ann.crt").read_text())
+    stores = {"ssl.keyStore.location": directory / "node.pem", "ssl.trustStore.location": directory / "trusted.pem"}
     node = new_node({"client.portUnification": "true", **stores}).start()
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.maximum_version = ssl.TLSVersion.TLSv1_2
     context.set_ciphers("DEFAULT:@SECLEVEL=0")
     context.load_verify_locations(authority.file)
-    context.load_cert_chain(folder / "client.crt", folder / "client.key")
+    context.load_cert_chain(directory / "client.crt", directory / "client.key")
     host, port = node.zk.rsplit(":", 1)
     with socket.create_connection((host, int(port)), WAIT) as plain, pytest.raises((ssl.SSLError, ConnectionError)):
         context.wrap_socket(plain, server_hostname=host).close()

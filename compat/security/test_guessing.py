@@ -1,4 +1,4 @@
-"""Somebody guesses 1,000 passwords a second, and the others are served as before."""
+"""A client tries 1,000 wrong passwords a second, and other clients are served as before."""
 
 import statistics
 import time
@@ -26,10 +26,10 @@ def secured(new_node, tmp_path):
     }).start()
 
 
-def latencies(write, goes_on):
+def latencies(write, is_running):
     """The median and the 99th percentile of a client's writes, in words."""
     took = []
-    while goes_on():
+    while is_running():
         begun = time.monotonic()
         write()
         took.append(1000 * (time.monotonic() - begun))
@@ -37,8 +37,8 @@ def latencies(write, goes_on):
     return f"median {statistics.median(took):.2f} ms, p99 {statistics.quantiles(took, n=100)[-1]:.2f} ms"
 
 
-@pytest.mark.parametrize("door", ["zk", "kafka"])
-def test_others_are_served_while_logins_fail(secured, zk_client, door):
+@pytest.mark.parametrize("protocol", ["zk", "kafka"])
+def test_others_are_served_while_logins_fail(secured, zk_client, protocol):
     zk = zk_client(hosts=secured.zk, sasl_options={"mechanism": "DIGEST-MD5", "username": "ann", "password": "ann"})
     login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "ann", "sasl.password": "ann"}
     producer, errors = Producer({"bootstrap.servers": secured.kafka, "linger.ms": 0, **login}), set()
@@ -52,8 +52,8 @@ def test_others_are_served_while_logins_fail(secured, zk_client, door):
     quiet_until = time.monotonic() + QUIET_SECONDS
     before = latencies(write, lambda: time.monotonic() < quiet_until)
     with ProcessPoolExecutor(1, get_context("spawn")) as elsewhere:
-        storm = elsewhere.submit(guessing.storm, door, getattr(secured, door))
-        meanwhile = latencies(write, lambda: not storm.done())
-    refused, seconds = storm.result()
+        attempts = elsewhere.submit(guessing.guess_passwords, protocol, getattr(secured, protocol))
+        meanwhile = latencies(write, lambda: not attempts.done())
+    refused, seconds = attempts.result()
     assert (refused, errors) == (guessing.GUESSES, {None})
     print(f"\n{refused / seconds:.0f} failed logins a second; a znode and a record take {before} before, {meanwhile} meanwhile")

@@ -1,4 +1,4 @@
-"""Logins by Kerberos by Java's clients and kazoo, with a KDC of this test's own and a build with the feature `gssapi`."""
+"""Kerberos authentication of Java clients and kazoo, with the test's own KDC and a build with the feature `gssapi`."""
 
 import contextlib
 import os
@@ -42,7 +42,7 @@ def binary(realm):
     return shutil.copy(Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "release/zoolog", realm.folder)
 
 
-def test_kafka_clients_are_who_the_rules_make_of_their_tickets(new_node, realm, binary, tmp_path):
+def test_kafka_principals_are_mapped_from_tickets_by_the_rules(new_node, realm, binary, tmp_path):
     realm.module("other/localhost")
     node = new_node({
         **LISTENER,
@@ -52,7 +52,7 @@ def test_kafka_clients_are_who_the_rules_make_of_their_tickets(new_node, realm, 
     }, binary=binary).start()
 
     def token(principal, service="kafka"):
-        """What the tool says, which names the owner of the token that it got."""
+        """The tool's output, which names the owner of the token that it got."""
         file = tmp_path / "client.properties"
         file.write_text(
             f"security.protocol=SASL_PLAINTEXT\nsasl.kerberos.service.name={service}\nsasl.jaas.config={realm.module(principal)}\n")
@@ -67,7 +67,7 @@ def test_kafka_clients_are_who_the_rules_make_of_their_tickets(new_node, realm, 
 
 
 @pytest.mark.parametrize(("removes", "name"), [("false", f"app/host@{kdc.REALM}"), ("true", "app")])
-def test_zookeeper_clients_are_who_their_tickets_say(new_node, realm, binary, tmp_path, removes, name):
+def test_zookeeper_clients_are_identified_by_their_tickets(new_node, realm, binary, tmp_path, removes, name):
     jaas = tmp_path / "jaas.conf"
     jaas.write_text(f"Server {{ {realm.module('zookeeper/localhost')} }};\nClient {{ {realm.module('app/host')} }};\n")
     node = new_node({
@@ -82,10 +82,10 @@ def test_zookeeper_clients_are_who_their_tickets_say(new_node, realm, binary, tm
         "zookeeper.server.principal": f"zookeeper/localhost@{kdc.REALM}",
     }
     commands = [f"create /own apples sasl:{name}:r", "create /his pears sasl:bob:r", "get /own", "get /his", "whoami", "quit"]
-    said = java.run(
+    output = java.run(
         "zookeeper-3.9.5", MAIN, "-waitforconnection", "-server", node.zk, stdin="\n".join([*commands, ""]), merge=True,
         check=False, options=[f"-D{key}={value}" for key, value in options.items()]).stdout.splitlines()
-    assert {"apples", "Insufficient permission : /his", f"sasl: {name}"} <= set(said), said
+    assert {"apples", "Insufficient permission : /his", f"sasl: {name}"} <= set(output), output
 
 
 def test_the_tests_of_kazoo(realm, binary, tmp_path):

@@ -1,4 +1,4 @@
-"""librdkafka's own tests of TLS, logins and ACLs, against three nodes. FINDINGS.md says which parts of them don't run."""
+"""librdkafka's own tests of TLS, authentication and ACLs, against three nodes. FINDINGS.md lists the parts that do not run."""
 
 import contextlib
 import shlex
@@ -15,7 +15,7 @@ from security.relay import distant
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 PROTOCOLS = ["PLAINTEXT", "SSL", "SASL_SSL"]
-# Three nodes that share a machine with the tests need more time than librdkafka's authors give.
+# Three nodes that share a host with the tests need more time than librdkafka's tests allow.
 PATIENT = {"test.timeout.multiplier": "3"}
 
 
@@ -57,7 +57,7 @@ def cluster(signer, service, runner):
         "allow.everyone.if.no.acl.found": "true",
         "num.partitions": "4",
         "min.insync.replicas": "1",
-        # A login is renewed behind the requests that are under way; on a slow machine those that wait for copies take too long.
+        # Reauthentication waits for the requests in flight. On a slow host, those that wait for replicas take too long.
         "default.replication.factor": "1",
         **service.settings(),
     })
@@ -95,7 +95,7 @@ def upstream(cluster, runner, signer, service, tmp_path):
             settings["ssl.key.password"] = PASSWORD
         if protocol == "SASL_SSL":
             settings |= login or {"sasl.mechanism": "PLAIN", "sasl.username": "ann", "sasl.password": "secret"}
-        # If a server answers before librdkafka first reads, that calls a refused certificate an error of the transport.
+        # If a server responds before librdkafka first reads, librdkafka reports a rejected certificate as a transport error.
         with distant(addresses[PROTOCOLS.index(protocol)]) as address:
             runner.run(number, {**settings, "bootstrap.servers": address}, tmp_path, environment, parts)
 
@@ -117,7 +117,7 @@ def test_parts_with_a_password(upstream, number, parts):
     upstream(number, "SASL_SSL", parts)
 
 
-# Each part is named in full: others of this test ask the services of clouds for tokens.
+# Each part is named in full, because other parts of this test request tokens from cloud services.
 @pytest.mark.parametrize("parts", [
     "Test producer and consumer with oidc configuration: client_credentials",
     "Test OAUTHBEARER/OIDC failing with expired JWT",

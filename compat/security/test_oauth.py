@@ -1,4 +1,4 @@
-"""Logins with tokens that clients get from an OAuth service, whose key the node gets there, too."""
+"""Authentication with tokens from an OAuth service, from which the node also fetches the key."""
 
 import contextlib
 
@@ -30,7 +30,7 @@ def producer(node, service, kind, errors):
     return Producer({**settings, **service.client(kind)})
 
 
-def test_librdkafka_goes_on_with_new_tokens(new_node, service, name):
+def test_librdkafka_continues_with_new_tokens(new_node, service, name):
     service.seconds = 3
     node = new_node({**SETTINGS, **service.settings()}).start()
     client, delivered = producer(node, service, "token", []), []
@@ -45,7 +45,7 @@ def test_librdkafka_goes_on_with_new_tokens(new_node, service, name):
 
 
 @pytest.mark.parametrize(("kind", "reason"), [("expired", "expired"), ("forged", "signature")])
-def test_librdkafka_is_told_why_a_token_is_not_taken(new_node, service, kind, reason):
+def test_librdkafka_gets_the_reason_for_a_rejected_token(new_node, service, kind, reason):
     errors = []
     client = producer(new_node({**SETTINGS, **service.settings()}).start(), service, kind, errors)
     wait_until(lambda: client.poll(0.1) and errors)

@@ -39,7 +39,7 @@ def member(new_node, authority, tmp_path):
     return make
 
 
-def test_servers_vote_and_copy_partitions_over_tls_and_strangers_stay_out(member, zk_client, tmp_path, name):
+def test_servers_vote_and_replicate_over_tls_and_reject_unknown_peers(member, zk_client, tmp_path, name):
     nodes = [member(number).launch() for number in (1, 2, 3, 4)]
     for node in nodes:
         node.wait_ready(WAIT)

@@ -1,4 +1,4 @@
-"""What a node with logins and an authorizer gives to those who have rights, and to those who have none."""
+"""What a node with authentication and an authorizer returns to users with and without permissions."""
 
 import json
 
@@ -49,7 +49,7 @@ def zk_of(secured, zk_client):
     return lambda user: zk_client(hosts=secured.zk, sasl_options={"mechanism": "DIGEST-MD5", "username": user, "password": user})
 
 
-def test_rights_come_from_both_doors_and_hide_what_they_do_not_show(secured, authority, zk_of):
+def test_acls_are_set_through_both_protocols_and_hide_denied_resources(secured, authority, zk_of):
     def of(user, mechanism):
         return {
             "bootstrap.servers": secured.kafka, "security.protocol": "SASL_SSL", "ssl.ca.location": str(authority.file),
@@ -83,8 +83,8 @@ def test_rights_come_from_both_doors_and_hide_what_they_do_not_show(secured, aut
         with pytest.raises(NoAuthError):
             forbidden()
     assert not ann.list_topics(timeout=WAIT).topics
-    his = zk_of("admin")
-    his.create(*by_hand)
+    admin_zk = zk_of("admin")
+    admin_zk.create(*by_hand)
     wait_until(lambda: list(ann.list_topics(timeout=WAIT).topics) == ["orders"], WAIT, every=0.1)
-    his.set("/config/users/ann", b'{"version":1,"config":{}}')
+    admin_zk.set("/config/users/ann", b'{"version":1,"config":{}}')
     wait_until(lambda: not admin.describe_user_scram_credentials(request_timeout=WAIT).result(), WAIT, every=0.1)

@@ -1,4 +1,4 @@
-"""A bit that the disk of a single node lost: the node refuses to start, changes nothing, and says what can be done."""
+"""A flipped bit on the disk of a single node: the node does not start, changes nothing, and reports what can be done."""
 
 import re
 from pathlib import Path
@@ -30,7 +30,7 @@ def _znodes(node: Node) -> list[str]:
     return found
 
 
-def test_a_damaged_single_node_waits_for_its_operator(new_node) -> None:
+def test_a_corrupt_single_node_waits_for_its_operator(new_node) -> None:
     node = new_node().start()
     zk = KazooClient(hosts=node.zk)
     zk.start(timeout=30)
@@ -48,12 +48,12 @@ def test_a_damaged_single_node_waits_for_its_operator(new_node) -> None:
         node.start()
     assert _files(node) == before, "a file has changed"
     assert f"cannot read {log} at byte" in str(refused.value)
-    # The bit is mended by hand.
+    # The operator repairs the bit.
     _flip(log, position)
     node.start()
     assert _znodes(node) == [f"order-{number}" for number in range(9)]
     assert node.stop() == 0
-    # It can't be mended, and the operator accepts the loss.
+    # It cannot be repaired, and the operator accepts the loss.
     _flip(log, position)
     with pytest.raises(NodeError) as refused:
         node.start()

@@ -15,15 +15,15 @@ HTTP = {"admin.enableServer": None, "admin.serverPort": "0", "admin.serverAddres
 
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory):
-    """One file with a key and a certificate for this machine that an authority has signed, and one with the authority's."""
-    folder = tmp_path_factory.mktemp("keys")
+    """One file with a key and a CA-signed certificate for this host, and one with the CA's certificate."""
+    directory = tmp_path_factory.mktemp("keys")
     new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
     leaf = ["-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE", "-CA", "ca.pem", "-CAkey", "ca.key"]
     for name, more in [("ca", []), ("node", leaf)]:
         files = ["-subj", f"/CN={name}", "-keyout", f"{name}.key", "-out", f"{name}.pem"]
-        subprocess.run([*new, *files, *more], cwd=folder, check=True, capture_output=True)
-    (folder / "both.pem").write_text((folder / "node.key").read_text() + (folder / "node.pem").read_text())
-    return folder / "both.pem", folder / "ca.pem"
+        subprocess.run([*new, *files, *more], cwd=directory, check=True, capture_output=True)
+    (directory / "both.pem").write_text((directory / "node.key").read_text() + (directory / "node.pem").read_text())
+    return directory / "both.pem", directory / "ca.pem"
 
 
 def trusting(keys, shows_certificate=False):
@@ -40,8 +40,8 @@ def get(address, path, context=None, headers=None):
     connection = secure or http.client.HTTPConnection(address, timeout=30)
     try:
         connection.request("GET", path, headers=headers or {})
-        answer = connection.getresponse()
-        return answer.status, answer.read()
+        response = connection.getresponse()
+        return response.status, response.read()
     except (OSError, http.client.HTTPException):
         return None
     finally:
@@ -58,8 +58,8 @@ def test_https_alone_for_those_with_certificates(new_node, keys):
 
 
 def test_one_port_takes_both_and_lists_clients_with_tls_apart(new_node, keys):
-    door = {"client.portUnification": "true", "ssl.keyStore.location": keys[0], "ssl.clientAuth": "none"}
-    node = new_node({**HTTP, **door, "ssl.quorum.keyStore.location": keys[0], "admin.portUnification": "true"}).start()
+    listener = {"client.portUnification": "true", "ssl.keyStore.location": keys[0], "ssl.clientAuth": "none"}
+    node = new_node({**HTTP, **listener, "ssl.quorum.keyStore.location": keys[0], "admin.portUnification": "true"}).start()
     assert get(node.http, "/livez") == get(node.http, "/livez", trusting(keys)) == (200, b"ok\n")
     host, port = node.zk.split(":")
     # A request for a session of 30 seconds.
@@ -75,10 +75,10 @@ def test_one_port_takes_both_and_lists_clients_with_tls_apart(new_node, keys):
             assert [one["remote_socket_address"] for one in listed[field]] == [f"{host}:{client.getsockname()[1]}"]
 
 
-def test_a_node_for_clients_with_certificates_tells_other_machines_no_paths(new_node, keys):
-    door = {"secureClientPort": "0", "secureClientPortAddress": "127.0.0.1"}
+def test_a_node_that_requires_certificates_reveals_no_paths_to_other_hosts(new_node, keys):
+    listener = {"secureClientPort": "0", "secureClientPortAddress": "127.0.0.1"}
     stores = {"ssl.keyStore.location": keys[0], "ssl.trustStore.location": keys[1]}
-    node = new_node({**HTTP, **door, **stores, "admin.localhost.trusted": "true"}).start()
+    node = new_node({**HTTP, **listener, **stores, "admin.localhost.trusted": "true"}).start()
     assert get(node.http, "/commands/dump")[0] == 200
     assert get(node.http, "/commands/dump", headers={"X-Forwarded-For": "10.0.0.9"})[0] == 401
 

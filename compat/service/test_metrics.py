@@ -1,4 +1,4 @@
-"""What Prometheus reads from the nodes of a cluster, and what the board in packaging/ asks it for."""
+"""What Prometheus reads from the nodes of a cluster, and what the dashboard in packaging/ queries."""
 
 import json
 import re
@@ -14,25 +14,25 @@ from harness.cluster import Cluster
 from harness.node import from_environment
 from harness.waiting import wait_until
 
-BOARD = Path(__file__).parents[2] / "packaging" / "grafana" / "zoolog.json"
-# A name in front of the selector that every expression of the board has.
-ASKED_FOR = re.compile(r'([a-z_]+)\{job="\$job"')
+DASHBOARD = Path(__file__).parents[2] / "packaging" / "grafana" / "zoolog.json"
+# A metric name before the selector that every expression of the dashboard has.
+QUERIED = re.compile(r'([a-z_]+)\{job="\$job"')
 SAMPLE = re.compile(r"(\w+)(?:\{(.*)\})? (\S+)")
 LABEL = re.compile(r'(\w+)="([^"]*)"')
 
 
 @pytest.fixture(scope="module")
 def cluster():
-    """Three nodes that answer HTTP on free ports."""
+    """Three nodes that serve HTTP on free ports."""
     if from_environment():
         pytest.skip("needs nodes of its own")
-    answers = {"admin.enableServer": None, "admin.serverPort": "0", "admin.serverAddress": "127.0.0.1"}
-    with Cluster(settings=answers) as nodes:
+    http = {"admin.enableServer": None, "admin.serverPort": "0", "admin.serverAddress": "127.0.0.1"}
+    with Cluster(settings=http) as nodes:
         yield nodes
 
 
 def samples(node):
-    """Labels and value of every sample that a node tells, by name."""
+    """The labels and value of every sample that a node reports, by name."""
     with urllib.request.urlopen(f"http://{node.http}/metrics", timeout=30) as page:
         lines = page.read().decode().splitlines()
     by_name = {}
@@ -42,13 +42,13 @@ def samples(node):
 
 
 def total(nodes, name, **wanted):
-    """The sum over all nodes, as boards make it."""
+    """The sum over all nodes, as dashboards compute it."""
     found = [one for node in nodes for one in samples(node).get(name, [])]
     return sum(value for labels, value in found if wanted.items() <= labels.items())
 
 
 def test_numbers_of_all_nodes_add_up(cluster):
-    """One controller, each partition and each group told once, and every record counted."""
+    """There is one controller, each partition and group is reported once, and every record is counted."""
     topic = "metered"
     topics.create(cluster.kafka, topic, partitions=3, copies=3)
     nodes = list(cluster.nodes.values())
@@ -76,9 +76,9 @@ def test_numbers_of_all_nodes_add_up(cluster):
     assert total(nodes, "kafka_consumergroup_current_offset", consumergroup=group) == read.offset() + 1
     assert total(nodes, "kafka_consumergroup_lag", consumergroup=group) == 99
 
-    told = set().union(*(samples(node) for node in nodes))
-    panels = json.loads(BOARD.read_text())["panels"]
+    reported = set().union(*(samples(node) for node in nodes))
+    panels = json.loads(DASHBOARD.read_text())["panels"]
     targets = [target for panel in panels for target in panel.get("targets", [])]
-    asked = {name for target in targets for name in ASKED_FOR.findall(target["expr"])}
-    assert len(asked) > 20
-    assert asked <= told, asked - told
+    queried = {name for target in targets for name in QUERIED.findall(target["expr"])}
+    assert len(queried) > 20
+    assert queried <= reported, queried - reported

@@ -23,7 +23,7 @@ PACKAGING = ROOT / "packaging"
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
-    """Three nodes with a topic of one copy, and a group that is 4 records behind in each partition."""
+    """Three nodes with a topic of one replica, and a group that is 4 records behind in each partition."""
     if from_environment():
         pytest.skip("needs nodes of its own")
     store = key_store(tmp_path_factory.mktemp("keys") / "node.pem", days=90)
@@ -44,31 +44,31 @@ def cluster(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def query(cluster, tmp_path_factory):
-    """Gives the values of an expression; None while Prometheus doesn't answer yet."""
+    """Returns the values of an expression, or None until Prometheus responds."""
     program = shutil.which("prometheus") or shutil.which(TOOLS / "prometheus" / "usr" / "bin" / "prometheus")
     assert program, "Prometheus is missing: run the suite by `cargo xtask compat service`"
-    folder, address = tmp_path_factory.mktemp("prometheus"), f"127.0.0.1:{ports.block(1)}"
+    directory, address = tmp_path_factory.mktemp("prometheus"), f"127.0.0.1:{ports.block(1)}"
     targets = json.dumps([node.http for node in cluster.nodes.values()])
     settings = (PACKAGING / "prometheus.yml").read_text()
     assert '["localhost:8080"]' in settings
-    (folder / "prometheus.yml").write_text(settings.replace('["localhost:8080"]', targets).replace("15s", "1s"))
-    shutil.copy(PACKAGING / "alerts.yml", folder)
+    (directory / "prometheus.yml").write_text(settings.replace('["localhost:8080"]', targets).replace("15s", "1s"))
+    shutil.copy(PACKAGING / "alerts.yml", directory)
 
-    def ask(expression):
+    def evaluate(expression):
         url = f"http://{address}/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
         try:
-            with urllib.request.urlopen(url, timeout=30) as answer:
-                return [float(sample["value"][1]) for sample in json.load(answer)["data"]["result"]]
+            with urllib.request.urlopen(url, timeout=30) as response:
+                return [float(sample["value"][1]) for sample in json.load(response)["data"]["result"]]
         except OSError:
             return None
 
     arguments = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={address}"]
-    with subprocess.Popen([program, *arguments, "--log.level=warn"], cwd=folder) as process:
-        yield ask
+    with subprocess.Popen([program, *arguments, "--log.level=warn"], cwd=directory) as process:
+        yield evaluate
         process.kill()
 
 
-def test_every_expression_of_the_board_has_values(query):
+def test_every_expression_of_the_dashboard_has_values(query):
     wait_until(lambda: query("sum(up)") == [9], 120, "three jobs at three nodes", every=0.5)
     panels = json.loads((PACKAGING / "grafana" / "zoolog.json").read_text())["panels"]
     expressions = [target["expr"] for panel in panels for target in panel.get("targets", [])]
@@ -78,13 +78,13 @@ def test_every_expression_of_the_board_has_values(query):
         wait_until(lambda filled=filled: query(filled), 60, filled, every=0.5)
 
 
-def test_the_nodes_add_up_under_the_labels_of_other_boards(query):
+def test_the_nodes_add_up_under_the_labels_of_other_dashboards(query):
     for expression, value in [
         ('count(kafka_server_kafkaserver_brokerstate{job="kafka-broker",env="production"} == 3)', 3),
         ('sum(kafka_controller_kafkacontroller_activecontrollercount{job="kafka-controller"})', 1),
         ('count(zookeeper_leaderuptime{job="zookeeper",kubernetes_pod_name!=""})', 1),
         ('sum(kafka_server_brokertopicmetrics_messagesin_total{job="kafka-broker",topic="scraped"})', 15),
-        # The coordinator has a copy of one of the three partitions.
+        # The coordinator has a replica of one of the three partitions.
         ('sum(kafka_consumergroup_lag{job="kafka-broker",consumergroup="late"})', 12),
     ]:
         wait_until(lambda expression=expression, value=value: query(expression) == [value], 120, expression, every=0.5)

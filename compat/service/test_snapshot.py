@@ -1,4 +1,4 @@
-"""The AdminServer's snapshot: who gets it, that a node starts on it, and that a cluster goes back to it."""
+"""The AdminServer's snapshot: its authorization, starting a node from it, and restoring a cluster to it."""
 
 import json
 import threading
@@ -16,7 +16,7 @@ SWITCHES = ["admin.snapshot.enabled", "admin.restore.enabled"]
 ANY_TIME = {**HTTP, "admin.rateLimiterIntervalInMS": "0"}
 
 
-def ask(node, authorization=None, command="snapshot", body=None, more=None):
+def send(node, authorization=None, command="snapshot", body=None, more=None):
     """Status, headers and body."""
     headers = ({"Authorization": authorization} if authorization else {}) | (more or {})
     request = urllib.request.Request(f"http://{node.http}/commands/{command}", body, headers)
@@ -48,7 +48,7 @@ def test_a_node_starts_on_the_snapshot_of_another(new_node, client):
     zk.create("/queue", b"first", acl=[make_digest_acl("ann", "secret", all=True)])
     zk.set("/queue", b"second")
     zk.delete(zk.create("/queue/item-", sequence=True))
-    status, headers, snapshot = ask(node, "digest super:root")
+    status, headers, snapshot = send(node, "digest super:root")
     assert (status, snapshot[:4], int(headers["snapshot_size"])) == (200, b"ZKSN", len(snapshot))
 
     restored = new_node()
@@ -71,7 +71,7 @@ def test_a_running_cluster_goes_back_to_a_snapshot(new_node, client):
     items = [zk.create("/queue/item-", b"x" * 400_000, sequence=True) for _ in range(6)]
     zk.delete(items[0])
     zk.create("/mode", b"old")
-    before, snapshot = zk.exists("/queue"), ask(nodes[0], "digest super:root")[2]
+    before, snapshot = zk.exists("/queue"), send(nodes[0], "digest super:root")[2]
 
     zk.delete("/queue", recursive=True)
     zk.set_acls("/mode", ann)
@@ -80,14 +80,14 @@ def test_a_running_cluster_goes_back_to_a_snapshot(new_node, client):
     zk.create("/locks/mine", ephemeral=True, makepath=True)
     heard = threading.Event()
     zk.get("/mode", lambda _: heard.set())
-    assert ask(nodes[1], "ip", "restore", snapshot)[0] == 403
-    status, _, answer = ask(nodes[1], "digest super:root", "restore", snapshot[:-30] + b"x" * 30)
-    assert status == 400 and zk.exists("/later/on"), answer
+    assert send(nodes[1], "ip", "restore", snapshot)[0] == 403
+    status, _, response = send(nodes[1], "digest super:root", "restore", snapshot[:-30] + b"x" * 30)
+    assert status == 400 and zk.exists("/later/on"), response
 
     # Apache's manual has it sent to each server.
-    answers = [json.loads(ask(node, "digest super:root", "restore", snapshot)[2]) for node in nodes[1:] + nodes[:1]]
-    assert [(answer["error"], answer["changes"] > 0) for answer in answers] == [(None, True), (None, False), (None, False)]
-    assert {"/brokers", "/locks"} <= set(answers[0]["left_out"]) and heard.wait(60)
+    responses = [json.loads(send(node, "digest super:root", "restore", snapshot)[2]) for node in nodes[1:] + nodes[:1]]
+    assert [(it["error"], it["changes"] > 0) for it in responses] == [(None, True), (None, False), (None, False)]
+    assert {"/brokers", "/locks"} <= set(responses[0]["left_out"]) and heard.wait(60)
     for node in nodes:
         node.kill()
     zk = client([node.wait_ready(60) for node in [node.launch() for node in nodes]][2])
@@ -99,37 +99,37 @@ def test_a_running_cluster_goes_back_to_a_snapshot(new_node, client):
     assert not zk.exists("/later") and zk.exists("/locks") and zk.exists("/brokers/topics/__znodes")
 
 
-def test_where_all_is_open_a_restore_is_taken_from_this_machine_alone(new_node, client):
+def test_without_authentication_a_restore_is_accepted_only_from_this_host(new_node, client):
     node = new_node(ANY_TIME).start()
     zk = client(node)
-    snapshot = ask(node, "ip")[2]
+    snapshot = send(node, "ip")[2]
     zk.create("/later")
     for stranger in ({"X-Forwarded-For": "10.0.0.9"}, {"Host": "elsewhere.example"}):
-        assert ask(node, "ip", "restore", snapshot, stranger)[0] == 403
+        assert send(node, "ip", "restore", snapshot, stranger)[0] == 403
     tries = [(None, snapshot), ("ip", None), ("ip", snapshot)]
-    assert [ask(node, proof, "rest", body)[0] for proof, body in tries] == [401, 405, 200]
+    assert [send(node, proof, "rest", body)[0] for proof, body in tries] == [401, 405, 200]
     assert not zk.exists("/later")
 
 
 def test_an_open_root_hands_out_no_secrets(new_node, client):
     node = new_node(ANY_TIME).start()
     zk, ann = client(node), [make_digest_acl("ann", "secret", all=True)]
-    assert [ask(node, proof)[0] for proof in (None, "magic word", "digest any:body", "ip")] == [401, 401, 200, 200]
+    assert [send(node, proof)[0] for proof in (None, "magic word", "digest any:body", "ip")] == [401, 401, 200, 200]
     zk.create("/vault", b"gold", acl=ann)
-    assert ask(node, "digest any:body")[0] == 403
+    assert send(node, "digest any:body")[0] == 403
     zk.set_acls("/", ann)
-    assert ask(node, "digest any:body")[0] == 403
-    assert b"gold" in ask(node, "digest ann:secret", "snap")[2]
+    assert send(node, "digest any:body")[0] == 403
+    assert b"gold" in send(node, "digest ann:secret", "snap")[2]
 
 
-def test_a_snapshot_can_stay_in_the_folder(new_node, client):
+def test_a_snapshot_can_stay_in_the_directory(new_node, client):
     node = new_node(ANY_TIME).start()
     client(node).create("/kept", b"yes")
     for _ in range(2):
-        status, headers, answer = ask(node, "ip", "snapshot?streaming=false")
-        assert (status, json.loads(answer)) == (200, {"command": "snapshot", "error": None})
+        status, headers, response = send(node, "ip", "snapshot?streaming=false")
+        assert (status, json.loads(response)) == (200, {"command": "snapshot", "error": None})
     assert int(headers["snapshot_size"]) in [file.stat().st_size for file in (node.data / "__znodes-0").iterdir()]
-    assert json.loads(ask(node, None, "lsnp")[2])["zxid"] == headers["last_zxid"][2:]
+    assert json.loads(send(node, None, "lsnp")[2])["zxid"] == headers["last_zxid"][2:]
     node.kill()
     assert client(node.start()).get("/kept")[0] == b"yes"
 
@@ -137,4 +137,4 @@ def test_a_snapshot_can_stay_in_the_folder(new_node, client):
 @pytest.mark.parametrize(("settings", "statuses"), [({}, [200, 429, 400, 429]), (dict.fromkeys(SWITCHES, "false"), [503] * 4)])
 def test_snapshots_and_restores_are_rare_or_switched_off(new_node, settings, statuses):
     node = new_node({**HTTP, **settings}).start()
-    assert [ask(node, "ip", *asked)[0] for asked in [()] * 2 + [("restore", b"none")] * 2] == statuses
+    assert [send(node, "ip", *request)[0] for request in [()] * 2 + [("restore", b"none")] * 2] == statuses

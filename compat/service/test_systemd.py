@@ -1,4 +1,4 @@
-"""What a node tells systemd."""
+"""A node's notifications to systemd."""
 
 import re
 import shlex
@@ -11,7 +11,7 @@ from harness.paths import ROOT, server_binary
 
 
 @pytest.mark.parametrize("is_abstract", [False, True])
-def test_a_node_says_that_it_is_ready_works_and_stops(new_node, monkeypatch, tmp_path, name, is_abstract):
+def test_a_node_reports_that_it_is_ready_alive_and_stopping(new_node, monkeypatch, tmp_path, name, is_abstract):
     place = f"@{name}" if is_abstract else str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(place.replace("@", "\0"))
@@ -22,9 +22,9 @@ def test_a_node_says_that_it_is_ready_works_and_stops(new_node, monkeypatch, tmp
         assert systemd.recv(999).startswith(b"STATUS=starting")
         assert [systemd.recv(999) for _ in range(3)] == [b"READY=1\nSTATUS=serving, leader", b"WATCHDOG=1", b"WATCHDOG=1"]
         node.process.terminate()
-        while (said := systemd.recv(999)) == b"WATCHDOG=1":
+        while (output := systemd.recv(999)) == b"WATCHDOG=1":
             pass
-        assert said == b"STOPPING=1\nSTATUS=stopping"
+        assert output == b"STOPPING=1\nSTATUS=stopping"
         assert node.process.wait(60) == 0
 
 

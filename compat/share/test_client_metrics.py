@@ -17,7 +17,7 @@ TOOLS = "org.apache.kafka.tools"
 
 @pytest.fixture
 def node(new_node):
-    """A node that answers HTTP on a free port."""
+    """A node that serves HTTP on a free port."""
     return new_node({"admin.enableServer": None, "admin.serverPort": "0", "admin.serverAddress": "127.0.0.1"}).start()
 
 
@@ -27,7 +27,7 @@ def pushed(node):
         return [line for line in page.read().decode().splitlines() if line.startswith("kafka_client_")]
 
 
-def test_librdkafka_pushes_what_a_znode_asks_for(node, name):
+def test_librdkafka_pushes_the_metrics_that_a_znode_subscribes_to(node, name):
     subscription = {"metrics": "org.apache.kafka.producer.connection", "interval.ms": "200", "match": "client_id=shop-.*"}
     tree = KazooClient(node.zk)
     tree.start()
@@ -47,7 +47,7 @@ def test_librdkafka_pushes_what_a_znode_asks_for(node, name):
 
 
 @pytest.mark.long
-def test_the_java_client_pushes_what_apaches_tool_asks_for(node, name):
+def test_the_java_client_pushes_the_metrics_that_apaches_tool_subscribes_to(node, name):
     def subscriptions(*arguments, check=True):
         line = ["--bootstrap-server", node.kafka, *arguments]
         return java.run("kafka-4.3.1", f"{TOOLS}.ClientMetricsCommand", *line, check=check, merge=not check).stdout

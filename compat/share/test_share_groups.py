@@ -44,7 +44,7 @@ def member(address, name):
 
 
 def work(consumer, verdict=lambda _: AcknowledgeType.ACCEPT):
-    """Polls once and speaks of every record; those records, each with whether the broker has confirmed that."""
+    """Polls once and acknowledges every record. Returns the records, each with whether the broker has confirmed that."""
     messages = [message for message in consumer.poll(0.1) if not message.error()]
     for message in messages:
         consumer.acknowledge(message, verdict(message))

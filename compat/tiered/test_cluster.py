@@ -106,7 +106,7 @@ def test_disks_that_fill_during_an_outage_are_freed_after_it(bucket: Bucket, tmp
 
 
 @pytest.mark.long
-def test_tiering_is_refused_until_the_upgrade_ends(bucket: Bucket) -> None:
+def test_tiering_is_rejected_until_the_upgrade_ends(bucket: Bucket) -> None:
     old, cluster = release("eda726c"), TieredCluster(bucket)
     for node in cluster.nodes.values():
         node.binary = old

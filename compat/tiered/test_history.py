@@ -75,7 +75,7 @@ def copy_of(original: TieredCluster, bucket: Bucket) -> Iterator[TieredCluster]:
 
 
 def delete_topic(copy: TieredCluster) -> None:
-    """Deletes the topic on a copy, and waits until the deletion of its objects has been refused."""
+    """Deletes the topic on a copy, and waits until the deletion of its objects has been rejected."""
     copy.zoolog("topic", "delete", TOPIC, "--yes")
     wait_until(lambda: "cannot delete" in copy.log(), WAIT)
 

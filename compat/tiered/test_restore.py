@@ -457,7 +457,7 @@ def test_a_node_without_a_broker_warns_that_it_writes_no_backups(tmp_path: Path)
 
 
 @pytest.mark.long
-def test_an_export_refuses_tiered_topics_but_accepts_their_copy(bucket: Bucket, tmp_path: Path) -> None:
+def test_an_export_rejects_tiered_topics_but_accepts_their_copy(bucket: Bucket, tmp_path: Path) -> None:
     copy, target = Node(folder=tmp_path / "copy"), tmp_path / "kafka"
     with TieredCluster(bucket, 1) as cluster:
         cluster.create()

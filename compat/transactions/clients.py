@@ -4,13 +4,13 @@ from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, To
 
 from harness.waiting import wait_until
 
-PATIENCE = 60.0
+TIMEOUT = 60.0
 
 
 def producer(address: str, name: str, timeout_ms: int = 60_000) -> Producer:
     """A producer that has taken this transactional id."""
     made = Producer({"bootstrap.servers": address, "transactional.id": name, "transaction.timeout.ms": timeout_ms})
-    made.init_transactions(PATIENCE)
+    made.init_transactions(TIMEOUT)
     return made
 
 
@@ -19,7 +19,7 @@ def begin(writer: Producer, topic: str, *values: str) -> None:
     writer.begin_transaction()
     for value in values:
         writer.produce(topic, value=value, partition=0)
-    assert writer.flush(PATIENCE) == 0
+    assert writer.flush(TIMEOUT) == 0
 
 
 def committed(address: str, topic: str, partitions: int = 1) -> list[str]:
@@ -40,13 +40,13 @@ def committed(address: str, topic: str, partitions: int = 1) -> list[str]:
 
     try:
         consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for index in range(partitions)])
-        wait_until(at_the_end, PATIENCE, f"the end of {topic}", every=0)
+        wait_until(at_the_end, TIMEOUT, f"the end of {topic}", every=0)
     finally:
         consumer.close()
     return values
 
 
-def wait_for(address: str, topic: str, count: int, partitions: int = 1, timeout: float = PATIENCE) -> list[str]:
+def wait_for(address: str, topic: str, count: int, partitions: int = 1, timeout: float = TIMEOUT) -> list[str]:
     """The committed records, once there are at least so many."""
 
     def enough() -> list[str]:

@@ -7,7 +7,7 @@ import pytest
 
 from harness import java, topics
 from harness.cluster import Cluster
-from transactions.clients import PATIENCE, begin, committed, producer, wait_for
+from transactions.clients import TIMEOUT, begin, committed, producer, wait_for
 
 TOOLS = "org.apache.kafka.tools"
 
@@ -51,7 +51,7 @@ def copier(address):
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("victims", [(1,), pytest.param((1, 2, 3, 1), marks=pytest.mark.long)])
 def test_the_copier_copies_each_record_once_while_it_and_the_nodes_are_killed(victims):
-    """Each life of the copier gets more to do, so that it is at work when a node goes."""
+    """Each run of the copier gets more input, so that it is busy when a node is killed."""
     lot = 1000
     settings = {"transaction.state.log.num.partitions": 3, "offsets.topic.num.partitions": 3}
     with Cluster(3, settings) as cluster:
@@ -63,16 +63,16 @@ def test_the_copier_copies_each_record_once_while_it_and_the_nodes_are_killed(vi
             topics.produce(cluster.kafka, "in", [(value, value) for value in more])
             process = copier(cluster.kafka)
             try:
-                wait_for(cluster.kafka, "out", len(values) + 1, 3, 2 * PATIENCE)
+                wait_for(cluster.kafka, "out", len(values) + 1, 3, 2 * TIMEOUT)
                 values += more
                 if victim is None:
-                    assert sorted(wait_for(cluster.kafka, "out", len(values), 3, 3 * PATIENCE)) == sorted(values)
+                    assert sorted(wait_for(cluster.kafka, "out", len(values), 3, 3 * TIMEOUT)) == sorted(values)
                 else:
                     cluster.kill(victim)
                     cluster.start_node(victim)
             finally:
                 process.kill()
                 process.wait()
-            # The next copier asks for its offsets before it takes the id. While those of the dead one are pending, it
-            # would be told to wait, until it gives up.
+            # The next copier fetches its offsets before it takes the transactional ID. While those of the killed one are pending,
+            # it would retry until it gives up.
             producer(cluster.kafka, "copier")

@@ -10,7 +10,7 @@ import pytest
 from harness import java, ports, topics
 from harness.paths import jars
 from harness.waiting import wait_until
-from transactions.clients import PATIENCE, committed, wait_for
+from transactions.clients import TIMEOUT, committed, wait_for
 
 WORKER = """
 bootstrap.servers={address}
@@ -39,7 +39,7 @@ def create_connector(port):
     request = urllib.request.Request(f"http://127.0.0.1:{port}/connectors/counting/config", json.dumps(settings).encode(),
                                      {"Content-Type": "application/json"}, method="PUT")
     try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=PATIENCE):
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=TIMEOUT):
             return True
     except OSError:
         return False
@@ -64,8 +64,8 @@ def test_a_source_writes_each_number_once_although_its_worker_is_killed(new_node
         worker = subprocess.Popen(line, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
             if life == 0:
-                wait_until(lambda: create_connector(port), 3 * PATIENCE, "the worker", every=0.5)
-            numbers = wait_for(node.kafka, "numbers", before + 200, timeout=3 * PATIENCE)
+                wait_until(lambda: create_connector(port), 3 * TIMEOUT, "the worker", every=0.5)
+            numbers = wait_for(node.kafka, "numbers", before + 200, timeout=3 * TIMEOUT)
         finally:
             worker.kill()
             worker.wait()

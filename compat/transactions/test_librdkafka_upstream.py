@@ -6,7 +6,7 @@ from harness.cluster import Cluster
 from harness.librdkafka import Runner
 
 pytestmark = pytest.mark.timeout(900)
-# Nodes that share a machine with the tests need more time than librdkafka's authors give.
+# Nodes that share a host with the tests need more time than librdkafka's tests allow.
 PATIENT = {"test.timeout.multiplier": "3"}
 
 

@@ -9,7 +9,7 @@ from harness.command import Zoolog
 from harness.waiting import wait_until
 from links.clusters import ApacheCluster, ZoologCluster
 from moving.servers import AUTHORIZER
-from transactions.clients import PATIENCE, begin, producer, wait_for
+from transactions.clients import TIMEOUT, begin, producer, wait_for
 
 
 def with_sasl(settings, plaintext, address):
@@ -51,7 +51,7 @@ def test_a_live_transaction_is_not_split(kind, refusal, tmp_path):
         begin(writer, "debits", "live")
 
         find = ["transaction", "find-hanging", "debits", "--older-than", "0s"]
-        wait_until(lambda: b"may not be hanging" in ann.run(*find, code=None).stderr, PATIENCE)
+        wait_until(lambda: b"may not be hanging" in ann.run(*find, code=None).stderr, TIMEOUT)
         assert refusal in ann.fails(1, "transaction", "abort", "--topic", "debits", "-p", 0, "--start-offset", 0, "-y")
-        writer.commit_transaction(PATIENCE)
+        writer.commit_transaction(TIMEOUT)
         assert wait_for(cluster.kafka, "debits", 1) == ["live"]

@@ -72,12 +72,12 @@ def test_members_join_and_leave(ensemble):
         fourth.close()
 
 
-def test_all_members_are_named_anew(ensemble):
+def test_all_members_are_listed_again(ensemble):
     cli = Cli(ensemble.zk)
     listed, _ = members(cli("config")[0])
     kept = ",".join(f"server.{number}={listed[number]}" for number in (1, 2))
     out = cli(LOGIN, f"reconfig -members {kept}")
     assert members(out[1])[0] == {number: listed[number] for number in (1, 2)}
-    # Who is out follows on, and clients are served there all the same.
+    # A removed server continues as an observer, and still serves clients.
     wait_until(lambda: ensemble.mode(3) == "observer", what="the third server has no vote")
     assert members(Cli(ensemble.address(3, "zk"))("config")[0])[0] == members(out[1])[0]

@@ -217,8 +217,8 @@ def figures() -> Iterator[Figure]:
 
 def main() -> None:
     """Prints the rows as they come, and writes the page."""
-    machine = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}.\n"
-    lines = [METHOD, machine, "| Workload | Result | Goal |", "|---|---|---|"]
+    host = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}.\n"
+    lines = [METHOD, host, "| Workload | Result | Goal |", "|---|---|---|"]
     for figure in figures():
         lines.append(f"| {' | '.join(figure)} |")
         print(lines[-1], flush=True)

@@ -65,7 +65,7 @@ class Load:
             return self.sql.query(f"SELECT sum(committed) AS n FROM __groups WHERE group_id = '_sql-{name}'").rows
 
         before = wait_until(committed, TIMEOUT, "the offsets")
-        wait_until(lambda: committed() not in (before, []), TIMEOUT, f"{name} to go on", every=0.3)
+        wait_until(lambda: committed() not in (before, []), TIMEOUT, f"{name} to make progress", every=0.3)
 
     def reference(self):
         self.ending.set()

@@ -255,6 +255,6 @@ def test_a_job_that_takes_too_much_memory_harms_no_other(jobs, node):
         ("STREAM j WITH (key = 'nope') AS SELECT id FROM {0}", "not a selected column"),
     ],
 )
-def test_a_job_that_cannot_run_is_refused(jobs, shop, statement, reason):
+def test_a_job_that_cannot_run_is_rejected(jobs, shop, statement, reason):
     assert reason in jobs.refused(f"CREATE {statement.format(shop[0])}")
     assert jobs("SHOW JOBS") == []

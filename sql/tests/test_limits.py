@@ -36,7 +36,7 @@ def test_memory_is_bounded(sql):
         assert "needs more than 64 MiB" in sql.refused(greedy, "--max-memory", 64)
 
 
-def test_what_would_overflow_a_stack_is_refused(sql):
+def test_what_would_overflow_a_stack_is_rejected(sql):
     assert "256 deep" in sql.refused("SELECT 1" + "+1" * 20_000)
     assert "recursion limit" in sql.refused("SELECT " + "(" * 5000 + "1" + ")" * 5000)
     assert "65536 bytes" in sql.refused("SELECT 1" + " " * 70_000)

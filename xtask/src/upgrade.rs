@@ -29,7 +29,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
         "released/test_level4.py",
         "released/test_new_hosts.py",
         "clickhouse/test_upgrade.py",
-        "tiered/test_cluster.py::test_tiering_is_refused_until_the_upgrade_ends",
+        "tiered/test_cluster.py::test_tiering_is_rejected_until_the_upgrade_ends",
         "tiered/test_released.py",
         "links/test_following.py::test_a_link_waits_for_its_own_upgrade_and_follows_through_that_of_the_source",
         "links/test_way_back.py::test_a_source_that_would_abort_written_back_transactions_must_be_upgraded",

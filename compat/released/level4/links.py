@@ -12,7 +12,7 @@ from harness.command import SECONDS, Zoolog
 from harness.waiting import wait_until
 from links import logs, steps
 from links.clusters import ZoologCluster
-from released import folders
+from released import data_dirs
 from released.level4 import states
 from transactions import clients as transactions
 
@@ -22,7 +22,7 @@ SOURCE_HOST, SOURCE_PORT = "127.0.4.1", 11_092
 SOURCE = f"{SOURCE_HOST}:{SOURCE_PORT}"
 TOPIC, GROUP, ZNODE = "orders", "billing", "/setting"
 PROMOTE = ("link", "promote", "--yes", "--quiet-period", "0s")
-SETTINGS = folders.SETTINGS | {
+SETTINGS = data_dirs.SETTINGS | {
     "offsets.topic.num.partitions": "1",
     "transaction.state.log.num.partitions": "1",
     "transactional.id.expiration.ms": str((1 << 31) - 1),
@@ -41,7 +41,7 @@ def _reserved_source_address() -> Iterator[None]:
             return False
 
         wait_until(is_locked, 3 * SECONDS, f"another test to release {SOURCE}", every=0.2)
-        # This fails if another program has the address, before any node connects to it.
+        # This fails if another process has the address, before any node connects to it.
         socket.create_server((SOURCE_HOST, SOURCE_PORT)).close()
         yield
 
@@ -183,7 +183,7 @@ def _restore(run: _Procedure) -> None:
     run.target.link("start", "--from", SOURCE)
     run.write(run.source, "copied")
     run.target.link("status", "--wait")
-    folders.stop(run.target)
+    data_dirs.stop(run.target)
     run.target.cli("recover", *run.target.nodes[1].arguments(), "--restored", "--yes")
     run.record("restored")
 

@@ -18,7 +18,7 @@ from links import steps
 from moving.new_hosts import NewHosts, prepare
 from moving.rolling import Ensemble, connect
 from moving.servers import START_SECONDS, kraft_places, succeeded
-from released import folders, listing
+from released import data_dirs, listing
 from released.contents import SESSION_MS
 from released.level4 import states
 from transactions.clients import committed
@@ -128,7 +128,7 @@ def _new_hosts(application: _Application) -> None:
 def kafka_node(directory: Path, binary: Path | None = None) -> Node:
     """A node with the ID of Kafka's broker."""
     settings = {"node.id": "1", "listeners": f"PLAINTEXT://127.0.0.1:{ports.block(1)}", "offsets.topic.num.partitions": "3"}
-    return Node(folders.SETTINGS | settings, directory / "node1", binary)
+    return Node(data_dirs.SETTINGS | settings, directory / "node1", binary)
 
 
 def read_kafka(node: Node) -> dict[str, Any]:
@@ -156,7 +156,7 @@ def _kafka(recorder: states.Recorder, work: Path) -> None:
 
         steps.write(node.start(START_SECONDS), TOPIC, "third")
         found = read_kafka(node)
-        folders.stop(node)
+        data_dirs.stop(node)
         recorder.add("in-place", {"node1/data": node.data}, found)
 
         copy.folder.mkdir(parents=True)

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from released import folders
+from released import data_dirs
 
 
 @contextmanager
@@ -44,14 +44,14 @@ class Recorder:
 
     def save(self, archive: Path) -> None:
         """Writes the archive, and its listing with one state in each line."""
-        folders.pack(self.directory, archive)
+        data_dirs.pack(self.directory, archive)
         lines = (f"{json.dumps(state)}: {json.dumps(expected)}" for state, expected in self.listing.items())
-        folders.listing_of(archive).write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")
+        data_dirs.listing_of(archive).write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")
 
 
 def listing(archive: Path) -> dict[str, Any]:
     """What a test must find in each state."""
-    return json.loads(folders.listing_of(archive).read_text(encoding="utf-8"))
+    return json.loads(data_dirs.listing_of(archive).read_text(encoding="utf-8"))
 
 
 def unpack(archive: Path, state: str, directory: Path) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from harness import topics
 from harness.cluster import Cluster
 from harness.command import Zoolog
 from harness.node import NodeError
-from released import folders, level3
+from released import data_dirs, level3
 from released.level4 import states
 
 ARCHIVE = Path("level4") / "timelines.tar.xz"
@@ -64,19 +64,19 @@ def _recover(cluster: Cluster) -> None:
 
 
 def _restored_directories(cluster: Cluster) -> None:
-    folders.stop(cluster)
+    data_dirs.stop(cluster)
     Zoolog()("recover", *cluster.nodes[1].arguments(), "--restored", "--yes")
 
 
 def _bucket_import(cluster: Cluster) -> None:
-    folders.stop(cluster)
+    data_dirs.stop(cluster)
     import_from_bucket(cluster)
 
 
 def _snapshot_file(cluster: Cluster) -> None:
     file = cluster.folder / "tree.snapshot"
     saved = Zoolog(ZOOLOG_ADMIN=str(cluster.nodes[1].http)).json("snapshot", "save", file)
-    folders.stop(cluster)
+    data_dirs.stop(cluster)
     shutil.rmtree(cluster.data / "__znodes-0")
     (cluster.data / "version-2").mkdir()
     file.rename(cluster.data / "version-2" / f"snapshot.{saved['zxid'].removeprefix('0x')}")
@@ -85,7 +85,7 @@ def _snapshot_file(cluster: Cluster) -> None:
 def _accepted_loss(cluster: Cluster) -> None:
     for value in ("corrupted", "later"):
         level3.client(cluster)("create", f"/{value}", value)
-    folders.stop(cluster)
+    data_dirs.stop(cluster)
     log = cluster.data / "__znodes-0"
     for segment in log.glob("*.log"):
         segment.write_bytes(segment.read_bytes().replace(b"corrupted", b"CORRUPTED"))
@@ -130,6 +130,6 @@ def make(binary: Path, work: Path, target: Path) -> None:
             _upload(cluster, range(len(found["records"]), 35))
             level3.wait_for_backup(cluster)
             found = read(cluster)
-            folders.stop(cluster)
+            data_dirs.stop(cluster)
             recorder.add(cause, directories, found)
     recorder.save(target / ARCHIVE)

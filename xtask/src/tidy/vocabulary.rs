@@ -1,10 +1,11 @@
 //! Rejects nonstandard terms in text that users read (Markdown, packaging files, messages, `--help` and console labels), and in the
-//! comments and identifiers of Rust code, the console's scripts and manifests. Test names are identifiers.
+//! comments and identifiers of Rust code, Python code, the console's scripts and manifests. Test names are identifiers, and
+//! docstrings are comments. The files in compat/older.txt are not checked.
 //!
 //! Only terms without a legitimate use in such text are listed. Code spans, format arguments and link targets are not checked, so
 //! a comment can quote a name that another system defines. Strings in tests and development tools are not checked either.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::path::Path;
 
@@ -48,11 +49,19 @@ const SOURCE_TERMS: &Terms = &[
     (&["conversation", "conversations"], "fetch loop or exchange"),
 ];
 
+/// Lists the Python files that are never edited.
+const OLDER_FILES: &str = "compat/older.txt";
+
+/// The attributes, keyword arguments and fixtures that those files define, as other Python files must write them.
+const OLDER_NAMES: [&str; 5] = [".folder", "folder=", ".doors", ".answer_length", "zk_door"];
+
 pub(super) fn check(files: &[File]) -> Vec<Violation> {
+    let older = files.iter().find(|file| file.path == OLDER_FILES).map_or("", |file| file.text.as_str());
+    let older: HashSet<&str> = older.lines().collect();
     let mut violations = Vec::new();
     // Most identifiers occur many times.
     let mut checked: HashMap<String, Vec<Finding>> = HashMap::new();
-    for file in files {
+    for file in files.iter().filter(|file| !older.contains(file.path.as_str())) {
         let mut found = Vec::new();
         let mut check_prose = |start: usize, text: &str, terms: &Terms| {
             let in_text = rejected_terms(&without_identifiers(text), terms);
@@ -98,6 +107,7 @@ impl Source {
         let mut source = match Path::new(path).extension().and_then(|extension| extension.to_str()) {
             Some("rs") => Source { comments: mask::comments(text), code: mask::code(text) },
             Some("js") if path.starts_with("crates/") => Source::by_line(text, &["//", "/*"]),
+            Some("py") => Source::python(text),
             Some("toml") => Source::by_line(text, &["#"]),
             _ => Source::default(),
         };
@@ -109,6 +119,34 @@ impl Source {
             }
             is_adjacent
         });
+        source
+    }
+
+    /// Splits Python. A docstring is a string in triple quotes at the start of a line.
+    fn python(text: &str) -> Source {
+        let mut source = Source::default();
+        while let Some(c) = text[source.code.len()..].chars().next() {
+            let (before, rest) = text.split_at(source.code.len());
+            let (length, is_comment) = match c {
+                '#' => (rest.find('\n').unwrap_or(rest.len()), true),
+                '"' | '\'' => {
+                    let starts_line =
+                        before.trim_end_matches(' ').chars().next_back().is_none_or(|it| it == '\n');
+                    (python_string_length(rest), starts_line && rest.starts_with("\"\"\""))
+                }
+                _ => {
+                    source.code.push(c);
+                    continue;
+                }
+            };
+            if is_comment {
+                source.comments.push(before.len()..before.len() + length);
+            }
+            source.code.push_str(&" ".repeat(length));
+        }
+        for name in OLDER_NAMES {
+            source.code = source.code.replace(name, &" ".repeat(name.len()));
+        }
         source
     }
 
@@ -137,6 +175,17 @@ impl Source {
         }
         source
     }
+}
+
+/// The length of the Python string literal whose opening quote starts `text`.
+fn python_string_length(text: &str) -> usize {
+    let bytes = text.as_bytes();
+    let quote = &bytes[..if bytes.starts_with(&[bytes[0]; 3]) { 3 } else { 1 }];
+    let mut at = quote.len();
+    while at < bytes.len() && !bytes[at..].starts_with(quote) {
+        at += if bytes[at] == b'\\' { 2 } else { 1 };
+    }
+    bytes.len().min(at + quote.len())
 }
 
 /// `comment` with the same length, with the marker at the start of each line replaced by spaces.
@@ -285,6 +334,8 @@ mod tests {
                 ("xtask/src/a.rs", format!("/* a\n{term} */")),
                 ("crates/admin/web/a.js", format!("/**\n * {}\n */", wrapped("*"))),
                 ("crates/admin/web/a.js", format!("\nf(\"ö\\\"\"); // {term}")),
+                ("compat/a.py", format!("a = 'ö\\'#'\nb = \"\"  # {}", wrapped("#"))),
+                ("compat/a.py", format!("def a():\n    \"\"\"A \"b\" {}.\"\"\"", wrapped(""))),
                 ("Cargo.toml", format!("a = \"#\"\n# {}", wrapped("#"))),
             ] {
                 assert_eq!(lines(path, &text), [2], "{path}: {text}");
@@ -301,6 +352,7 @@ mod tests {
             ("crates/log/tests/a.rs", "#[test]\nfn the_in_sync_set_shrinks() {}"),
             ("sql/src/a.rs", "#[cfg(test)]\nmod tests { fn a_nodes_number_is_kept() {} }"),
             ("crates/admin/web/a.js", "f(\"ö\");\nconst answerOf = 1;"),
+            ("compat/a.py", "f('ö')\nfolder = node.folder"),
         ] {
             assert_eq!(lines(path, text), [2], "{path}: {text}");
         }
@@ -317,9 +369,18 @@ mod tests {
             ("crates/log/src/a.rs", "#[cfg(test)]\nmod tests { const A: &str = \"a door\"; }"),
             ("crates/log/tests/a.rs", "const A: &str = \"a door // folder\";"),
             ("crates/admin/web/a.js", "const onKeyboard = f(\"nobody\", 2 * theHeight);"),
-            ("compat/a.py", "# A door.\nfolder = 1"),
+            ("compat/a.py", "def a(zk_door): Node(folder=b.folder, c='# door', d=\"\"\"\ndoor\"\"\")"),
         ] {
             assert_eq!(lines(path, text), [0; 0], "{path}: {text}");
         }
+    }
+
+    #[test]
+    fn older_python_files_are_not_checked() {
+        let files =
+            [(OLDER_FILES, "compat/a.py\n"), ("compat/a.py", "# A door."), ("compat/b.py", "# A door.")];
+        let violations =
+            check(&files.map(|(path, text)| File { path: path.to_owned(), text: text.to_owned() }));
+        assert_eq!(violations.iter().map(|it| it.path.as_str()).collect::<Vec<_>>(), ["compat/b.py"]);
     }
 }

@@ -1,4 +1,4 @@
-"""The packed data folders of released binaries."""
+"""The packed data directories of released binaries."""
 
 import io
 import lzma
@@ -12,7 +12,7 @@ from released import contents
 
 HERE = Path(__file__).parent
 
-# How the folders are opened: nothing in them may become too old, however long ago they were made.
+# Settings under which nothing in the directories expires, however long ago they were created.
 SETTINGS = {
     "maxSessionTimeout": str(contents.SESSION_MS),
     "zookeeper.extendedTypesEnabled": "true",
@@ -23,7 +23,7 @@ SETTINGS = {
 
 
 def archives() -> list[Path]:
-    """One a folder, of every release."""
+    """One for each data directory of every release."""
     return sorted(HERE.glob("*/*.tar.xz"))
 
 
@@ -32,15 +32,15 @@ def listing_of(archive: Path) -> Path:
     return archive.with_name(archive.name.replace(".tar.xz", ".json"))
 
 
-def pack(folder: Path, archive: Path) -> None:
-    """Packs the data of the nodes in or below `folder`, which don't run, and their buckets."""
+def pack(directory: Path, archive: Path) -> None:
+    """Packs the data of the stopped nodes in or below `directory`, and their buckets."""
     archive.parent.mkdir(parents=True, exist_ok=True)
     plain = io.BytesIO()
     with tarfile.open(fileobj=plain, mode="w", format=tarfile.PAX_FORMAT) as tar:
-        for path in sorted([*folder.glob("**/node*/data/**/*"), *folder.glob("**/bucket/**/*")]):
+        for path in sorted([*directory.glob("**/node*/data/**/*"), *directory.glob("**/bucket/**/*")]):
             if path.name in (".lock", ".zoolog_ballast"):
                 continue
-            entry = tar.gettarinfo(path, arcname=str(path.relative_to(folder)))
+            entry = tar.gettarinfo(path, arcname=str(path.relative_to(directory)))
             entry.uid = entry.gid = 0
             entry.uname = entry.gname = ""
             entry.pax_headers, entry.mtime = {}, int(entry.mtime)
@@ -52,19 +52,19 @@ def pack(folder: Path, archive: Path) -> None:
     archive.write_bytes(lzma.compress(plain.getvalue(), preset=9 | lzma.PRESET_EXTREME))
 
 
-def unpack(archive: Path, folder: Path) -> None:
-    """Puts the nodes' data into `folder`."""
+def unpack(archive: Path, directory: Path) -> None:
+    """Puts the nodes' data into `directory`."""
     with tarfile.open(archive) as tar:
-        tar.extractall(folder, filter="data")
+        tar.extractall(directory, filter="data")
 
 
-def nodes(folder: Path, binary: Path | None = None, **settings: Any) -> Cluster | Node:
-    """What runs on the data in `folder`: one node, or three that are a cluster."""
-    count = len(list(folder.glob("node*/data")))
+def nodes(directory: Path, binary: Path | None = None, **settings: Any) -> Cluster | Node:
+    """What runs on the data in `directory`: one node, or three that are a cluster."""
+    count = len(list(directory.glob("node*/data")))
     chosen = SETTINGS | settings
     if count > 1:
-        return Cluster(count, settings=chosen, folder=folder, binary=binary)
-    return Node(chosen, folder=folder / "node1", binary=binary)
+        return Cluster(count, settings=chosen, folder=directory, binary=binary)
+    return Node(chosen, folder=directory / "node1", binary=binary)
 
 
 def stop(servers: Cluster | Node) -> None:
