@@ -24,6 +24,7 @@ jobs:
           - kubernetes
           - s3
           - flink
+          - connect
           - clickhouse
           - sql
           - suites

@@ -19,7 +19,7 @@ SECONDS = 90.0
 
 
 def environment(more: Mapping[str, str]) -> dict[str, str]:
-    """An environment with only the variables in `more`. Cargo and the suites set variables that the CLI reads."""
+    """The inherited environment plus `more`, without the CLI's variables that cargo and the suites have set."""
     own = ("ZOOLOG_", "CARGO_", "KAFKA_", "ZOO", "RUST_LOG", "NO_COLOR", "COLUMNS")
     inherited = {name: value for name, value in os.environ.items() if not name.startswith(own)}
     # The developer's default profile must not apply.

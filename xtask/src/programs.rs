@@ -36,6 +36,7 @@ pub(crate) const PACKAGING: Tool = Tool {
     probe: "for tool in objcopy rpmbuild buildah busybox bash-static; do command -v $tool || exit 1; done",
     packages: &["binutils", "rpm", "buildah", "busybox-static", "bash-static", "ca-certificates"],
 };
+const CURL: Tool = Tool { probe: "command -v curl", packages: &["curl"] };
 const STRACE: Tool = Tool { probe: "command -v strace", packages: &["strace"] };
 const CHROMIUM: Tool = Tool {
     probe: "chromium --version || chromium-browser --version || google-chrome --version",
@@ -89,6 +90,7 @@ pub(crate) fn for_suites(root: &Path, dirs: &[&str], extent: Extent) -> Result<(
     for dir in dirs {
         tools.extend(match *dir {
             "command-line" | "manual" | "members" => vec![UNSHARE],
+            "connect" if extent == Extent::Whole => vec![CURL],
             "console" => [CHROMIUM, NPM]
                 .into_iter()
                 .chain(server(root, PROMETHEUS))
@@ -109,6 +111,9 @@ pub(crate) fn for_suites(root: &Path, dirs: &[&str], extent: Extent) -> Result<(
     if dirs.contains(&"packages") {
         helm(root)?;
         actionlint(root)?;
+    }
+    if dirs.contains(&"connect") && extent == Extent::Whole {
+        postgresql(root)?;
     }
     if dirs.contains(&"tiered") && std::env::var("ZOOLOG_BUCKET").is_ok_and(|kind| kind == "s3") {
         seaweedfs(root)?;
@@ -193,6 +198,17 @@ pub(crate) fn seaweedfs(root: &Path) -> Result<()> {
     }
     conda_forge("seaweedfs=4.18", &prefix)
         .context("cannot install SeaweedFS; put `weed` or `micromamba` on the PATH")
+}
+
+/// The database of the Debezium example, which the tests start themselves. Installing Debian's package would start a service.
+fn postgresql(root: &Path) -> Result<()> {
+    let prefix = toolbox::directory(root).join("postgresql");
+    let probe = "command -v initdb || ls /usr/lib/postgresql/*/bin/initdb";
+    if prefix.join("bin/initdb").exists() || process::succeeds(Command::new("sh").args(["-c", probe])) {
+        return Ok(());
+    }
+    conda_forge("postgresql", &prefix)
+        .context("cannot install PostgreSQL; put `initdb` or `micromamba` on the PATH")
 }
 
 /// Installs `packages`, which are separated by spaces.

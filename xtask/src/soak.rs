@@ -46,6 +46,8 @@ enum Part {
     S3,
     /// The Flink examples
     Flink,
+    /// Kafka Connect with Debezium and Apache Iceberg's sink
+    Connect,
     /// ClickHouse's client against three nodes
     Clickhouse,
     /// SQL, which has a workspace of its own
@@ -64,7 +66,7 @@ enum Part {
 
 impl Part {
     /// In the order of a round: parts that find the most bugs per minute come first.
-    const ALL: [Part; 16] = [
+    const ALL: [Part; 17] = [
         Part::Builds,
         Part::Guard,
         Part::FaultSimulation,
@@ -76,6 +78,7 @@ impl Part {
         Part::Kubernetes,
         Part::S3,
         Part::Flink,
+        Part::Connect,
         Part::Clickhouse,
         Part::Sql,
         Part::Suites,
@@ -112,6 +115,7 @@ impl Part {
             Part::Kubernetes => one("cargo xtask kubernetes".to_owned()),
             Part::S3 => one("env ZOOLOG_BUCKET=s3 cargo xtask compat tiered".to_owned()),
             Part::Flink => one("cargo xtask compat examples -k flink".to_owned()),
+            Part::Connect => one("cargo xtask compat connect".to_owned()),
             Part::Clickhouse => one("cargo xtask compat clickhouse -k chdb".to_owned()),
             Part::Sql => one(format!("cargo xtask sql --seed {seed}")),
             Part::Suites => one("cargo xtask compat".to_owned()),
