@@ -133,7 +133,7 @@ pub(crate) const SECTIONS: [Section; 2] = [
         page: "README.md",
         begin: "## Performance\n",
         end: "These figures ",
-        text: |store| table(store, &HEADLINE, two_digits),
+        text: |store| format!("{}\n{}", table(store, &HEADLINE, two_digits), setups(store)),
     },
 ];
 
@@ -164,15 +164,20 @@ pub(crate) fn write(store: &Store, root: &Path) -> Result<()> {
     })
 }
 
-fn details(store: &Store) -> String {
-    let setups = store
+/// One line for each commit and host that the figures come from.
+fn setups(store: &Store) -> String {
+    let lines = store
         .records
         .iter()
         .map(|it| format!("Measured with {} on {}.\n", it.setup.version, it.setup.machine));
+    distinct(lines).concat()
+}
+
+fn details(store: &Store) -> String {
     format!(
         "{}\n{}\n{}\n![How many times better than the peer](../../{}/{})\n",
         table(store, &[&HEADLINE[..], &DETAILS].concat(), number),
-        distinct(setups).concat(),
+        setups(store),
         peers_ahead(store),
         plots::DIRECTORY,
         plots::HEADLINE

@@ -1,10 +1,10 @@
 """`python -m scale`: measures each case at a tenth and at its full size, and writes bench/results/scale.md."""
 
 import argparse
-import os
 import resource
 from collections.abc import Callable, Iterator
 
+from harness import host
 from harness.paths import ROOT
 from scale import groups, history, partitions, sessions, znodes
 from scale.step import OPEN_FILES, Meter, Step
@@ -89,8 +89,8 @@ def main() -> None:
         rows = map(row, measure(case, size // 10, wanted), measure(case, size, wanted))
         tables[title] = "\n".join([title, "", *COLUMNS, *rows, ""])
         if options.part == 1:
-            host = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}, {OPEN_FILES:,} open files per process.\n"
-            RESULTS.write_text("\n## ".join([f"{METHOD}\n{host}", *tables.values()]))
+            setup = f"Measured with {host.describe()}, {OPEN_FILES:,} open files per process.\n"
+            RESULTS.write_text("\n## ".join([f"{METHOD}\n{setup}", *tables.values()]))
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from pathlib import Path
 from kazoo.client import KazooClient
 from querying import EAGER, SEED, SMALL, TIMEOUT, Record, User, child, installed
 
+from harness import host
 from harness.node import Node
 from harness.paths import ROOT
 from harness.waiting import wait_until
@@ -217,8 +218,7 @@ def figures() -> Iterator[Figure]:
 
 def main() -> None:
     """Prints the rows as they come, and writes the page."""
-    host = f"Machine: {os.cpu_count()} cores, Linux {os.uname().release}.\n"
-    lines = [METHOD, host, "| Workload | Result | Goal |", "|---|---|---|"]
+    lines = [METHOD, f"Measured with {host.describe()}.\n", "| Workload | Result | Goal |", "|---|---|---|"]
     for figure in figures():
         lines.append(f"| {' | '.join(figure)} |")
         print(lines[-1], flush=True)
