@@ -1,5 +1,5 @@
-//! Rules for Markdown pages: links resolve, every numbered behaviour that code cites has a section, and the architecture page
-//! lists every crate.
+//! Rules for Markdown pages: links resolve, every numbered behaviour that code cites has a section, the index lists every
+//! page of the manual, and the architecture page lists every crate.
 
 use super::{File, Violation};
 use std::collections::{HashMap, HashSet};
@@ -17,6 +17,8 @@ const CITATIONS: [(&str, &str, &str); 5] = [
 
 const ZOOKEEPER: &str = "docs/compatibility/zookeeper.md";
 const KAFKA: &str = "docs/compatibility/kafka.md";
+/// The page that lists all other pages in its directory and below.
+const INDEX: &str = "docs/README.md";
 /// The page that lists all crates.
 const MAP: &str = "docs/internals/architecture.md";
 
@@ -28,6 +30,7 @@ pub(super) fn check(files: &[File]) -> Vec<Violation> {
         .collect();
     let mut violations = citations(files);
     violations.extend(undocumented_crates(files));
+    violations.extend(unlisted_pages(files));
     let paths: HashSet<&str> = files.iter().flat_map(|file| dirs_and_file(&file.path)).collect();
     for file in files.iter().filter(|file| file.path.ends_with(".md")) {
         for (line, text) in prose(&file.text) {
@@ -83,6 +86,22 @@ fn undocumented_crates(files: &[File]) -> Vec<Violation> {
         Violation { path: path.clone(), line: 1, message }
     };
     manifests.map(report).collect()
+}
+
+/// Pages of the manual to which the index has no link.
+fn unlisted_pages(files: &[File]) -> Vec<Violation> {
+    let Some(index) = files.iter().find(|file| file.path == INDEX) else { return Vec::new() };
+    let listed: HashSet<String> = index.text.lines().flat_map(links).map(|it| resolve(INDEX, it)).collect();
+    let pages =
+        files.iter().map(|file| &file.path).filter(|it| it.starts_with("docs/") && it.ends_with(".md"));
+    pages
+        .filter(|path| *path != INDEX && !listed.contains(*path))
+        .map(|path| Violation {
+            path: path.clone(),
+            line: 1,
+            message: format!("{INDEX} has no link to this page"),
+        })
+        .collect()
 }
 
 /// The path itself and all its ancestor directories.
@@ -195,6 +214,13 @@ mod tests {
         let map = (MAP, "| 1 | `log` | files |\n");
         assert_eq!(found(&[map, ("crates/log/Cargo.toml", "")]).len(), 0);
         assert_eq!(found(&[map, ("crates/lo/Cargo.toml", "")]).len(), 1);
+    }
+
+    #[test]
+    fn a_page_missing_from_the_index_is_caught() {
+        let files =
+            [(INDEX, "[A](using/a.md)"), ("docs/using/a.md", ""), ("docs/b.md", ""), ("compat/c.md", "")];
+        assert_eq!(found(&files), ["docs/b.md:1: docs/README.md has no link to this page"]);
     }
 
     #[test]
