@@ -84,6 +84,16 @@ impl Log {
         Ok(None)
     }
 
+    /// The sample of a conflict that is an ordinary divergence: this log has a record of another leader epoch there. Leader epochs
+    /// normally show that, but this log has deleted all sampled offsets and forgotten their epochs.
+    pub fn as_divergence(&self, conflict: Conflict, samples: &[Sample]) -> Option<Sample> {
+        let sample = samples.iter().find(|sample| sample.offset == conflict.offset)?;
+        let start = self.log_start_offset();
+        let are_deleted = samples.iter().all(|sample| sample.offset < start);
+        (are_deleted && self.header_at(sample.offset)?.partition_leader_epoch != sample.epoch)
+            .then_some(*sample)
+    }
+
     /// The offset from which the leader that wrote `offset` wrote all records up to it, as far as this log knows. 0 if it does not.
     pub fn writer_start(&self, offset: i64) -> i64 {
         let epochs = self.leader_epochs();

@@ -38,7 +38,7 @@ impl Partition {
         }
     }
 
-    /// Compares a follower's samples with the leader's log. Returns whether they differ, and stores the conflict in `read`.
+    /// Compares a follower's samples with the leader's log. Returns whether they differ, and stores how in `read`.
     #[cold]
     pub(super) fn find_conflict(
         &self,
@@ -46,6 +46,11 @@ impl Partition {
         read: &mut PartitionRead,
     ) -> Result<bool, LogError> {
         let Some(conflict) = blocking(|| self.log.find_conflict(samples))? else { return Ok(false) };
+        if let Some(sample) = blocking(|| self.log.as_divergence(conflict, samples)) {
+            base::mark!("broker.follower_diverges_below_log_start");
+            (read.diverging, read.history) = (Some((sample.epoch, sample.offset)), self.revert_history());
+            return Ok(true);
+        }
         read.diverging = Some((self.epoch_at(conflict.offset).unwrap_or(-1), conflict.start_offset));
         read.history =
             Some(Box::new(History { conflict_offset: Some(conflict.offset), ..History::default() }));

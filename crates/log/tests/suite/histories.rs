@@ -74,6 +74,22 @@ fn another_writer_is_found_after_the_leader_has_compacted_or_deleted_the_records
 }
 
 #[test]
+fn a_deleted_record_of_another_epoch_is_an_ordinary_divergence() {
+    for (epoch, start, expected) in [(1, 2, Some((0, 1))), (1, 1, None), (0, 2, None)] {
+        let benches = [Bench::new(), Bench::new()];
+        let (leader, follower) = (benches[0].open(), benches[1].open());
+        lead(&leader, 0, None, &["common"]);
+        follow(&follower, &leader);
+        lead(&follower, 0, None, &["unacknowledged"]);
+        lead(&leader, epoch, None, &["other", "later"]);
+        leader.delete_records_before(start).unwrap();
+        let samples = follower.samples(2, true);
+        let divergence = leader.as_divergence(conflict(&leader, &follower).unwrap(), &samples);
+        assert_eq!(divergence.map(|sample| (sample.epoch, sample.offset)), expected, "{epoch} {start}");
+    }
+}
+
+#[test]
 fn logs_without_writer_ids_are_compared_by_their_batches() {
     for (values, offset) in [(["a", "b", "other"], 2), (["other", "b", "c"], 0)] {
         let benches = [Bench::new(), Bench::new()];
