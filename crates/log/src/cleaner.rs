@@ -8,7 +8,10 @@
 //!
 //! Crash safety: results are written as `.cleaned` files, which a restart discards. They are fsynced and renamed to `.swap`,
 //! after which a restart completes the swap.
+mod deleted_keys;
 mod transactions;
+
+pub use deleted_keys::DeletedKeys;
 
 use crate::aborted::Aborted;
 use crate::batch::Batch;
@@ -34,6 +37,9 @@ use transactions::Transactions;
 
 /// Bytes of rewritten batches that are written together.
 const WRITE_BYTES: usize = 1 << 20;
+
+/// Returns what remains of a batch, which it gets with its segment and position.
+type BatchFilter<'a> = dyn FnMut(&Segment, u64, Batch) -> Result<Option<Batch>, LogError> + 'a;
 
 /// The range of a log that can be compacted.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -168,7 +174,8 @@ impl Log {
         self.flush_rolled()?;
         for group in groups {
             cleaned.bytes_before += group.iter().map(|segment| segment.size()).sum::<u64>();
-            let Some(size) = self.clean_group(&group, &mut filter, &config, truncations)? else {
+            let mut retain = |segment: &Segment, position, batch| filter.filter(segment, position, batch);
+            let Some(size) = self.clean_group(&group, &mut retain, &config, truncations)? else {
                 return Ok(cleaned);
             };
             cleaned.bytes_after += size;
@@ -275,7 +282,7 @@ impl Log {
     fn rewrite(
         &self,
         group: &[Arc<Segment>],
-        filter: &mut RetentionFilter,
+        filter: &mut BatchFilter<'_>,
         config: &LogConfig,
         truncations: u64,
     ) -> Result<Segment, LogError> {
@@ -288,7 +295,7 @@ impl Log {
             let aborted: HashMap<i64, &Aborted> = aborted.iter().map(|one| (one.last_offset, one)).collect();
             let mut scan = self.scan_from(segment, segment.base_offset)?;
             while let Some((position, batch)) = self.next_batch(segment, &mut scan, truncations)? {
-                let Some(kept) = filter.filter(segment, position, batch)? else { continue };
+                let Some(kept) = filter(segment, position, batch)? else { continue };
                 // Without its marker, an entry would hide the producer's later transactions from readers.
                 if let Some(aborted) =
                     MarkerOutcome::of(&kept).and_then(|_| aborted.get(&kept.header().base_offset))
@@ -326,7 +333,7 @@ impl Log {
     fn clean_group(
         &self,
         group: &[Arc<Segment>],
-        filter: &mut RetentionFilter,
+        filter: &mut BatchFilter<'_>,
         config: &LogConfig,
         truncations: u64,
     ) -> Result<Option<u64>, LogError> {

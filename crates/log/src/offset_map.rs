@@ -43,6 +43,11 @@ impl KeyHash {
     }
 }
 
+/// The hash by which compaction identifies a key. It is the same in every version, so it may be stored.
+pub fn key_hash(key: &[u8]) -> u128 {
+    u128::from_be_bytes(KeyHash::of(key).0)
+}
+
 /// The newest offsets by key.
 pub(crate) struct OffsetMap {
     newest: HashMap<KeyHash, i64, BuildHasherDefault<FirstBytes>>,
