@@ -19,7 +19,7 @@ pub struct Evidence {
 }
 
 /// Who has allowed the source to replace records of the copy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Release {
     /// The topic is not released.
     None,
@@ -30,7 +30,7 @@ pub enum Release {
 }
 
 /// The next step for a copy. After any other than [`Action::Fetch`], the logs are compared again.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     /// The copy does not contradict the source, and continues at its end.
     Fetch {

@@ -1,4 +1,6 @@
 //! A table of decisions, and their consequences for all small pairs of logs.
+mod crashes;
+
 use super::*;
 
 fn evidence(copy: Range<i64>, source: Range<i64>) -> Evidence {
@@ -33,7 +35,7 @@ fn each_pair_of_logs_has_an_action_for_each_release() {
 type Record = (i32, char);
 
 /// A log. `records` also has those below `start`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Model {
     start: usize,
     records: Vec<Record>,
