@@ -1,5 +1,7 @@
 """A compacted copy that has missed a tombstone loses that key, and keeps serving all others."""
 
+from contextlib import suppress
+
 import pytest
 
 from harness import topics
@@ -43,6 +45,7 @@ def test_a_slow_first_copy_keeps_no_deleted_key(cluster):
     standby.link("throttle", "none")
     standby.link("status", "--wait")
     assert b"deleted" not in stored(standby) and b"kept" in stored(standby)
+    assert not (standby.data / "state-0" / "records_set_aside.txt").exists(), "the log is never truncated"
     standby.link("verify", "--full")
 
 
@@ -87,4 +90,34 @@ def test_a_new_leader_completes_the_check_and_every_replica_loses_the_key(cluste
     standby.link("verify", "--full")
     for node in standby.nodes.values():
         data = b"".join(it.read_bytes() for it in (node.data / "state-0").glob("*.log"))
+        assert b"deleted" not in data and all(key.encode() in data for key in KEYS)
+
+
+@pytest.mark.long
+def test_a_replica_that_is_down_loses_the_key_when_it_returns_after_a_failover(cluster):
+    source, standby = fall_behind(cluster, 3)
+
+    def on_disk(number):
+        with suppress(FileNotFoundError):
+            return b"".join(it.read_bytes() for it in (standby.nodes[number].data / "state-0").glob("*.log"))
+        return on_disk(number)
+
+    eventually(lambda: b"deleted" in on_disk(3), True)
+    standby.kill(3)
+    standby.link("throttle", "none")
+
+    def has_key():
+        data = stored(standby)
+        assert [key for key in KEYS if key.encode() not in data] == [], "readers never see a partial log"
+        return b"deleted" in data
+
+    eventually(has_key, False)
+    source.kill_all()
+    standby.link("failover", "--yes")
+    refusal = standby.cli.run("link", "finalize", "--yes", code=1).stderr.decode()
+    assert "have not yet removed deleted keys from their replicas" in refusal
+    standby.start_node(3)
+    eventually(lambda: standby.cli.run("link", "finalize", "--yes", code=None).returncode, 0)
+    for number in standby.nodes:
+        data = on_disk(number)
         assert b"deleted" not in data and all(key.encode() in data for key in KEYS)

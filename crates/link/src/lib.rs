@@ -5,7 +5,8 @@
 //!   before a promotion. `advice` names the commands that lead out of each state.
 //! - `data` copies records, `sync` copies metadata, and `tree` copies znodes.
 //! - `groups` collects the evidence about offsets for a failover, and `local_groups` moves this cluster's own groups.
-//! - `follower` compares a log with the source's, also for imports. `verify` compares the two clusters.
+//! - `follower` reads, compares and fetches from the source, also for imports. `verify` compares the two clusters.
+//! - `key_removals` removes the keys whose tombstones a copy has missed from this node's replicas.
 //! - `schemas` forwards changes of the schema registry, and `compaction` limits the followers' compaction during a write-back.
 mod advice;
 pub mod check;
@@ -17,6 +18,7 @@ mod driver;
 pub mod error_code;
 pub mod follower;
 mod groups;
+mod key_removals;
 mod local_groups;
 mod problems;
 pub mod schemas;
@@ -29,3 +31,4 @@ mod verify;
 
 pub use context::LinkContext;
 pub use service::LinkRuntime;
+pub use verify::{LocalLog, Pace, RecordCheck};

@@ -52,12 +52,18 @@ impl LinkRuntime {
         runtime.context.broker.spawn(base::boxed(runtime.clone().report_problems()));
         runtime.context.broker.spawn(base::boxed(runtime.clone().copy_tree()));
         runtime.context.broker.spawn(base::boxed(runtime.clone().limit_compaction()));
+        runtime.context.broker.spawn(base::boxed(runtime.clone().remove_deleted_keys()));
         runtime
     }
 
     async fn limit_compaction(self: Arc<Self>) {
         let is_wanted = |link: &LinkView, _| link.state == LinkState::Promoted && link.writes_back;
         self.run_while(is_wanted, |link| compaction::poll_leaders(&self.context, link)).await;
+    }
+
+    async fn remove_deleted_keys(self: Arc<Self>) {
+        let is_wanted = |link: &LinkView, _| link.state != LinkState::Finalizing;
+        self.run_while(is_wanted, |_| super::key_removals::run(&self.context)).await;
     }
 
     async fn report_problems(self: Arc<Self>) {
@@ -196,9 +202,6 @@ impl LinkRuntime {
             }
             NodeRequest::Confirm => {
                 self.front_end.confirm(&link).await;
-                if let (LinkState::Detaching, Ok(data)) = (link.state, self.data()) {
-                    data.finish_rewrite().await;
-                }
                 if matches!(link.state, LinkState::Switching | LinkState::Detaching) {
                     let ids = self.context.broker.partitions().highest_copied_producer_ids();
                     self.context.controller.skip_source_producer_ids(&ids).await?;

@@ -7,6 +7,7 @@
 //! cluster acknowledges.
 mod copied;
 mod groups;
+mod key_removals;
 mod record;
 mod request;
 mod status;
@@ -15,6 +16,7 @@ mod view;
 mod writes;
 
 pub use groups::*;
+pub use key_removals::KeyRemoval;
 pub use record::*;
 pub use request::*;
 pub use status::*;

@@ -1,33 +1,107 @@
 //! The copy of one partition: the log in a directory that `link::follower` compares with the source's and extends.
-use super::progress::Progress;
+//!
+//! Invariant: a file marks the copy before it passes a gap that may have had a tombstone, and until it has no deleted key.
 use crate::error::{Result, refused};
-use base::World;
+use base::{Mutex, World};
+use client::kafka::Kafka;
 use kafka_wire::ErrorCode;
-use kafka_wire::messages::fetch::PartitionData;
 use link::error_code::check;
-use link::follower::{Action, CopyLog, Evidence, Release, Target, new_batches};
+use link::follower::{
+    Action, CopyLog, Evidence, Fetched, PartitionCopy, Release, Target, may_miss_tombstones,
+    tombstone_retention_ms,
+};
+use link::{LocalLog, Pace, RecordCheck};
 use log::checkpoint::Offsets;
 use log::id::random_id;
 use log::{BatchHeader, Log, LogDir, ReadLimits, TopicPartition};
 use net::Address;
+use std::sync::Arc;
+use takeover::failed;
 use takeover::kafka::open_log;
 use uuid::Uuid;
 
-const PARTITION_BYTES_MAX: usize = 8 << 20;
 const RESTART_ADVICE: &str = "Delete this topic's local directories and run the import again.";
+/// The file in the directory of a copy that may have keys which the source has deleted.
+const UNCHECKED_MARK: &str = ".zoolog_unchecked_gap";
 
 /// A partition's log here, with what is known of the source's.
 pub(super) struct Copy {
-    pub(super) log: Log,
+    pub(super) log: Arc<Log>,
     pub(super) topic_id: Uuid,
     /// The source's leader and its epoch.
     leader: Option<(Address, i32)>,
     /// The highest of those epochs.
     leader_epoch: i32,
-    /// Whether the log is known to be a prefix of that leader's.
-    pub(super) is_compared: bool,
-    /// The source's high watermark and last stable offset, if the last fetch returned them.
-    ends: Option<(i64, i64)>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Whether the log is known to be a prefix of the leader's.
+    is_compared: bool,
+    /// What the leader has last returned since that comparison.
+    ends: Option<SourceEnds>,
+    /// When the copy was last known to be complete or empty. This is unknown for the records of an earlier run.
+    current_ms: Option<i64>,
+    /// Whether the directory has the [`UNCHECKED_MARK`].
+    is_unchecked: bool,
+}
+
+#[derive(Clone, Copy)]
+struct SourceEnds {
+    high_watermark: i64,
+    /// -1 if it is unknown.
+    last_stable_offset: i64,
+    /// When the request was sent.
+    sent_ms: i64,
+}
+
+struct Unthrottled;
+
+impl Pace for Unthrottled {
+    fn record(&self, _: i64, _: usize) {}
+
+    fn wait_ms(&self) -> u64 {
+        0
+    }
+}
+
+impl PartitionCopy for Copy {
+    fn key(&self) -> (Uuid, i32) {
+        (self.topic_id, self.log.partition().partition)
+    }
+
+    fn source_id(&self) -> Uuid {
+        Uuid::nil()
+    }
+
+    fn target(&self) -> Target {
+        let TopicPartition { topic, partition } = self.log.partition();
+        // The topic's configuration is read only when there is a gap.
+        Target {
+            topic: topic.as_str().into(),
+            index: *partition,
+            leader_epoch: self.source_epoch(),
+            is_compacted: true,
+        }
+    }
+
+    fn compared_position(&self) -> Option<(i32, i64)> {
+        self.state.lock().is_compared.then(|| (self.source_epoch(), self.log.log_end_offset()))
+    }
+
+    fn last_epoch(&self) -> Option<i32> {
+        self.log.latest_epoch().filter(|_| !self.is_empty())
+    }
+
+    fn source_end(&self) -> Option<i64> {
+        self.state.lock().ends.map(|ends| ends.high_watermark)
+    }
+
+    fn forget_comparison(&self) {
+        let mut state = self.state.lock();
+        (state.is_compared, state.ends) = (false, None);
+    }
 }
 
 impl Copy {
@@ -53,19 +127,17 @@ impl Copy {
             ));
         }
         let topic_id = own.or(id).unwrap_or_else(|| random_id(&*world.random));
-        Ok(Copy {
-            log: open_log(world, dir, partition, topic_id, known)?,
-            topic_id,
-            leader: None,
-            leader_epoch: 0,
-            is_compared: false,
-            ends: None,
-        })
+        let log = Arc::new(open_log(world, dir, partition, topic_id, known)?);
+        let state =
+            State { is_unchecked: world.disk.exists(&directory.join(UNCHECKED_MARK)), ..State::default() };
+        Ok(Copy { log, topic_id, leader: None, leader_epoch: 0, state: Mutex::new(state) })
     }
 
     pub(super) fn follow(&mut self, leader: Option<Address>, leader_epoch: i32) {
         let leader = leader.map(|address| (address, leader_epoch));
-        self.is_compared &= leader == self.leader;
+        if leader != self.leader {
+            self.forget_comparison();
+        }
         (self.leader, self.leader_epoch) = (leader, leader_epoch.max(self.leader_epoch));
     }
 
@@ -76,22 +148,19 @@ impl Copy {
 
     /// How many offsets are missing, if that is known.
     pub(super) fn behind(&self) -> Option<i64> {
-        self.ends.map(|(end, _)| end - self.log.log_end_offset()).filter(|behind| *behind >= 0)
+        self.source_end().map(|end| end - self.log.log_end_offset()).filter(|behind| *behind >= 0)
     }
 
     pub(super) fn has_open_transaction(&self) -> bool {
-        self.ends.is_some_and(|(end, stable)| (0..end).contains(&stable))
+        self.state.lock().ends.is_some_and(|it| (0..it.high_watermark).contains(&it.last_stable_offset))
     }
 
     pub(super) fn leader(&self) -> Option<&Address> {
         self.leader.as_ref().map(|(address, _)| address)
     }
 
-    fn target(&self) -> Target {
-        let TopicPartition { topic, partition } = self.log.partition();
-        let leader_epoch = self.leader.as_ref().map_or(-1, |(_, epoch)| *epoch);
-        // The topic's configuration is read only at the end.
-        Target { topic: topic.as_str().into(), index: *partition, leader_epoch, is_compacted: true }
+    fn source_epoch(&self) -> i32 {
+        self.leader.as_ref().map_or(-1, |(_, epoch)| *epoch)
     }
 
     /// The log's side of a comparison.
@@ -104,7 +173,7 @@ impl Copy {
         Ok(CopyLog {
             target: self.target(),
             log: &self.log,
-            last_epoch: self.log.latest_epoch().filter(|_| !offsets.is_empty()),
+            last_epoch: self.last_epoch(),
             last_batch: last.and_then(|it| BatchHeader::parse(it.chunks.first()?).ok()),
             is_written_back: false,
             offsets,
@@ -112,13 +181,13 @@ impl Copy {
     }
 
     /// Executes the result of a comparison. An import has no clients, so it follows the source without waiting for a release.
-    pub(super) fn reconcile(&mut self, evidence: std::result::Result<Evidence, ErrorCode>) -> Result<()> {
+    pub(super) fn reconcile(&self, evidence: std::result::Result<Evidence, ErrorCode>) -> Result<()> {
         let evidence = match evidence {
             Ok(evidence) => evidence,
             Err(code) => return self.fail(code),
         };
         match evidence.decide(Release::Operator) {
-            Action::Fetch { .. } => self.is_compared = true,
+            Action::Fetch { .. } => self.state.lock().is_compared = true,
             Action::Stop { from } | Action::SetAside { from } => {
                 self.log.set_aside_diverging(from, "the source of the import no longer has these records")?;
             }
@@ -130,8 +199,8 @@ impl Copy {
     }
 
     /// After a retriable error, the logs are compared again.
-    fn fail(&mut self, code: ErrorCode) -> Result<()> {
-        self.is_compared = false;
+    pub(super) fn fail(&self, code: ErrorCode) -> Result<()> {
+        self.forget_comparison();
         match code {
             ErrorCode::OFFSET_OUT_OF_RANGE => Ok(()),
             code if code.is_retriable() && code != ErrorCode::CORRUPT_MESSAGE => Ok(()),
@@ -139,45 +208,99 @@ impl Copy {
         }
     }
 
-    /// The leader's address and the next fetch; none until the log is compared.
-    pub(super) fn next_fetch(&mut self) -> Option<(Address, (Target, i64, usize))> {
-        self.ends = None;
-        let leader = self.leader().filter(|_| self.is_compared)?;
-        Some((leader.clone(), (self.target(), self.log.log_end_offset(), PARTITION_BYTES_MAX)))
-    }
-
     fn is_empty(&self) -> bool {
         self.log.log_start_offset() == self.log.log_end_offset()
     }
 
-    /// Applies a fetch response.
-    pub(super) fn take(&mut self, data: &PartitionData, copied: &mut Progress) -> Result<()> {
-        let end = self.log.log_end_offset();
-        if data.error_code.is_error() {
-            return self.fail(data.error_code);
+    /// Forgets the source's offsets unless they were requested at this time.
+    pub(super) fn forget_ends_before(&self, sent_ms: i64) {
+        self.state.lock().ends.take_if(|ends| ends.sent_ms < sent_ms);
+    }
+
+    /// Appends fetched batches, and follows the source's log start offset.
+    pub(super) async fn append(&self, world: &World, source: &Kafka, fetched: &Fetched) -> Result<()> {
+        let Fetched { offset, high_watermark, log_start_offset, sent_ms, .. } = *fetched;
+        if self.is_empty() {
+            self.state.lock().current_ms = Some(sent_ms);
+        } else if fetched.has_gap {
+            self.note_gap(world, source).await?;
         }
-        let (batches, _) = new_batches(data, end).map_err(|fault| {
-            refused(
-                self.log.dir(),
-                format!("the source returned invalid data after offset {end}: {fault}"),
-                "In the source cluster, delete these records or copy the topic to a new one.",
-            )
-        })?;
-        if let Some(first) = batches.first().map(|batch| batch.header().base_offset) {
+        if let Some(first) = fetched.batches.first().map(|batch| batch.header().base_offset) {
             // The source may begin in the middle of a batch.
-            if first < end && self.is_empty() {
+            if first < offset && self.is_empty() {
                 self.log.truncate_fully_and_start_at(first)?;
             }
-            self.log.append_with_offsets(&batches)?;
+            self.log.append_with_offsets(&fetched.batches)?;
         }
-        copied.bytes += batches.iter().map(|batch| batch.size() as u64).sum::<u64>();
-        copied.offsets += self.log.log_end_offset() - end;
-        let own_end = self.log.advance_high_watermark(self.log.log_end_offset());
-        if data.log_start_offset > self.log.log_start_offset() {
-            self.log.delete_records_before(data.log_start_offset.min(own_end))?;
+        let end = self.log.advance_high_watermark(self.log.log_end_offset());
+        if log_start_offset > self.log.log_start_offset() {
+            self.log.delete_records_before(log_start_offset.min(end))?;
             self.log.remove_deleted_files()?;
         }
-        self.ends = Some((data.high_watermark, data.last_stable_offset));
+        let mut state = self.state.lock();
+        let known = state.ends.map_or(-1, |ends| ends.last_stable_offset);
+        let last_stable_offset = fetched.last_stable_offset.max(known);
+        state.ends = Some(SourceEnds { high_watermark, last_stable_offset, sent_ms });
+        if end >= high_watermark {
+            state.current_ms = Some(sent_ms);
+        }
+        Ok(())
+    }
+
+    /// Marks the copy if the gap that it is about to pass can have had a tombstone.
+    async fn note_gap(&self, world: &World, source: &Kafka) -> Result<()> {
+        if self.state.lock().is_unchecked {
+            return Ok(());
+        }
+        let retention_ms = match tombstone_retention_ms(source, &self.log.partition().topic).await {
+            // This user may not read the configuration.
+            Err(error) if !error.is_retriable() => Some(0),
+            retention_ms => retention_ms?,
+        };
+        let (mut state, now_ms) = (self.state.lock(), world.clock.monotonic_ms().cast_signed());
+        if retention_ms
+            .is_some_and(|retention_ms| may_miss_tombstones(state.current_ms, now_ms, retention_ms))
+        {
+            let mark = self.log.dir().join(UNCHECKED_MARK);
+            world.disk.write_file_atomic(&mark, &[]).map_err(failed("writing", &mark))?;
+            state.is_unchecked = true;
+        }
+        Ok(())
+    }
+
+    /// Removes the keys that the source has deleted from a marked copy that has caught up.
+    pub(super) async fn remove_deleted_keys(&self, world: &World, source: &Kafka) -> Result<()> {
+        let (is_unchecked, ends) = {
+            let state = self.state.lock();
+            (state.is_unchecked, state.ends)
+        };
+        let Some(ends) = ends.filter(|_| is_unchecked && self.behind() == Some(0)) else { return Ok(()) };
+        if self.log.last_stable_offset() < ends.last_stable_offset {
+            let what = "the source has compacted the end of a transaction before it was copied";
+            return Err(refused(self.log.dir(), what, RESTART_ADVICE));
+        }
+        let check = RecordCheck {
+            local: LocalLog::Directory(&self.log),
+            source,
+            workers: world.workers,
+            target: &self.target(),
+            was_written_back: false,
+            pace: &Unthrottled,
+        };
+        // There may be more keys than one check returns.
+        loop {
+            let offsets = self.log.log_start_offset()..self.log.log_end_offset();
+            let keys = Box::pin(check.deleted_keys(offsets)).await?.ok_or_else(|| {
+                refused(self.log.dir(), "the source has other records at the same offsets", RESTART_ADVICE)
+            })?;
+            if keys.is_empty() {
+                break;
+            }
+            self.log.remove_keys(&keys)?;
+        }
+        let mark = self.log.dir().join(UNCHECKED_MARK);
+        world.disk.remove_file(&mark).map_err(failed("removing", &mark))?;
+        self.state.lock().is_unchecked = false;
         Ok(())
     }
 }

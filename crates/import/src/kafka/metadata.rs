@@ -1,15 +1,17 @@
-//! Fetches the source's topic settings, ACLs and quotas.
+//! Selects the source's topic settings, ACLs and quotas for the new node.
 //!
 //! Invariants: anything that the source does not return or that is unsupported here is reported. No topic gets a shorter
 //! retention than it had.
 use super::resources::ResourceImport;
 use crate::error::{ImportError, Result};
 use client::Error;
-use client::kafka::{BrokerClient, Kafka, Resource, Setting, Source};
+use client::kafka::{BrokerClient, Kafka};
 use controller::config::{BrokerConfig, ConfigMap, validate_topic_config};
+use link::error_code::check;
+use link::follower::{ConfigEntry, ConfigOrigin, OF_TOPIC, source_acls, source_configs, source_quotas};
 use std::collections::BTreeSet;
 use takeover::examples;
-use takeover::kafka::{Cluster, quota_entity};
+use takeover::kafka::Cluster;
 
 /// These are copied even if they are the source's defaults, which may differ from ours.
 const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
@@ -28,12 +30,12 @@ pub(super) async fn fetch(
     left: &mut Vec<String>,
 ) -> Result<()> {
     let mut unfit = BTreeSet::new();
-    for topic in cluster.topics.keys().cloned().collect::<Vec<_>>() {
-        for Setting { key, value, source, .. } in kafka.settings(Resource::Topic(&topic)).await? {
-            let Some(value) = value.filter(|_| source != Source::Default || RETENTION_KEYS.contains(&&*key))
-            else {
-                continue;
-            };
+    let topics: Vec<String> = cluster.topics.keys().cloned().collect();
+    let configs = kafka.with_retries(|| topic_configs(kafka, &topics)).await?;
+    for (topic, entries) in topics.iter().zip(configs) {
+        for ConfigEntry { key, value, origin } in entries {
+            let is_copied = origin != ConfigOrigin::Default || RETENTION_KEYS.contains(&&*key);
+            let Some(value) = value.filter(|_| is_copied) else { continue };
             let alone = ConfigMap::from([(key.clone(), value.clone())]);
             if !OF_REPLICAS.contains(&&*key) && validate_topic_config(broker, &alone).is_ok() {
                 cluster.set(format!("topics/{topic}"), key, Some(value));
@@ -70,14 +72,26 @@ pub(super) async fn fetch(
     Ok(())
 }
 
+async fn topic_configs(
+    kafka: &Kafka,
+    topics: &[String],
+) -> std::result::Result<Vec<Vec<ConfigEntry>>, Error> {
+    let names: Vec<&str> = topics.iter().map(String::as_str).collect();
+    let configs = source_configs(kafka, OF_TOPIC, &names).await?.into_iter().zip(names);
+    configs
+        .map(|(entries, topic)| {
+            entries.or_else(|code| check(code, format_args!("topic {topic}")).map(|()| Vec::new()))
+        })
+        .collect()
+}
+
 /// Copies all ACLs or none, because an omitted one may be a Deny.
 async fn acls(
     source: &BrokerClient<'_>,
     cluster: &mut Cluster,
     left: &mut Vec<String>,
 ) -> std::result::Result<(), Error> {
-    let acls = source.acls().await;
-    if !acls.as_ref().is_err_and(Error::is_security_disabled) {
+    if let Some(acls) = source_acls(source).await.transpose() {
         left.push(
             "any topics and groups that the source's authorizer hides from this user; a super user sees all"
                 .to_owned(),
@@ -88,10 +102,9 @@ async fn acls(
 }
 
 async fn quotas(source: &BrokerClient<'_>, cluster: &mut Cluster) -> std::result::Result<(), Error> {
-    for (entity, values) in source.quotas().await? {
-        let entity = quota_entity(entity.into_iter().collect()).map_err(Error::Settings)?.path();
+    for (entity, values) in source_quotas(source).await? {
         for (key, value) in values {
-            cluster.set(entity.clone(), key, Some(value.to_string()));
+            cluster.set(entity.path(), key, Some(value.to_string()));
         }
     }
     Ok(())

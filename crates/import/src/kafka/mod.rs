@@ -1,6 +1,7 @@
 //! Copies a running Kafka cluster into the directories of a new node, using only the client protocol.
 //!
-//! `link::follower` sends the requests and compares the logs. `copy` is its sink for one partition, `metadata` and `resources` fetch everything else, and `groups` writes committed offsets.
+//! `link::follower` compares the logs, fetches, and reads settings, ACLs and quotas. `sink` connects it to the `copy` of each partition.
+//! `metadata` and `resources` select what the new node gets, and `groups` writes committed offsets.
 //!
 //! Invariants: batches keep their offsets and their bytes. Only directories in which an import was started are written to. The
 //! znode log is created last, once the copy has caught up and the source is idle. Until then, no node starts on the directories,
@@ -10,21 +11,23 @@ mod groups;
 mod metadata;
 mod progress;
 mod resources;
+mod sink;
 
 pub use progress::Progress;
 
 use crate::error::{Result, refused};
-use base::World;
+use base::{Mutex, World};
 use client::kafka::Kafka;
 use controller::config::BrokerConfig;
 use copy::Copy;
 use ensemble::ZNODES_TOPIC;
 use futures_util::future::join_all;
 use kafka_wire::messages::{MetadataRequest, MetadataResponse};
-use link::follower::{Connection, FETCH_WAIT_MS};
+use link::follower::{FETCH_WAIT_MS, Fetcher, PartitionCopy as _};
 use log::id::random_id;
 use log::{Checkpoint, Log, LogDir, MetaProperties, TopicPartition};
 use net::Address;
+use sink::DirectorySink;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use takeover::kafka::{Cluster, Partition, Partitions, Topic};
@@ -39,8 +42,6 @@ const INTERNAL_TOPICS: [&str; 4] =
     [ZNODES_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// How long the source must have been quiet at the end.
 const QUIET_MS: i32 = 2_000;
-/// How often a log is changed and compared again in one round.
-const COMPARISONS_MAX: usize = 3;
 /// The interval at which the source's metadata is refreshed and the copies are flushed.
 const POLL_INTERVAL_MS: u64 = 5_000;
 /// The gap between the highest producer id in the records and new ones, because the source has allocated ids that wrote nothing.
@@ -60,10 +61,11 @@ pub struct Mirror {
     unclear: usize,
     /// When the source's metadata was last fetched; none if a refresh is due.
     looked_ms: Option<u64>,
-    /// Whether the last round failed or was cancelled.
+    /// Whether all logs must be compared again, as after a round that failed or was cancelled.
     is_interrupted: bool,
-    rounds: usize,
-    copied: Progress,
+    /// The fetch session with each leader.
+    fetchers: BTreeMap<Address, Fetcher>,
+    copied: Mutex<Progress>,
 }
 
 impl Mirror {
@@ -100,7 +102,7 @@ impl Mirror {
                 advice,
             ));
         }
-        let (znodes, copies, copied) = (dirs.znodes.clone(), BTreeMap::new(), Progress::default());
+        let (znodes, copies, copied) = (dirs.znodes.clone(), BTreeMap::new(), Mutex::default());
         Ok(Mirror {
             world,
             kafka,
@@ -112,7 +114,7 @@ impl Mirror {
             unclear: 0,
             looked_ms: None,
             is_interrupted: false,
-            rounds: 0,
+            fetchers: BTreeMap::new(),
             copied,
         })
     }
@@ -129,39 +131,34 @@ impl Mirror {
         let now_ms = self.world.clock.monotonic_ms();
         if self.is_interrupted {
             // A broker may have returned with another log.
-            self.copies.values_mut().for_each(|copy| copy.is_compared = false);
+            self.copies.values().for_each(Copy::forget_comparison);
         }
         self.is_interrupted = true;
         if self.looked_ms.is_none_or(|looked_ms| now_ms - looked_ms >= POLL_INTERVAL_MS) {
             self.save()?;
             self.refresh_metadata().await?;
+            // Partitions may have left a leader.
+            self.fetchers.values_mut().for_each(Fetcher::restart);
         }
         // Restored only on success. After an error, leaders may have changed.
         let looked_ms = self.looked_ms.take();
-        for _ in 0..COMPARISONS_MAX {
-            self.compare().await?;
+        let mut shares: BTreeMap<Address, Vec<&Copy>> = BTreeMap::new();
+        for copy in self.copies.values() {
+            let Some(leader) = copy.leader() else { continue };
+            shares.entry(leader.clone()).or_default().push(copy);
         }
-        let mut shares: BTreeMap<Address, Vec<_>> = BTreeMap::new();
-        for (leader, query) in self.copies.values_mut().filter_map(Copy::next_fetch) {
-            shares.entry(leader).or_default().push(query);
+        self.fetchers.retain(|leader, _| shares.contains_key(leader));
+        for leader in shares.keys() {
+            self.fetchers.entry(leader.clone()).or_default();
         }
-        self.rounds += 1;
-        let fetches = shares.into_iter().map(|(leader, mut queries)| {
-            // Partitions at the front are served first, so the order rotates with each round.
-            let (connection, first) = (Connection::of(&self.kafka, leader), self.rounds % queries.len());
-            queries.rotate_left(first);
-            async move { connection.fetch(&queries, max_wait_ms).await }
-        });
-        for response in join_all(fetches.collect::<Vec<_>>()).await {
-            for topic in response?.responses {
-                for data in &topic.partitions {
-                    if let Some(copy) =
-                        self.copies.get_mut(&TopicPartition::new(&*topic.topic, data.partition_index))
-                    {
-                        copy.take(data, &mut self.copied)?;
-                    }
-                }
-            }
+        let sink = DirectorySink { world: &self.world, source: &self.kafka, copied: &self.copied };
+        let mut fetches = Vec::new();
+        for ((leader, copies), fetcher) in shares.into_iter().zip(self.fetchers.values_mut()) {
+            fetches.push(sink.follow(leader, fetcher, copies, max_wait_ms));
+        }
+        join_all(fetches).await.into_iter().collect::<Result<()>>()?;
+        for copy in self.copies.values() {
+            copy.remove_deleted_keys(&self.world, &self.kafka).await?;
         }
         self.is_interrupted = false;
         let lags = || self.copies.values().map(Copy::behind);
@@ -170,26 +167,10 @@ impl Mirror {
             partitions: self.copies.len(),
             unknown,
             behind: lags().flatten().sum(),
-            ..self.copied
+            ..*self.copied.lock()
         };
         self.looked_ms = looked_ms.filter(|_| unknown == 0);
         Ok(progress)
-    }
-
-    /// Compares the logs that are new, have another leader or had an error.
-    async fn compare(&mut self) -> Result<()> {
-        let mut shares: BTreeMap<Address, Vec<&mut Copy>> = BTreeMap::new();
-        for copy in self.copies.values_mut().filter(|copy| !copy.is_compared) {
-            if let Some(leader) = copy.leader().cloned() {
-                shares.entry(leader).or_default().push(copy);
-            }
-        }
-        for (leader, copies) in shares {
-            let logs = copies.iter().map(|copy| copy.describe()).collect::<Result<Vec<_>>>()?;
-            let evidence = Connection::of(&self.kafka, leader).examine(&logs).await?;
-            copies.into_iter().zip(evidence).try_for_each(|(copy, evidence)| copy.reconcile(evidence))?;
-        }
-        Ok(())
     }
 
     /// Refreshes the source's partitions and leaders. The directories of deleted topics stay until a node sets them aside.
@@ -246,7 +227,7 @@ impl Mirror {
         if self.copies.is_empty() {
             return Ok(());
         }
-        let logs: Vec<&Log> = self.copies.values().map(|copy| &copy.log).collect();
+        let logs: Vec<&Log> = self.copies.values().map(|copy| &*copy.log).collect();
         self.save_logs(&logs)
     }
 
@@ -279,7 +260,7 @@ impl Mirror {
         let before = self.ends();
         metadata::fetch(&self.kafka, &self.broker, &mut cluster, &mut left).await?;
         let committed = groups::fetch(&self.kafka, &self.copies, &mut left).await?;
-        self.looked_ms = None;
+        (self.looked_ms, self.is_interrupted) = (None, true);
         let after = self.round(QUIET_MS).await?;
         let (path, advice) = (self.dir.path(), "Stop the source's clients, and run this again.");
         if !after.is_equal() || before != self.ends() {
@@ -299,7 +280,7 @@ impl Mirror {
         let offsets =
             groups::write(&self.world, &self.dir, &self.broker, offsets_id, &committed, &mut cluster)?;
         offsets.iter().for_each(|log| self.add_partition(&mut cluster, log, offsets_id, 0));
-        let logs: Vec<&Log> = self.copies.values().map(|copy| &copy.log).chain(&offsets).collect();
+        let logs: Vec<&Log> = self.copies.values().map(|copy| &*copy.log).chain(&offsets).collect();
         let producers = logs.iter().flat_map(|log| log.producers()).map(|(id, _)| id);
         cluster.next_producer_id = producers.max().unwrap_or(0).saturating_add(PRODUCER_IDS_AHEAD);
         self.save_logs(&logs)?;

@@ -5,18 +5,16 @@ use client::Error;
 use client::kafka::{Kafka, Resource, Source};
 use controller::config::{AlteredResource, BrokerConfig, ConfigMap, replace_all};
 use controller::layout::{DEFAULT_ENTITY, group_entity, sanitized};
-use kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use kafka_wire::messages::{
-    ApiVersionsRequest, DescribeConfigsRequest, DescribeDelegationTokenRequest,
-    DescribeUserScramCredentialsRequest, ListConfigResourcesRequest,
+    ApiVersionsRequest, DescribeDelegationTokenRequest, DescribeUserScramCredentialsRequest,
+    ListConfigResourcesRequest,
 };
 use kafka_wire::{ApiKey, ErrorCode};
 use link::error_code::check;
+use link::follower::{ConfigOrigin, source_configs};
 use takeover::counted;
 use takeover::kafka::{Cluster, OF_CLIENT_METRICS, OF_GROUP};
 
-/// DYNAMIC_CLIENT_METRICS_CONFIG and DYNAMIC_GROUP_CONFIG, as DescribeConfigs numbers the sources of values.
-const DYNAMIC_SOURCES: [i8; 2] = [7, 8];
 const MIN_ISR: &str = "min.insync.replicas";
 
 /// Keys with their values. Sensitive keys have none.
@@ -132,20 +130,10 @@ impl ResourceImport<'_> {
     }
 
     async fn describe(&self, resource_type: i8, name: &str) -> Result<Entries, Error> {
-        let resources = vec![DescribeConfigsResource {
-            resource_type,
-            resource_name: name.into(),
-            configuration_keys: None,
-        }];
-        let mut entries = Entries::new();
-        for result in
-            self.kafka.call_any(&DescribeConfigsRequest { resources, ..Default::default() }).await?.results
-        {
-            check(result.error_code, "the source")?;
-            let dynamic = result.configs.into_iter().filter(|it| DYNAMIC_SOURCES.contains(&it.config_source));
-            entries.extend(dynamic.map(|it| (it.name.into(), it.value.map(String::from))));
-        }
-        Ok(entries)
+        let described = source_configs(self.kafka, resource_type, &[name]).await?.pop().transpose();
+        let entries = described.or_else(|code| check(code, "the source").map(|()| None))?.unwrap_or_default();
+        let overrides = entries.into_iter().filter(|it| it.origin == ConfigOrigin::Override);
+        Ok(overrides.map(|it| (it.key, it.value)).collect())
     }
 
     /// Copies the entries that the new node accepts, and lists the others.

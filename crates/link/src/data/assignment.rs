@@ -2,9 +2,9 @@
 //!
 //! Invariant: a change of the local view takes effect without waiting for the source.
 use super::DataLink;
-use super::fetcher::Fetcher;
 use super::leader::SourceLeader;
 use super::replica::{Assigned, Conditions, Direction, Problem, Replica};
+use super::worker::CopyWorker;
 use super::write_back::WriteBack;
 use controller::ClusterView;
 use controller::link::LinkView;
@@ -132,7 +132,7 @@ impl DataLink {
                     let leader = SourceLeader::new(self.clone(), address.clone());
                     let task = match direction.is_to_source {
                         true => base::spawn(WriteBack::new(self.clone(), leader).run(assignments)),
-                        false => base::spawn(Fetcher::new(self.clone(), leader).run(assignments)),
+                        false => base::spawn(CopyWorker::new(self.clone(), leader).run(assignments)),
                     };
                     workers.insert(address, Worker { direction, assignment, task });
                 }

@@ -88,6 +88,7 @@ impl DataLink {
                 base::mark!("link.records_set_aside");
                 debug_assert!(assigned.conditions.is_released);
                 let reason = "the source of the cluster link does not have these records";
+                self.cancel_key_removals(assigned, link).await?;
                 assigned.progress.lock().is_truncated = true;
                 self.broker.partitions().truncate_mirror(partition, at, from, reason).await?;
                 note_set_aside(assigned, from.max(copy.start)..copy.end, reason);
@@ -194,7 +195,7 @@ impl DataLink {
     }
 
     /// Sets aside the whole log and continues at `offset`.
-    pub(super) async fn restart(
+    async fn restart(
         &self,
         assigned: &Assigned,
         at: MirrorPosition,

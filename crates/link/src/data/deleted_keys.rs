@@ -1,22 +1,18 @@
-//! Removes the keys whose tombstones a compacted copy has missed.
+//! Finds the keys whose tombstones a compacted copy has missed.
 //!
 //! A copy that passes a compaction gap after being behind for longer than `delete.retention.ms` keeps serving and copying. When it has
-//! caught up, its latest values are compared with the source's. Only if it has keys that the source has deleted is its log set
-//! aside and written again without them, from the local files.
+//! caught up, its latest values are compared with the source's. The keys that the source has deleted are stored in the tree, and each
+//! replica removes them (see `key_removals`).
 //!
-//! Invariants: the tree lists a partition before its copy passes such a gap, and until it has been checked. A failover waits for a
-//! rewrite, and none begins after that.
+//! Invariants: the tree lists a partition before its copy passes such a gap, and until no ISR member has a deleted key. No removal is
+//! pending when diverging records are set aside, because the source may then have its keys again.
 use super::DataLink;
-use super::fetcher::{THROTTLE_BURST_MS, throttle_rate};
 use super::replica::{Assigned, Problem, Replica};
-use crate::verify::{DeletedKeys, Pace, RecordCheck};
-use base::OpenMode;
-use base::reserve::Priority;
-use broker::{ImportError, MirrorPosition, Partition};
-use bytes::Bytes;
-use controller::link::LinkView;
+use super::worker::{THROTTLE_BURST_MS, throttle_rate};
+use crate::verify::{LocalLog, Pace, RecordCheck};
+use broker::Partition;
+use controller::link::{KeyRemoval, LinkView};
 use controller::view::OFFSETS_TOPIC;
-use log::{Batch, BatchBuilder, BatchHeader, CheckedBatches, Codec, Compression, Scratch, SetAsideFile};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +25,6 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// The timeout of the requests that read the two logs.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// How much of a file is rewritten at once.
-const CHUNK_BYTES: u64 = 1 << 20;
 
 fn list_entry(partition: &Partition) -> String {
     format!("{}-{}", log::id::format_id(partition.topic_id()), partition.index())
@@ -47,7 +41,7 @@ pub(super) fn warning(link: &LinkView, replicas: &[Arc<Replica>]) -> Option<Stri
     (link.state.is_mirror() && !names.is_empty()).then(|| {
         format!(
             "these copies were behind for longer than delete.retention.ms, and may have keys that the source has deleted until they \
-             have caught up and are checked: {}",
+             have caught up and their in-sync replicas have removed those: {}",
             takeover::examples(&names)
         )
     })
@@ -67,15 +61,6 @@ impl Pace for DataLink {
             }
             None => 0,
         }
-    }
-}
-
-/// Lets the fetcher compare the partition again, however the rewrite ends.
-struct Rewriting<'a>(&'a Replica);
-
-impl Drop for Rewriting<'_> {
-    fn drop(&mut self) {
-        self.0.progress.lock().is_rewritten = false;
     }
 }
 
@@ -139,37 +124,75 @@ impl DataLink {
         }
     }
 
-    /// Waits until no log is being rewritten.
-    pub async fn finish_rewrite(&self) {
-        drop(self.rewrite.lock().await);
+    /// Must complete before diverging records are set aside.
+    pub(super) async fn cancel_key_removals(
+        &self,
+        assigned: &Assigned,
+        link: &LinkView,
+    ) -> Result<(), Problem> {
+        for removal in self.key_removals(assigned).await? {
+            self.controller.delete_key_removal(link, &removal).await.map_err(transient)?;
+        }
+        Ok(())
+    }
+
+    async fn key_removals(&self, assigned: &Assigned) -> Result<Vec<KeyRemoval>, Problem> {
+        let _changing = self.unchecked_list.lock().await;
+        let mut removals = self.controller.synced_key_removals().await.map_err(transient)?;
+        removals.retain(|it| (it.topic_id, it.partition) == assigned.key());
+        Ok(removals)
+    }
+
+    /// Whether every ISR member has completed the partition's removals. Another replica does so when it returns.
+    async fn has_removed_keys(&self, assigned: &Assigned) -> Result<bool, Problem> {
+        let (removals, view) = (self.key_removals(assigned).await?, self.view());
+        let Some(state) = view.partition(assigned.partition.topic(), assigned.partition.index()) else {
+            return Ok(false);
+        };
+        Ok(removals.iter().all(|removal| state.isr.iter().all(|node| removal.completed_by.contains(node))))
+    }
+
+    fn may_check(&self, assigned: &Assigned) -> bool {
+        // A failover needs the offsets of a held topic, which the source has deleted.
+        let keeps_offsets = &**assigned.partition.topic() == OFFSETS_TOPIC
+            && self.link().is_some_and(|link| link.topics.values().any(|it| it.hold.is_some()));
+        // A released log can be truncated during the check.
+        !keeps_offsets && !assigned.conditions.is_released && self.is_copied(assigned)
     }
 
     async fn check_keys(&self, assigned: &Assigned, gap_ms: i64) -> Result<(), Problem> {
         let (partition, end) = (&assigned.partition, assigned.position().end_offset);
-        // A failover needs the offsets of a held topic, which the source has deleted.
-        let keeps_offsets = &**partition.topic() == OFFSETS_TOPIC
-            && self.link().is_some_and(|link| link.topics.values().any(|it| it.hold.is_some()));
-        if keeps_offsets || !self.is_copied(assigned) {
+        if !self.may_check(assigned) || !self.has_removed_keys(assigned).await? {
             return Ok(());
         }
-        self.wait_for(assigned, || partition.high_watermark() >= end).await?;
+        while partition.high_watermark() < end {
+            partition.check_leader(assigned.conditions.leader_epoch).map_err(transient)?;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        let local = self.local.clone().with_timeout(READ_TIMEOUT);
         let check = RecordCheck {
-            local: &self.local.clone().with_timeout(READ_TIMEOUT),
+            local: LocalLog::Cluster(&local),
             source: &self.source.kafka().with_timeout(READ_TIMEOUT),
             workers: self.broker.world().workers,
             target: &assigned.target(),
             was_written_back: self.link().is_some_and(|link| link.demotions > 0),
             pace: self,
         };
-        let keys = check.run(partition.log_start_offset()..end).await.map_err(transient)?.deleted_keys();
+        let keys = check.deleted_keys(partition.log_start_offset()..end).await.map_err(transient)?;
         let keys = keys.ok_or_else(|| {
             transient("the two logs have different records; run `zoolog link verify --full`")
         })?;
-        if !keys.is_empty() {
-            // There may be more keys than one check returns, so the partition is checked again.
-            return self.rewrite(assigned, Arc::new(keys)).await;
-        }
         let _changing = self.unchecked_list.lock().await;
+        if !keys.is_empty() {
+            let Some(link) = self.link().filter(|_| self.may_check(assigned)) else { return Ok(()) };
+            // There may be more keys than one check returns, so the partition is checked again.
+            let random = self.broker.world().random.u64();
+            let added = self.controller.add_key_removals(&link, assigned.key(), &keys, random).await;
+            return match added.map_err(transient)? {
+                0 => Err(transient("too many deleted keys wait for replicas that are not in sync")),
+                _ => Ok(()),
+            };
+        }
         if let Some(link) = self.link()
             && self.is_copied(assigned)
             && assigned.progress.lock().unchecked_gap_ms == Some(gap_ms)
@@ -190,125 +213,4 @@ impl DataLink {
             && assigned.partition.check_leader(assigned.conditions.leader_epoch).is_ok()
             && self.link().is_some_and(|link| link.copies(assigned.partition.topic()))
     }
-
-    async fn wait_for(&self, assigned: &Assigned, is_done: impl Fn() -> bool) -> Result<(), Problem> {
-        while !is_done() {
-            assigned.partition.check_leader(assigned.conditions.leader_epoch).map_err(transient)?;
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        Ok(())
-    }
-
-    async fn rewrite(&self, assigned: &Assigned, keys: Arc<DeletedKeys>) -> Result<(), Problem> {
-        let (partition, log) = (&assigned.partition, assigned.partition.log());
-        // A replica that misses the rewrite would keep the keys, under the same offsets and epochs.
-        if self
-            .view()
-            .partition(partition.topic(), partition.index())
-            .is_none_or(|it| it.isr.len() < it.replicas.len())
-        {
-            return Err(transient(
-                "the copy has deleted keys, which are removed when all its replicas are in sync",
-            ));
-        }
-        log.admit(Priority::Low, log.size()).map_err(ImportError::from)?;
-        let _exclusive = self.rewrite.lock().await;
-        if !self.is_copied(assigned) {
-            return Ok(());
-        }
-        {
-            let mut progress = assigned.progress.lock();
-            if progress.compared.take_if(|it| *it == assigned.conditions).is_none() {
-                return Ok(());
-            }
-            progress.is_rewritten = true;
-        }
-        let _rewriting = Rewriting(assigned);
-        base::mark!("link.deleted_keys_removed");
-        let earlier = self.set_aside_files(assigned).await?;
-        let reason = "the copy had missed tombstones, and was written again without the keys that the source has deleted";
-        let at = assigned.position();
-        self.restart(assigned, at, log.log_start_offset(), reason).await?;
-        self.wait_for(assigned, || partition.is_fully_replicated()).await?;
-        for file in self.set_aside_files(assigned).await?.into_iter().filter(|it| !earlier.contains(it)) {
-            let mut position = Some(0);
-            // The last file can end in preallocated space.
-            while let Some(from) = position.filter(|_| log.log_end_offset() < at.end_offset) {
-                let (broker, partition, file, keys) =
-                    (self.broker.clone(), partition.clone(), file.clone(), keys.clone());
-                let append = self.broker.world().workers.blocking(move || {
-                    let batches = read_chunk(&*broker.world().disk, &file, from).map_err(transient)?;
-                    let bytes: u64 = batches.iter().map(|it| it.size() as u64).sum();
-                    append_without(&partition, at.leader_epoch, batches, &keys)?;
-                    Ok::<_, Problem>((bytes > 0).then_some(from + bytes))
-                });
-                position = append.await.map_err(transient)??;
-            }
-        }
-        self.wait_for(assigned, || partition.high_watermark() >= log.log_end_offset()).await
-    }
-
-    /// In the order of their offsets.
-    async fn set_aside_files(&self, assigned: &Assigned) -> Result<Vec<SetAsideFile>, Problem> {
-        let log = assigned.partition.log().clone();
-        let files =
-            self.broker.world().workers.blocking(move || log.set_aside_files()).await.map_err(transient)?;
-        let mut files = files.map_err(transient)?;
-        files.sort_by(|one, other| one.path.cmp(&other.path));
-        Ok(files)
-    }
-}
-
-/// The next whole batches of a file; none at its end.
-fn read_chunk(disk: &dyn base::Disk, file: &SetAsideFile, position: u64) -> std::io::Result<Vec<Batch>> {
-    let (handle, rest) = (disk.open(&file.path, OpenMode::Read)?, file.bytes - position);
-    let read = |bytes: u64| {
-        let mut buffer = vec![0; bytes.min(rest) as usize];
-        handle.read_exact_at(&mut buffer, position).map(|()| Bytes::from(buffer))
-    };
-    let mut chunk = read(CHUNK_BYTES)?;
-    if chunk.is_empty() {
-        return Ok(Vec::new());
-    }
-    let first_bytes = BatchHeader::parse(&chunk).map_err(std::io::Error::other)?.size();
-    if first_bytes > chunk.len() {
-        chunk = read(first_bytes as u64)?;
-    }
-    let batches: Vec<Batch> = CheckedBatches::new(chunk).map_while(Result::ok).collect();
-    match batches.is_empty() {
-        true => Err(std::io::Error::other(format!("{} is corrupt at byte {position}", file.path.display()))),
-        false => Ok(batches),
-    }
-}
-
-fn append_without(
-    partition: &Partition,
-    leader_epoch: i32,
-    batches: Vec<Batch>,
-    keys: &DeletedKeys,
-) -> Result<(), Problem> {
-    let at = MirrorPosition { leader_epoch, end_offset: partition.log().log_end_offset() };
-    let (mut scratch, mut kept) = (Scratch::new(), Vec::new());
-    for batch in batches.into_iter().filter(|it| it.header().next_offset() > at.end_offset) {
-        kept.push(without(&batch, keys, &mut scratch).map_err(Problem::Transient)?.unwrap_or(batch));
-    }
-    Ok(partition.append_mirrored(at, &mut kept)?)
-}
-
-/// The batch as compaction would leave it; `None` if it keeps all its records.
-fn without(batch: &Batch, keys: &DeletedKeys, scratch: &mut Scratch) -> Result<Option<Batch>, String> {
-    let header = batch.header();
-    if header.is_control() {
-        return Ok(None);
-    }
-    let records = batch.records(scratch).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let mut records = records.map_err(|fault| fault.to_string())?;
-    if records.extract_if(.., |record| keys.contains(record)).count() == 0 {
-        return Ok(None);
-    }
-    let compression = Compression::new(header.codec().unwrap_or(Codec::None));
-    let mut builder = BatchBuilder::in_place_of(header).compression(compression);
-    let rebuilt =
-        records.iter().try_for_each(|record| builder.append_view(record)).and_then(|()| builder.build());
-    rebuilt.map(Some).map_err(|error| error.to_string())
 }

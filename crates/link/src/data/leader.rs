@@ -2,26 +2,26 @@
 use super::DataLink;
 use super::replica::Assigned;
 use crate::follower::Connection;
+use base::Backoff;
 use client::Error;
 use net::Address;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first and the longest backoff after a failed request.
-const BACKOFF_MIN: Duration = Duration::from_millis(50);
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// The pauses after failed requests.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// A worker's source broker. Its current failure is part of the link's status.
 pub(super) struct SourceLeader {
     link: Arc<DataLink>,
     address: Address,
     activity: String,
-    backoff: Option<Duration>,
+    backoff: Backoff,
 }
 
 impl SourceLeader {
     pub(super) fn new(link: Arc<DataLink>, address: Address) -> SourceLeader {
-        SourceLeader { link, activity: format!("source broker {address}"), address, backoff: None }
+        SourceLeader { link, activity: format!("source broker {address}"), address, backoff: BACKOFF }
     }
 
     pub(super) async fn connect(&self) -> Result<Connection, Error> {
@@ -29,7 +29,8 @@ impl SourceLeader {
     }
 
     pub(super) fn note_success(&mut self) {
-        if self.backoff.take().is_some() {
+        if self.backoff.last_pause().is_some() {
+            self.backoff.reset();
             self.link.set_error(&self.activity, None);
         }
     }
@@ -39,9 +40,7 @@ impl SourceLeader {
         assignment.iter().for_each(|it| it.progress.lock().compared = None);
         self.link.set_error(&self.activity, Some(error.to_string()));
         self.link.stale_metadata.notify_one();
-        let backoff = self.backoff.map_or(BACKOFF_MIN, |last| BACKOFF_MAX.min(last * 2));
-        self.backoff = Some(backoff);
-        tokio::time::sleep(backoff).await;
+        self.backoff.wait().await;
     }
 }
 

@@ -1,19 +1,19 @@
 //! Copies records between the source and the linked partitions that this node leads.
 //!
-//! `assignment` runs one worker per source broker. While the source orders the writes, a worker uses `comparison` to check that
-//! each log is a prefix of the source's, and `fetcher` to extend it. After a promotion it runs `write_back`, and
+//! `assignment` runs one worker per source broker. While the source orders the writes, that is `worker`: it uses `comparison` to check
+//! that each log is a prefix of the source's, and `follower::Fetcher` to extend it. After a promotion it is `write_back`, and
 //! `producer_epochs` prepares the source's coordinators for a demotion. `pipeline` orders its requests. `deleted_keys`
-//! removes the keys whose tombstones a copy has missed. `replica` has each partition's progress, and `leader` a worker's broker.
+//! finds the keys whose tombstones a copy has missed. `replica` has each partition's progress, and `leader` a worker's broker.
 //!
 //! Invariant: no offset is stored. A new leader derives its progress from the two logs.
 mod assignment;
 mod comparison;
 mod deleted_keys;
-mod fetcher;
 mod leader;
 mod pipeline;
 mod producer_epochs;
 mod replica;
+mod worker;
 mod write_back;
 
 pub(super) use replica::CONFIRMED_MS;
@@ -53,10 +53,8 @@ pub struct DataLink {
     failover: tokio::sync::Mutex<FailoverReport>,
     /// Held while producer epochs are raised at the source.
     producer_epochs: tokio::sync::Mutex<producer_epochs::RaisedEpochs>,
-    /// Held while the list of the partitions with unchecked gaps changes.
+    /// Held while the list of the partitions with unchecked gaps changes, or key removals are added.
     unchecked_list: tokio::sync::Mutex<()>,
-    /// Held while a log is rewritten.
-    rewrite: tokio::sync::Mutex<()>,
 }
 
 impl DataLink {
@@ -77,7 +75,6 @@ impl DataLink {
             failover: Default::default(),
             producer_epochs: Default::default(),
             unchecked_list: Default::default(),
-            rewrite: Default::default(),
         })
     }
 

@@ -162,6 +162,9 @@ impl Driver {
                 if matches!(event, Event::Forward | Event::Promote | Event::Demote) {
                     link = self.recover(link).await?;
                 }
+                if event == Event::Finalize && !options.accept_data_loss {
+                    super::key_removals::require_completed(&self.context, &link).await?;
+                }
                 let mut run = Run::new(link, options);
                 self.command(&mut run, event).await?;
                 if event == Event::Failover {

@@ -4,7 +4,7 @@ use kafka_wire::messages::fetch::PartitionData;
 use log::{Batch, BatchHeader, CheckedBatches, may_be_same_batch};
 
 /// The whole batches that end after `offset`, and whether compaction has removed records among them. The append verifies the CRCs.
-pub fn new_batches(data: &PartitionData, mut offset: i64) -> Result<(Vec<Batch>, bool), String> {
+pub(super) fn new_batches(data: &PartitionData, mut offset: i64) -> Result<(Vec<Batch>, bool), String> {
     if !(0..OFFSET_MAX).contains(&data.high_watermark) {
         return Err(format!("the high watermark is {}", data.high_watermark));
     }

@@ -1,17 +1,25 @@
-//! Follows the partitions of another cluster through the client protocol. A link's sink is a replica, and an import's is a directory.
+//! Follows another cluster through the client protocol. A link's sink is a replica, and an import's is a directory.
 //!
-//! `requests` sends the requests, `evidence` collects what the two logs say about each other, `decision` is the pure function that
-//! compares them, and `batches` checks what a fetch returns.
+//! `requests` sends the requests, `evidence` collects what the two logs say about each other, and `decision` is the pure function that
+//! compares them. `fetcher` extends the copies, `batches` checks what it receives, and `metadata` reads settings, ACLs and quotas.
 //!
 //! Invariant: a sink appends only after a comparison with the current leader has returned [`Action::Fetch`].
 mod batches;
 mod decision;
 mod evidence;
+mod fetcher;
+mod metadata;
 mod requests;
 
 pub(crate) use batches::may_be_written_back;
-pub use batches::new_batches;
 pub use decision::{Action, Evidence, Release};
 pub use evidence::CopyLog;
-pub use requests::{Connection, FETCH_WAIT_MS, Results, Target};
-pub(crate) use requests::{FETCH_BYTES_MAX, Found, REQUEST_TIMEOUT, by_topic};
+pub use fetcher::{
+    Copies, FetchFault, FetchOutcome, Fetched, Fetcher, PartitionCopy, Sink, may_miss_tombstones,
+};
+pub use metadata::{
+    ConfigEntry, ConfigOrigin, OF_TOPIC, source_acls, source_configs, source_quotas, tombstone_retention_ms,
+};
+pub(crate) use metadata::{PROBE_TOPIC, TOPICS_PER_REQUEST};
+pub use requests::{Connection, FETCH_BYTES_MAX, FETCH_WAIT_MS, Results, Target};
+pub(crate) use requests::{Found, REQUEST_TIMEOUT, by_topic};

@@ -18,7 +18,7 @@ use std::time::Duration;
 /// No real log reaches this offset, and arithmetic on lower ones cannot overflow.
 pub(super) const OFFSET_MAX: i64 = 1 << 62;
 /// The size limit of a fetch response, and so about the memory that one broker's partitions need.
-pub(crate) const FETCH_BYTES_MAX: i32 = 32 << 20;
+pub const FETCH_BYTES_MAX: i32 = 32 << 20;
 /// How long the source waits for records.
 pub const FETCH_WAIT_MS: i32 = 500;
 /// A later response without records proves no gap, because Zoolog also sends one after waiting 10 s for its disk.
@@ -181,11 +181,7 @@ impl Connection {
 
     /// One fetch without a session, as a `read_uncommitted` consumer. Each query has an offset and a size limit, and earlier ones
     /// are served first.
-    pub async fn fetch(
-        &self,
-        all: &[(Target, i64, usize)],
-        max_wait_ms: i32,
-    ) -> Result<FetchResponse, Error> {
+    async fn fetch(&self, all: &[(Target, i64, usize)]) -> Result<FetchResponse, Error> {
         let query = |(it, offset, size): &(Target, i64, usize)| FetchPartition {
             partition: it.index,
             current_leader_epoch: it.leader_epoch,
@@ -197,7 +193,7 @@ impl Connection {
         let topics =
             by_topic(queries, |topic, partitions| FetchTopic { topic, partitions, ..Default::default() });
         let request = FetchRequest {
-            max_wait_ms,
+            max_wait_ms: FETCH_WAIT_MS,
             min_bytes: 1,
             max_bytes: FETCH_BYTES_MAX,
             topics,
@@ -230,7 +226,7 @@ impl Connection {
         while !pending.is_empty() {
             let queries: Vec<_> = pending.iter().map(|index| all[*index].clone()).collect();
             let sent = tokio::time::Instant::now();
-            let response = self.fetch(&queries, FETCH_WAIT_MS).await?;
+            let response = self.fetch(&queries).await?;
             let mut found = Found::default();
             for topic in &response.responses {
                 for it in &topic.partitions {

@@ -7,23 +7,16 @@ pub(super) use super::translation::{SourceConfig, translate, unlimited_retention
 use super::{Report, Result, Round, TIMEOUT_MS};
 use crate::check::optional;
 use crate::error_code::check;
+use crate::follower::{ConfigEntry, ConfigOrigin, source_configs};
+pub(super) use crate::follower::{OF_TOPIC, TOPICS_PER_REQUEST};
 use client::kafka::Kafka;
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::config::{ConfigMap, TopicConfig};
 use controller::link::LinkState;
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
-use kafka_wire::messages::DescribeConfigsRequest;
-use kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The resource type of topics in DescribeConfigs.
-pub(super) const OF_TOPIC: i8 = 2;
-/// An ordinary round sends one request, so its cost does not grow with the number of topics.
-pub(super) const TOPICS_PER_REQUEST: usize = 200;
-/// DYNAMIC_TOPIC_CONFIG and DYNAMIC_GROUP_CONFIG, as DescribeConfigs numbers the sources of values.
-const OVERRIDE_SOURCES: [i8; 2] = [1, 8];
 
 /// Describes resources of one type in one request. The results have the order of `names`.
 pub(super) async fn describe(
@@ -39,30 +32,16 @@ async fn request(
     resource_type: i8,
     names: &[&str],
 ) -> Result<Vec<Result<SourceConfig, client::Error>>, client::Error> {
-    let resources = names
-        .iter()
-        .map(|name| DescribeConfigsResource {
-            resource_type,
-            resource_name: (*name).into(),
-            configuration_keys: None,
-        })
-        .collect();
-    let results = source.call_any(&DescribeConfigsRequest { resources, ..Default::default() }).await?.results;
-    let config_of = |name: &&str| {
-        let result = results.iter().find(|it| *it.resource_name == **name);
-        check(result.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |it| it.error_code), "the source")?;
+    let config_of = |entries: Result<Vec<ConfigEntry>, ErrorCode>| -> Result<SourceConfig, client::Error> {
         let mut config = SourceConfig::default();
-        for entry in result.iter().flat_map(|it| &it.configs) {
-            let map = if OVERRIDE_SOURCES.contains(&entry.config_source) {
-                &mut config.overrides
-            } else {
-                &mut config.inherited
-            };
-            map.extend(entry.value.as_ref().map(|value| (entry.name.to_string(), value.to_string())));
+        for entry in entries.or_else(|code| check(code, "the source").map(|()| Vec::new()))? {
+            let is_override = entry.origin == ConfigOrigin::Override;
+            let map = if is_override { &mut config.overrides } else { &mut config.inherited };
+            map.extend(entry.value.map(|value| (entry.key, value)));
         }
         Ok(config)
     };
-    Ok(names.iter().map(config_of).collect())
+    Ok(source_configs(source, resource_type, names).await?.into_iter().map(config_of).collect())
 }
 
 /// The configuration of each topic; `None` if the source does not permit reading it, or has just deleted the topic.

@@ -7,7 +7,8 @@ use super::configs::{TOPICS_PER_REQUEST, describe};
 use super::fence_record::{self, deny, wildcard_fence};
 use super::{Report, Result, Round, SyncError, TIMEOUT_MS, broker_address};
 use crate::error_code::check;
-use client::Error;
+pub(crate) use crate::follower::PROBE_TOPIC;
+pub(super) use crate::follower::{source_acls, source_quotas};
 use client::kafka::{BrokerClient, Kafka};
 use controller::admin::{AdminError, ConfigResource};
 use controller::quotas::QuotaEntity;
@@ -19,12 +20,10 @@ use security::authorizer::{
     ResourcePattern, ResourceType,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use takeover::kafka::{OF_GROUP, quota_entity};
+use takeover::kafka::OF_GROUP;
 
 /// The most bytes that the names of one kind of entry may add to the tree. That is enough for about 200,000 ACLs.
 const NAME_BYTES_MAX: usize = 16 << 20;
-/// The name in the temporary ACL that shows whether DENY ACLs apply to the link's principal. That ACL is never copied.
-pub(crate) const PROBE_TOPIC: &str = "__zoolog_link_probe";
 pub(crate) const ACLS: &str = "acls";
 pub(super) const QUOTAS: &str = "quotas";
 pub(super) const GROUPS: &str = "group-configs";
@@ -37,24 +36,6 @@ pub(crate) fn local_acls(view: &ClusterView) -> BTreeSet<AclBinding> {
 pub(super) fn local_groups(view: &ClusterView) -> BTreeSet<String> {
     let configured = view.groups.iter().filter(|(_, group)| !group.overrides.is_empty());
     configured.map(|(name, _)| layout::group_of_entity(name)).collect()
-}
-
-/// `None` if the source has no authorizer.
-pub(super) async fn source_acls(broker: &BrokerClient<'_>) -> Result<Option<BTreeSet<AclBinding>>> {
-    match broker.acls().await {
-        Err(error) if error.is_security_disabled() => Ok(None),
-        listed => Ok(Some(listed?.into_iter().filter(|acl| acl.pattern.name != PROBE_TOPIC).collect())),
-    }
-}
-
-pub(super) async fn source_quotas(
-    broker: &BrokerClient<'_>,
-) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>> {
-    let mut quotas = BTreeMap::new();
-    for (entity, values) in broker.quotas().await? {
-        quotas.insert(quota_entity(entity.into_iter().collect()).map_err(Error::Settings)?, values);
-    }
-    Ok(quotas)
 }
 
 /// The groups that have a configuration at the source. `None` if it cannot list them, as before Kafka 4.1.

@@ -178,6 +178,7 @@ fn wire_entity(entity: &QuotaEntity) -> client::kafka::QuotaEntity {
 }
 
 /// What the link cannot read at the source is not copied after a demotion either.
-fn if_readable<T>(outcome: Result<T>) -> Result<Option<T>> {
+fn if_readable<T>(outcome: Result<T, impl Into<SyncError>>) -> Result<Option<T>> {
+    let outcome: Result<T> = outcome.map_err(Into::into);
     if outcome.as_ref().is_err_and(SyncError::is_limitation) { Ok(None) } else { outcome.map(Some) }
 }

@@ -6,7 +6,7 @@
 //! Memory is bounded. If there are too many keys, those whose values agree so far are forgotten, which can hide only a later tombstone
 //! that one log lacks. If that is not enough, the upper half of the keys is left to another pass.
 use controller::link::Holder;
-use log::{BatchHeader, RecordView};
+use log::{BatchHeader, DeletedKeys, RecordView, key_hash};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
@@ -29,10 +29,6 @@ fn hash(value: impl Hash) -> u64 {
     hasher.finish()
 }
 
-fn key_of(record: &RecordView<'_>) -> Option<u128> {
-    record.key.map(|key| u128::from(hash((0_u8, key))) << 64 | u128::from(hash((1_u8, key))))
-}
-
 impl Digest {
     /// A cluster that gets a record through a write-back may set its timestamp, and builds markers itself.
     pub(super) fn of(batch: &BatchHeader, record: &RecordView<'_>, was_written_back: bool) -> Digest {
@@ -41,7 +37,12 @@ impl Digest {
         let headers = record.headers().fold(0, |sum: u64, it| hash((sum, it.key, it.value)));
         let producer = (batch.producer_id, batch.is_transactional(), batch.is_control());
         let content = hash((record.key, value, headers, producer, (!is_stamped).then_some(record.timestamp)));
-        Digest { offset: record.offset, key: key_of(record), content, is_tombstone: record.value.is_none() }
+        Digest {
+            offset: record.offset,
+            key: record.key.map(key_hash),
+            content,
+            is_tombstone: record.value.is_none(),
+        }
     }
 }
 
@@ -59,21 +60,6 @@ impl Tally {
     }
 }
 
-/// Keys that have a value only in this cluster, each with the offset of that value.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct DeletedKeys(BTreeMap<u128, i64>);
-
-impl DeletedKeys {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    /// Whether the record is such a value, or an earlier one of its key.
-    pub(crate) fn contains(&self, record: &RecordView<'_>) -> bool {
-        key_of(record).and_then(|key| self.0.get(&key)).is_some_and(|last| record.offset <= *last)
-    }
-}
-
 /// How two logs differ.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Mismatches {
@@ -81,6 +67,7 @@ pub(crate) struct Mismatches {
     different: Tally,
     /// For each log, the records that only it has; in a compacted topic, the keys that have a later value in it.
     only_in: [Tally; 2],
+    /// Keys that have a value only in this cluster.
     deleted: DeletedKeys,
 }
 
@@ -182,8 +169,8 @@ impl Matcher {
         self.forget_agreeing();
         for (key, [ours, theirs]) in std::mem::take(&mut self.latest) {
             self.found.only_in[if ours > theirs { LOCAL } else { SOURCE }].add(ours.max(theirs));
-            if theirs < 0 && self.found.deleted.0.len() < self.keys_max {
-                self.found.deleted.0.insert(key, ours);
+            if theirs < 0 && self.found.deleted.len() < self.keys_max {
+                self.found.deleted.insert(key, ours);
             }
         }
         self.beyond.take().map(|next| self.lowest = next).is_some()
@@ -242,7 +229,7 @@ mod tests {
     fn further_passes_find_the_keys_that_do_not_fit() {
         let found = compare("hgfedcbaz", "........z", true, 2);
         assert_eq!(found.only_in, [Tally { count: 8, first: 0 }, Tally::default()]);
-        assert_eq!(found.deleted_keys().unwrap().0.len(), 2);
+        assert_eq!(found.deleted_keys().unwrap().len(), 2);
     }
 
     /// The log after a cleaning of its first `end` records, which may also remove their tombstones.
@@ -281,7 +268,7 @@ mod tests {
                         .into_iter()
                         .filter(|key| has_value(&local, *key) && !has_value(&history, *key));
                     let found = compare(&local, source, true, 2).deleted_keys().unwrap();
-                    assert!(found.0.into_keys().eq(expected.map(|key| key as u128)), "{local} and {source}");
+                    assert!(found.into_keys().eq(expected.map(|key| key as u128)), "{local} and {source}");
                 }
             }
         }

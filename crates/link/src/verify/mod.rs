@@ -14,8 +14,7 @@ mod rules;
 mod side;
 
 pub(crate) use jobs::Verifications;
-pub(crate) use matching::DeletedKeys;
-pub(crate) use records::{Pace, RecordCheck};
+pub use records::{LocalLog, Pace, RecordCheck};
 pub(crate) use rules::{Step, is_expired};
 pub(crate) use side::Side;
 
@@ -306,7 +305,7 @@ impl<'a> Scope<'a> {
     async fn compare_records(&self, pair: &Pair, job: &Job) -> Vec<Difference> {
         let (target, context) = (&pair.target, self.context);
         let check = RecordCheck {
-            local: &context.local,
+            local: LocalLog::Cluster(&context.local),
             source: self.source,
             workers: context.world.workers,
             target,

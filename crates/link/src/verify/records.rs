@@ -7,9 +7,10 @@ use base::Workers;
 use client::Error;
 use client::kafka::{Isolation, Kafka, OffsetSpec, Reader, Span, check};
 use kafka_wire::ErrorCode;
-use log::{Batch, RecordFault, Scratch};
+use log::{Batch, DeletedKeys, Log, LogError, ReadLimits, RecordFault, Scratch};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The most keys that one comparison remembers, at about 50 bytes each.
@@ -18,28 +19,44 @@ const KEYS_MAX: usize = 500_000;
 const TAIL_ROUNDS: usize = 3;
 /// The longest pause before the limit is read again.
 const PAUSE_MAX_MS: u64 = 250;
+/// How much of a log in a directory is read at once.
+const READ_BYTES: usize = 1 << 20;
 
 /// Limits and counts what is read from the source.
-pub(crate) trait Pace: Sync {
+pub trait Pace: Sync {
     fn record(&self, offsets: i64, bytes: usize);
     /// The time until more may be read.
     fn wait_ms(&self) -> u64;
 }
 
+/// Where the copy is read.
+#[derive(Clone, Copy)]
+pub enum LocalLog<'a> {
+    /// From its leader.
+    Cluster(&'a Kafka),
+    /// From the disk, for a compacted partition of an import.
+    Directory(&'a Arc<Log>),
+}
+
 /// The comparison of one partition.
-pub(crate) struct RecordCheck<'a> {
-    pub(crate) local: &'a Kafka,
-    pub(crate) source: &'a Kafka,
-    pub(crate) workers: Workers,
-    pub(crate) target: &'a Target,
-    pub(crate) was_written_back: bool,
-    pub(crate) pace: &'a dyn Pace,
+pub struct RecordCheck<'a> {
+    pub local: LocalLog<'a>,
+    pub source: &'a Kafka,
+    pub workers: Workers,
+    pub target: &'a Target,
+    pub was_written_back: bool,
+    pub pace: &'a dyn Pace,
+}
+
+enum Input {
+    Leader(Box<Reader>),
+    Directory(Arc<Log>),
 }
 
 /// The next records of one log.
 struct Stream {
     log: usize,
-    reader: Reader,
+    input: Input,
     /// The offsets that were not read yet.
     rest: Range<i64>,
     records: VecDeque<Digest>,
@@ -54,6 +71,12 @@ fn invalid(target: &Target, reason: impl ToString) -> Error {
 }
 
 impl RecordCheck<'_> {
+    /// Some or all of the keys that have a value among these offsets of the copy, although the source has deleted them. `None` if
+    /// the logs have different records at the same offset.
+    pub async fn deleted_keys(&self, offsets: Range<i64>) -> Result<Option<DeletedKeys>, Error> {
+        Ok(self.run(offsets).await?.deleted_keys())
+    }
+
     /// Compares these offsets, as far as both logs have them. In a compacted topic, it stops at the first open transaction.
     pub(crate) async fn run(&self, mut offsets: Range<i64>) -> Result<Mismatches, Error> {
         if self.target.is_compacted {
@@ -119,8 +142,8 @@ impl RecordCheck<'_> {
         Ok(())
     }
 
-    fn kafka(&self, log: usize) -> &Kafka {
-        if log == LOCAL { self.local } else { self.source }
+    fn location(&self, log: usize) -> LocalLog<'_> {
+        if log == LOCAL { self.local } else { LocalLog::Cluster(self.source) }
     }
 
     fn isolation(&self) -> Isolation {
@@ -129,13 +152,21 @@ impl RecordCheck<'_> {
 
     async fn offset(&self, log: usize, spec: OffsetSpec) -> Result<i64, Error> {
         let Target { topic, index, .. } = self.target;
-        let mut offsets = self.kafka(log).offsets(topic, &[*index], spec, self.isolation()).await?;
+        let kafka = match self.location(log) {
+            LocalLog::Cluster(kafka) => kafka,
+            LocalLog::Directory(log) if matches!(spec, OffsetSpec::Start) => {
+                return Ok(log.log_start_offset());
+            }
+            LocalLog::Directory(log) => return Ok(log.last_stable_offset()),
+        };
+        let mut offsets = kafka.offsets(topic, &[*index], spec, self.isolation()).await?;
         offsets.remove(index).ok_or_else(|| invalid(self.target, "its offsets are missing"))
     }
 
-    /// Whether compaction has removed everything from this offset on.
+    /// Whether compaction has removed everything from this offset on, in a log that is read from its leader.
     async fn is_final_gap(&self, log: usize, offset: i64) -> Result<bool, Error> {
-        let (kafka, Target { topic, index, .. }) = (self.kafka(log), self.target);
+        let LocalLog::Cluster(kafka) = self.location(log) else { return Ok(false) };
+        let Target { topic, index, .. } = self.target;
         let attempt = || async {
             let leader = kafka.cluster_with(&[topic]).await?.leader(topic, *index)?.clone();
             let query = (Target { leader_epoch: -1, ..self.target.clone() }, offset, 1);
@@ -153,8 +184,13 @@ impl RecordCheck<'_> {
             && self.is_final_gap(log, offsets.end - 1).await?;
         let spans =
             BTreeMap::from([(self.target.index, Span { from: offsets.start, until: Some(offsets.end) })]);
-        let reader = Reader::new(self.kafka(log), &self.target.topic, spans, self.isolation());
-        Ok(Stream { log, reader, rest: offsets, records: VecDeque::new(), ends_in_gap, is_counted: false })
+        let input = match self.location(log) {
+            LocalLog::Cluster(kafka) => {
+                Input::Leader(Box::new(Reader::new(kafka, &self.target.topic, spans, self.isolation())))
+            }
+            LocalLog::Directory(log) => Input::Directory(log.clone()),
+        };
+        Ok(Stream { log, input, rest: offsets, records: VecDeque::new(), ends_in_gap, is_counted: false })
     }
 
     /// Returns whether the stream has a record.
@@ -164,9 +200,18 @@ impl RecordCheck<'_> {
                 tokio::time::sleep(Duration::from_millis(wait_ms.min(PAUSE_MAX_MS))).await;
             }
             let is_at_end = stream.ends_in_gap && self.is_final_gap(stream.log, stream.rest.start).await?;
-            let fetched = if is_at_end { None } else { stream.reader.next().await? };
-            let (offsets, batches) =
-                fetched.map_or((stream.rest.clone(), Vec::new()), |it| (it.offsets, it.batches));
+            let rest = stream.rest.clone();
+            let (offsets, batches) = match &mut stream.input {
+                _ if is_at_end => (rest, Vec::new()),
+                Input::Leader(reader) => {
+                    reader.next().await?.map_or((rest, Vec::new()), |it| (it.offsets, it.batches))
+                }
+                Input::Directory(log) => {
+                    let log = log.clone();
+                    let read = self.workers.blocking(move || read_committed(&log, rest)).await;
+                    read.map_err(|it| invalid(self.target, it))?.map_err(|it| invalid(self.target, it))?
+                }
+            };
             if stream.log == SOURCE {
                 let counted = if stream.is_counted { offsets.end - offsets.start } else { 0 };
                 self.pace.record(counted, batches.iter().map(Batch::size).sum());
@@ -179,6 +224,24 @@ impl RecordCheck<'_> {
         }
         Ok(!stream.records.is_empty())
     }
+}
+
+/// The first of these offsets, and their batches without markers and aborted transactions.
+fn read_committed(log: &Log, offsets: Range<i64>) -> Result<(Range<i64>, Vec<Batch>), LogError> {
+    let limits = ReadLimits { max_bytes: READ_BYTES, at_least_one: true, until: offsets.end };
+    let mut batches = log.read_batches(offsets.start, limits)?;
+    let end = batches.last().map_or(offsets.end, |last| last.header().next_offset().min(offsets.end));
+    let aborted = log.aborted_between(offsets.start, end)?;
+    batches.retain(|batch| {
+        let header = batch.header();
+        let is_aborted = header.is_transactional()
+            && aborted.iter().any(|it| {
+                it.producer_id == header.producer_id
+                    && (it.first_offset..it.last_offset).contains(&header.last_offset())
+            });
+        !header.is_control() && !is_aborted
+    });
+    Ok((offsets.start..end, batches))
 }
 
 fn digests(
