@@ -8,7 +8,7 @@ from harness import topics
 from harness.node import Node
 from harness.peers import SINGLE_NODE
 from harness.waiting import wait_until
-from moving.clients import PATIENCE, records_of
+from moving.clients import TIMEOUT, records_of
 from moving.servers import node_on, succeeded
 from moving.test_import import Import
 
@@ -45,11 +45,11 @@ def test_a_key_that_is_deleted_during_a_long_pause_is_removed(owned, tmp_path, p
         topics.produce(old.kafka, "state", [("filler", "filler")])
         return tombstone not in [offset for _, offset, _ in records_of(old.kafka, "state")]
 
-    wait_until(is_cleaned, PATIENCE, "the removal of the tombstone")
+    wait_until(is_cleaned, TIMEOUT, "the removal of the tombstone")
     assert b"old value" in stored(tmp_path / "new")
     if pause == "suspended":
         first.process.send_signal(signal.SIGCONT)
-        wait_until(lambda: any((tmp_path / "new" / "state-0").glob("*.set-aside")), PATIENCE, "the check")
+        wait_until(lambda: any((tmp_path / "new" / "state-0").glob("*.set-aside")), TIMEOUT, "the check")
         first.interrupt()
     succeeded("import", file, "--from-kafka", old.kafka, "--finish")
     new = owned(node_on(tmp_path, file)).start()
@@ -71,7 +71,7 @@ def test_a_log_that_ends_in_a_compaction_gap_is_copied_to_its_end(owned, tmp_pat
     old.start()
     file = settings_file(tmp_path)
     copy = owned(Import(tmp_path, file, "--from-kafka", old.kafka, "--finish"))
-    assert copy.process.wait(PATIENCE) == 0, copy.output.read_text()
+    assert copy.process.wait(TIMEOUT) == 0, copy.output.read_text()
     new = owned(node_on(tmp_path, file)).start()
     assert topics.produce(new.kafka, "state", [("next", "next value")]) == [3]
     assert records_of(new.kafka, "state") == [(0, 0, b"kept value"), (0, 3, b"next value")]
