@@ -9,13 +9,13 @@ use crate::workload::Workload;
 use crate::{flame_graph, kafka, limits, plots, regression, report, summary, zk};
 use anyhow::{Context as _, Result, bail, ensure};
 use base::{Clock, SystemClock};
+use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use time::OffsetDateTime;
 
 /// The results of selected workloads and of quick runs.
 const UNPUBLISHED: &str = "target/bench/results";
@@ -181,7 +181,7 @@ fn setup(arguments: &Arguments, now_ms: i64) -> Result<Setup> {
         version: commit.map_or(zoolog.clone(), |commit| format!("{zoolog}, commit {commit}")),
         java,
         machine: crate::machine::describe(&arguments.directory),
-        date: OffsetDateTime::from_unix_timestamp(now_ms / 1_000)?.date().to_string(),
+        date: Timestamp::from_millisecond(now_ms)?.strftime("%F").to_string(),
         quick: arguments.quick,
     })
 }

@@ -1,4 +1,7 @@
 //! Splits a line into words as a shell does, with quotes and backslashes, but without variables and patterns.
+//!
+//! The `shlex` crate would change existing scripts: it removes the backslash of `"\$"`, rejects a trailing backslash, and does not
+//! split at a carriage return.
 
 pub(super) fn split(line: &str) -> Result<Vec<String>, &'static str> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
@@ -30,5 +33,10 @@ mod tests {
         let words = split(r#" set /a\ b '{"a": 1}' "x\"\n"y '' a#b # rest"#).expect("words");
         assert_eq!(words, ["set", "/a b", r#"{"a": 1}"#, r#"x"\ny"#, "", "a#b"]);
         assert!(split("set 'a").is_err());
+    }
+
+    #[test]
+    fn backslashes_that_escape_nothing_are_kept() {
+        assert_eq!(split("\"\\$\\`\"\rb\u{a0}c\\").expect("words"), ["\\$\\`", "b", "c\\"]);
     }
 }

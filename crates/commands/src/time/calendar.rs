@@ -1,14 +1,16 @@
 //! Parses dates and times as `date`, logs and common tools print them.
 //!
-//! The time of day, its zone and the date are cut out of the text in turn, wherever they appear.
+//! The time of day, its zone and the date are cut out of the text in turn, wherever they appear. jiff's parsers need a
+//! fixed format, and do not resolve zone abbreviations.
 //!
 //! Invariant: every part of the text is used or known to be redundant, and a text with two readings is rejected.
 use super::zones::{LocalZone, parse_offset};
-use super::{CYCLE_MS, DAY_MS, HOUR_MS, MINUTE_MS};
+use super::{CYCLE_MS, DAY_MS, HOUR_MS, MINUTE_MS, in_utc};
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
 use regex::bytes::{Regex, RegexBuilder};
 use std::cell::RefCell;
 use std::collections::HashMap;
-use time::{Date, Duration, Month, UtcDateTime};
 
 const MONTHS: [&str; 12] = [
     "january",
@@ -97,8 +99,7 @@ pub(super) fn parse(text: &str, now_ms: i64, local: &LocalZone) -> Result<(i64, 
         Some((Some(year), month, day)) => midnight(year, month, day),
         Some((None, month, day)) => {
             // A date shortly ahead is more likely a wrong zone than one of last year.
-            let year =
-                i64::from(UtcDateTime::UNIX_EPOCH.saturating_add(Duration::milliseconds(now_ms)).year());
+            let (year, _) = in_utc(now_ms);
             let latest_ms = now_ms.saturating_add(2 * DAY_MS);
             (year - 1..=year + 1)
                 .rev()
@@ -183,7 +184,6 @@ fn cut_date_with_month_name(rest: &mut Unparsed) -> Option<Day> {
 }
 
 fn midnight(year: i64, month: i64, day: i64) -> Option<i64> {
-    let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
-    let date = Date::from_calendar_date((year % 400) as i32, month, day.try_into().ok()?).ok()?;
-    Some(date.midnight().as_utc().unix_timestamp() * 1000 + year / 400 * CYCLE_MS)
+    let date = Date::new((year % 400) as i16, month.try_into().ok()?, day.try_into().ok()?).ok()?;
+    Some(TimeZone::UTC.to_timestamp(date.at(0, 0, 0, 0)).ok()?.as_millisecond() + year / 400 * CYCLE_MS)
 }

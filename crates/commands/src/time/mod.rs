@@ -2,7 +2,9 @@
 mod calendar;
 mod zones;
 
-use time::{Duration, UtcDateTime};
+use jiff::Timestamp;
+use jiff::civil::DateTime;
+use jiff::tz::TimeZone;
 use zones::LocalZone;
 
 const MINUTE_MS: i64 = 60_000;
@@ -13,12 +15,15 @@ const CYCLE_MS: i64 = 146_097 * DAY_MS;
 
 /// Milliseconds since 1970 as `2026-03-01T08:30:00.000Z`.
 pub(crate) fn format(ms: i64) -> String {
-    // A producer can set any timestamp, and the library ends at the year 9999.
-    let time = UtcDateTime::UNIX_EPOCH + Duration::milliseconds(ms % CYCLE_MS);
-    let year = i64::from(time.year()) + ms / CYCLE_MS * 400;
-    let (month, day) = (u8::from(time.month()), time.day());
-    let (hour, minute, second, ms) = time.as_hms_milli();
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+    let (year, time) = in_utc(ms);
+    format!("{year:04}-{}.{:03}Z", time.strftime("%m-%dT%H:%M:%S"), time.millisecond())
+}
+
+/// The year, and the rest of the date and time. A producer can set any timestamp, and the library ends at the year 9999.
+fn in_utc(ms: i64) -> (i64, DateTime) {
+    let moment = Timestamp::from_millisecond(ms % CYCLE_MS).expect("it is within 400 years of 1970");
+    let time = TimeZone::UTC.to_datetime(moment);
+    (i64::from(time.year()) + ms / CYCLE_MS * 400, time)
 }
 
 /// An age such as `42s ago` or `3h 5m ago`.
@@ -229,6 +234,21 @@ mod tests {
         for (rule, text) in [("CST-8", "2026-12-28 14:37:21 CST"), ("IST-5:30", "2026-12-28 12:07:21 IST")] {
             assert_eq!(parse_in(text, 0, &LocalZone::of_rule(rule)), Ok((MOMENT, true)), "{text}");
         }
+    }
+
+    #[test]
+    fn both_abbreviations_of_the_local_zone_are_known_in_every_season() {
+        for (rule, standard, summer) in [
+            ("CST6CDT", ("CST", -360), ("CDT", -300)),
+            ("XST-10XDT,M10.1.0,M4.1.0/3", ("xst", 600), ("XDT", 660)),
+        ] {
+            let local = LocalZone::of_rule(rule);
+            for (name, minutes) in [standard, summer] {
+                assert_eq!(local.offset_of(name), Ok(minutes), "{rule}");
+            }
+        }
+        assert!(LocalZone::of_rule("UTC0").is_utc() && LocalZone::of_rule("no zone").is_utc());
+        assert!(!LocalZone::of_rule("GMT0BST,M3.5.0/1,M10.5.0").is_utc());
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! The UTC offsets of time zone abbreviations.
 //!
 //! Invariant: an abbreviation with several common meanings is accepted only if this host's zone uses it.
-use std::path::Path;
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 
-const ZONE_FILES: &str = "/usr/share/zoneinfo";
-const LOCAL_ZONE_FILE: &str = "/etc/localtime";
+/// Days in January and July of the year 2100. A zone has its current rule there, and one of them is in its summer time.
+const SEASONS: [Timestamp; 2] =
+    [Timestamp::constant(4_103_654_400, 0), Timestamp::constant(4_119_292_800, 0)];
 
 /// Minutes east of UTC.
 const OFFSETS: &[(i64, &[&str])] = &[
@@ -40,33 +42,25 @@ const AMBIGUOUS: [&str; 5] = ["AST", "CST", "GST", "IST", "SST"];
 pub(super) struct LocalZone(Vec<(String, i64)>);
 
 impl LocalZone {
-    /// `TZ` is a zone name or a POSIX rule. A zone file ends with such a rule.
     pub(super) fn of_system() -> LocalZone {
-        let name = std::env::var("TZ").unwrap_or_else(|_| LOCAL_ZONE_FILE.to_owned());
-        let path = Path::new(ZONE_FILES).join(name.trim_start_matches(':'));
-        let content = path.is_file().then(|| std::fs::read(&path).ok()).flatten();
-        let rule = content
-            .as_ref()
-            .and_then(|it| str::from_utf8(it.trim_ascii_end().rsplit(|byte| *byte == b'\n').next()?).ok());
-        LocalZone::of_rule(rule.unwrap_or(&name))
+        match TimeZone::try_system() {
+            Ok(zone) => LocalZone::of(&zone),
+            Err(_) => LocalZone::of_rule(&std::env::var("TZ").unwrap_or_default()),
+        }
     }
 
-    /// Parses a rule such as `CST6CDT,M3.2.0,M11.1.0` or `<+04>-4`, whose offsets are west of UTC.
+    /// Parses a POSIX rule such as `CST6CDT,M3.2.0,M11.1.0`. POSIX allows it to omit the dates, but jiff does not.
     pub(super) fn of_rule(rule: &str) -> LocalZone {
-        let (mut rest, mut names) = (rule.split(',').next().unwrap_or_default(), Vec::<(String, i64)>::new());
-        while !rest.is_empty() && names.len() < 2 {
-            let (name, after) = match rest.strip_prefix('<').and_then(|quoted| quoted.split_once('>')) {
-                Some(parts) => parts,
-                None => rest.split_at(rest.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(rest.len())),
-            };
-            let offset;
-            (offset, rest) = after
-                .split_at(after.find(|c: char| c.is_ascii_alphabetic() || c == '<').unwrap_or(after.len()));
-            let summer = names.first().map(|(_, standard)| standard + 60);
-            let Some(east) = parse_offset(offset).map(|west| -west).or(summer) else { break };
-            names.push((name.to_ascii_uppercase(), east));
-        }
-        LocalZone(names)
+        let zone = TimeZone::posix(rule).or_else(|_| TimeZone::posix(&format!("{rule},M3.2.0,M11.1.0")));
+        zone.map(|zone| LocalZone::of(&zone)).unwrap_or_default()
+    }
+
+    fn of(zone: &TimeZone) -> LocalZone {
+        let names = SEASONS.map(|moment| {
+            let info = zone.to_offset_info(moment);
+            (info.abbreviation().to_ascii_uppercase(), i64::from(info.offset().seconds() / 60))
+        });
+        LocalZone(names.into())
     }
 
     pub(super) fn is_utc(&self) -> bool {
