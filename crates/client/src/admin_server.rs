@@ -1,18 +1,21 @@
 //! A client of a node's HTTP port and of Apache ZooKeeper's AdminServer.
 //!
-//! It uses HTTP/1.0, so a response is never chunked. Invariants: a body shorter than its `Content-Length` is an error,
-//! and redirects are not followed.
+//! Invariants: a truncated response is an error, and redirects are not followed. The timeout applies to each pause, not to the
+//! whole transfer of a snapshot.
+use crate::http::{Transport, exchange, io_cause};
 use crate::{Access, Error, failover, framed, parse_servers};
 use bytes::Bytes;
-use net::Address;
+use http_body_util::Full;
+use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST};
+use hyper::{HeaderMap, Request};
+use net::{Address, Stream};
 use security::Secret;
-use std::fmt;
+use std::{fmt, io};
 
 /// The default of `admin.serverPort`.
 const PORT_DEFAULT: u16 = 8080;
 /// The largest response, which is also the largest snapshot that a node restores.
 pub const BODY_BYTES_MAX: usize = 2 << 30;
-const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Debug)]
 pub struct AdminServer {
@@ -27,26 +30,13 @@ pub struct Response {
     /// The status code.
     pub status: u16,
     pub body: Bytes,
-    head: String,
+    headers: HeaderMap,
 }
 
 impl Response {
     /// The value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
-        let mut headers = self.head.lines().filter_map(|line| line.split_once(':'));
-        headers.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
-    }
-
-    fn parse(bytes: Bytes) -> Result<Response, &'static str> {
-        let invalid = "invalid HTTP response; check the port, and whether it requires https://";
-        let end = bytes.windows(4).position(|it| it == b"\r\n\r\n").ok_or(invalid)?;
-        let head = String::from_utf8_lossy(&bytes[..end]).into_owned();
-        let status = head.strip_prefix("HTTP/").and_then(|it| it.split_whitespace().nth(1)?.parse().ok());
-        let response = Response { status: status.ok_or(invalid)?, body: bytes.slice(end + 4..), head };
-        match response.header("content-length").is_some_and(|it| it.parse() != Ok(response.body.len())) {
-            true => Err("the response is truncated"),
-            false => Ok(response),
-        }
+        self.headers.get(name)?.to_str().ok()
     }
 }
 
@@ -71,50 +61,42 @@ impl AdminServer {
     ///
     /// # Errors
     /// There is no complete response. The caller checks the status.
-    pub async fn request(&self, path: &str, body: Option<&[u8]>) -> Result<Response, Error> {
-        let AdminServer { address, access } = self;
-        let (method, body) = body.map_or(("GET", &[][..]), |body| ("POST", body));
-        let mut head =
-            format!("{method} {path} HTTP/1.0\r\nHost: {address}\r\nContent-Length: {}\r\n", body.len());
-        if let Some(value) = access.login.as_ref().map(Secret::expose) {
+    pub async fn request(&self, path: &str, body: Option<Bytes>) -> Result<Response, Error> {
+        let request = self.build(path, body)?;
+        self.send(framed::connect(&self.address, &self.access).await?, request).await
+    }
+
+    fn build(&self, path: &str, body: Option<Bytes>) -> Result<Request<Full<Bytes>>, Error> {
+        let (method, body) = body.map_or(("GET", Bytes::new()), |body| ("POST", body));
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(HOST, self.address.to_string())
+            .header(CONNECTION, "close")
+            .header(CONTENT_LENGTH, body.len())
+            .header(CONTENT_TYPE, "application/octet-stream");
+        if let Some(value) = self.access.login.as_ref().map(Secret::expose) {
             if value.contains(char::is_control) {
                 return Err(Error::Settings("the credentials contain a control character".to_owned()));
             }
-            head += &format!("Authorization: {value}\r\n");
+            request = request.header(AUTHORIZATION, value);
         }
-        head += "Content-Type: application/octet-stream\r\n\r\n";
-        let stream = framed::connect(address, access).await?;
-        let lost = |reason: String| Error::Lost { to: address.clone(), reason };
-        let timed_out = |_| lost(format!("no response within {:?}", access.timeout));
-        for chunk in [head.as_bytes()].into_iter().chain(body.chunks(UPLOAD_CHUNK_BYTES)) {
-            // A server that rejects the request closes the connection early, and its response gives the reason.
-            if tokio::time::timeout(access.timeout, stream.write_all(chunk))
-                .await
-                .map_err(timed_out)?
-                .is_err()
-            {
-                break;
+        request.body(Full::new(body)).map_err(|error| Error::Settings(format!("invalid request: {error}")))
+    }
+
+    async fn send(&self, stream: Stream, request: Request<Full<Bytes>>) -> Result<Response, Error> {
+        let failure = |error: hyper::Error, otherwise: &str| match io_cause(&error) {
+            Some(cause) if cause.kind() != io::ErrorKind::UnexpectedEof => {
+                Error::Lost { to: self.address.clone(), reason: cause.to_string() }
             }
-        }
-        let mut received = Vec::new();
-        while received.len() <= BODY_BYTES_MAX {
-            match tokio::time::timeout(access.timeout, stream.read_buf(&mut received))
-                .await
-                .map_err(timed_out)?
-            {
-                Ok(0) => {
-                    return Response::parse(received.into()).map_err(|why| Error::incompatible(address, why));
-                }
-                Ok(_) => {}
-                Err(error) => {
-                    let complete = Response::parse(received.into())
-                        .ok()
-                        .filter(|it| it.header("content-length").is_some());
-                    return complete.ok_or_else(|| lost(error.to_string()));
-                }
-            }
-        }
-        Err(Error::incompatible(address, format!("the response exceeds {BODY_BYTES_MAX} bytes")))
+            _ => Error::incompatible(&self.address, otherwise),
+        };
+        let transport = Transport::new(stream, BODY_BYTES_MAX, Some(self.access.timeout));
+        let (head, body) = exchange(transport, request, |_| true).await.map_err(|error| {
+            failure(error, "invalid HTTP response; check the port, and whether it requires https://")
+        })?;
+        let body = body.map_err(|error| failure(error, "the response is truncated"))?;
+        Ok(Response { status: head.status.as_u16(), body: body.into(), headers: head.headers })
     }
 }
 
@@ -128,10 +110,62 @@ impl fmt::Display for AdminServer {
 mod tests {
     use super::*;
 
-    #[test]
-    fn every_truncated_response_is_an_error() {
-        let whole = Bytes::from_static(b"HTTP/1.0 200 OK\r\nContent-Length: 3\r\n\r\nabc");
-        assert_eq!(Response::parse(whole.clone()).map(|it| (it.status, it.body)), Ok((200, "abc".into())));
-        assert!((0..whole.len()).all(|end| Response::parse(whole.slice(..end)).is_err()));
+    use std::time::Duration;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    fn server(url: &str, timeout: Duration) -> AdminServer {
+        AdminServer::new(url, Access { tls: None, login: None, timeout }).expect("an address")
+    }
+
+    /// The result of a request to an in-memory server that sends `response`. Without a `timeout`, it then closes the connection.
+    async fn receive(response: &[u8], timeout: Option<Duration>) -> Result<Response, Error> {
+        let (admin, [near, far]) =
+            (server("node", timeout.unwrap_or(Duration::from_secs(60))), Stream::pair());
+        let serving = async {
+            far.read_buf(&mut Vec::new()).await.expect("a request");
+            // The client may have timed out.
+            let _sent = far.write_all(response).await;
+            if timeout.is_none() {
+                far.finish().await.expect("the client is connected");
+            }
+        };
+        tokio::join!(admin.send(near, admin.build("/", None)?), serving).0
+    }
+
+    #[tokio::test]
+    async fn every_truncated_response_is_an_error() {
+        let whole = b"HTTP/1.0 200 OK\r\nContent-Length: 3\r\n\r\nabc";
+        assert_eq!(receive(whole, None).await.map(|it| (it.status, it.body)).ok(), Some((200, "abc".into())));
+        for end in 0..whole.len() {
+            assert!(matches!(receive(&whole[..end], None).await, Err(Error::Incompatible { .. })), "{end}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_that_stops_sending_times_out() {
+        for sent in ["", "HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\na"] {
+            let error =
+                receive(sent.as_bytes(), Some(Duration::from_millis(20))).await.expect_err("incomplete");
+            assert!(error.to_string().contains("no response within 20ms"), "{error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_rejection_is_received_although_the_upload_is_cut_off() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let admin = server(&listener.local_addr().expect("its address").to_string(), Duration::from_secs(60));
+        let serving = async {
+            let (mut socket, _) = listener.accept().await.expect("a client");
+            socket.read_exact(&mut [0; 4]).await.expect("a request");
+            let response = b"HTTP/1.1 401 No\r\nContent-Length: 2\r\nlast_zxid: 7\r\n\r\n{}";
+            socket.write_all(response).await.expect("the client is connected");
+        };
+        let response =
+            tokio::join!(admin.request("/", Some(vec![0; 16 << 20].into())), serving).0.expect("a response");
+        assert_eq!(
+            (response.status, response.header("last_zxid"), &response.body[..]),
+            (401, Some("7"), &b"{}"[..])
+        );
     }
 }

@@ -7,6 +7,7 @@ use crate::output::{Output, counted, listed, note};
 use crate::target::Context;
 use crate::terminal::Confirmation;
 use base::{Disk as _, SystemDisk};
+use bytes::Bytes;
 use client::admin_server::{AdminServer, BODY_BYTES_MAX, Response};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -75,7 +76,7 @@ impl Snapshots {
                 check_complete(&content, &name)?;
                 let server = AdminServer::first_available(&servers).await.map_err(http_failure)?;
                 confirmation.to(&format!("restore the whole tree of {server} from {name}, which deletes newer znodes and reverts data and ACLs"))?;
-                let response = send(context, server, "/commands/restore", Some(&content)).await?;
+                let response = send(context, server, "/commands/restore", Some(content.into())).await?;
                 let result: Value = serde_json::from_slice(&response.body).unwrap_or_default();
                 if result["command"] != "restore" || !result["error"].is_null() {
                     return Err(rejection(server, &response));
@@ -116,7 +117,7 @@ async fn send(
     context: &mut Context,
     server: &AdminServer,
     path: &str,
-    body: Option<&[u8]>,
+    body: Option<Bytes>,
 ) -> Result<Response, Failure> {
     let mut server = server.clone();
     let fallback = context
@@ -128,7 +129,9 @@ async fn send(
     let mut response = None;
     for login in server.access.login.take().into_iter().chain([fallback.as_str().into()]) {
         server.access.login = Some(login);
-        if response.insert(server.request(path, body).await.map_err(http_failure)?).status != UNAUTHORIZED {
+        if response.insert(server.request(path, body.clone()).await.map_err(http_failure)?).status
+            != UNAUTHORIZED
+        {
             break;
         }
     }

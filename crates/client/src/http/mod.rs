@@ -6,18 +6,21 @@
 //! Invariants: no more bytes are read than the caller allows. Redirects are not followed. A truncated body is an error.
 mod transport;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use http_body_util::{BodyExt as _, Full};
 use hyper::Request;
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::client::conn::http1;
 use hyper::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, HOST, LOCATION, TRANSFER_ENCODING, USER_AGENT};
+use hyper::http::response::Parts;
 use net::{Address, Stream, TlsClient, connect, parse_address, parse_host};
 use std::error::Error as _;
-use std::future::{pending, poll_fn};
-use std::pin::Pin;
+use std::future::pending;
 use std::time::Duration;
 use std::{fmt, io};
-use transport::Transport;
+
+pub(crate) use transport::Transport;
 
 /// The time limit of [`WebAddress::get`], including the connection.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -116,15 +119,16 @@ impl WebAddress {
         if method != "GET" {
             request = request.header(CONTENT_LENGTH, body.len());
         }
-        let request =
-            request.body(body.to_owned()).map_err(|error| invalid(format!("invalid request: {error}")))?;
+        let request = request
+            .body(Full::from(body.to_owned()))
+            .map_err(|error| invalid(format!("invalid request: {error}")))?;
         let socket = connect(&self.server).await?;
         let stream = match (self.is_encrypted, tls) {
             (false, _) => Stream::from(socket),
             (true, Some(tls)) => Stream::from(tls.connect(socket, &self.server.host).await?),
             (true, None) => return Err(io::Error::other("no CA is trusted").into()),
         };
-        exchange(stream, request, bytes_max).await
+        fetch(stream, request, bytes_max).await
     }
 }
 
@@ -136,32 +140,43 @@ impl fmt::Display for WebAddress {
     }
 }
 
-/// Sends a request on a connection and returns the body of the response. The future is boxed so that hyper's generic code is
-/// compiled only in this crate.
-fn exchange(
-    stream: Stream,
-    request: Request<String>,
-    bytes_max: usize,
-) -> BoxFuture<'static, Result<Vec<u8>, WebError>> {
+/// Sends a request on a connection and returns the body of a response with status 200.
+async fn fetch(stream: Stream, request: Request<Full<Bytes>>, bytes_max: usize) -> Result<Vec<u8>, WebError> {
+    // The body of an error is awaited only if its end is marked.
+    let reads_body = |head: &Parts| {
+        head.status == 200
+            || head.headers.contains_key(CONTENT_LENGTH)
+            || head.headers.contains_key(TRANSFER_ENCODING)
+    };
+    let transport = Transport::new(stream, bytes_max, None);
+    let (head, body) = exchange(transport, request, reads_body).await.map_err(from_hyper)?;
+    if head.status == 200 {
+        return body.map_err(from_hyper);
+    }
+    let location = head.headers.get(LOCATION).map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
+    Err(WebError::Status { status: head.status.as_u16(), location, body: body.unwrap_or_default() })
+}
+
+/// The head of a response, and the result of reading its body.
+type Received = (Parts, hyper::Result<Vec<u8>>);
+
+/// Sends a request and receives its response. The body is left empty unless `reads_body` accepts the head. The future is boxed so
+/// that hyper's generic code is compiled only in this crate.
+pub(crate) fn exchange(
+    transport: Transport,
+    request: Request<Full<Bytes>>,
+    reads_body: fn(&Parts) -> bool,
+) -> BoxFuture<'static, hyper::Result<Received>> {
     Box::pin(async move {
         let (mut sender, connection) = http1::Builder::new()
             .title_case_headers(true)
             .max_headers(HEADERS_MAX)
-            .handshake(Transport::new(stream, bytes_max))
-            .await
-            .map_err(from_hyper)?;
+            .handshake(transport)
+            .await?;
         let response = async {
-            let (head, body) = sender.send_request(request).await.map_err(from_hyper)?.into_parts();
-            let (status, headers) = (head.status.as_u16(), head.headers);
-            if status == 200 {
-                return read_body(body).await;
-            }
-            // The body of an error is awaited only if its end is marked.
-            let has_end = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
-            let body = if has_end { read_body(body).await.unwrap_or_default() } else { Vec::new() };
-            let location =
-                headers.get(LOCATION).map(|it| String::from_utf8_lossy(it.as_bytes()).into_owned());
-            Err(WebError::Status { status, location, body })
+            let (head, body) = sender.send_request(request).await?.into_parts();
+            let body = if reads_body(&head) { read_body(body).await } else { Ok(Vec::new()) };
+            Ok((head, body))
         };
         let connection = async {
             // hyper also reports a failure of the connection to the request or its body.
@@ -176,19 +191,23 @@ fn exchange(
     })
 }
 
-async fn read_body(mut body: Incoming) -> Result<Vec<u8>, WebError> {
+async fn read_body(mut body: Incoming) -> hyper::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    while let Some(frame) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
-        if let Some(data) = frame.map_err(from_hyper)?.data_ref() {
+    while let Some(frame) = body.frame().await {
+        if let Some(data) = frame?.data_ref() {
             bytes.extend_from_slice(data);
         }
     }
     Ok(bytes)
 }
 
-/// hyper's own message omits the cause, such as a TLS alert.
+/// The failure of the connection behind an error, such as a TLS alert or an early end. hyper's own message omits it.
+pub(crate) fn io_cause(error: &hyper::Error) -> Option<&io::Error> {
+    error.source()?.downcast_ref()
+}
+
 fn from_hyper(error: hyper::Error) -> WebError {
-    let cause = error.source().and_then(|source| source.downcast_ref::<io::Error>());
+    let cause = io_cause(&error);
     let is_truncated = error.is_incomplete_message()
         || error.is_canceled()
         || cause.is_some_and(|cause| cause.kind() == io::ErrorKind::UnexpectedEof);
@@ -241,7 +260,7 @@ mod tests {
                 server.finish().await.expect("the client is connected");
             }
         };
-        tokio::join!(exchange(client, Request::new(String::new()), 1000), serving).0
+        tokio::join!(fetch(client, Request::default(), 1000), serving).0
     }
 
     #[tokio::test]

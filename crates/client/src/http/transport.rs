@@ -1,24 +1,29 @@
-//! Adapts a [`Stream`] to hyper's I/O traits, and limits how many bytes are received on it.
+//! Adapts a [`Stream`] to hyper's I/O traits, and limits the received bytes and the time without progress.
 use bytes::BufMut;
 use futures_util::future::BoxFuture;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use net::Stream;
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use tokio::io::{Interest, Ready};
+use tokio::time::{Sleep, sleep};
 
 /// The most that one read takes.
 const READ_BYTES: usize = 64 << 10;
 
 /// The connection of one request.
-pub(super) struct Transport {
+pub(crate) struct Transport {
     reader: Direction,
     writer: Direction,
     buffer: Vec<u8>,
     received: usize,
     received_max: usize,
+    idle_timeout: Option<Duration>,
+    /// Runs since the last byte was sent or received.
+    idle: Option<Pin<Box<Sleep>>>,
 }
 
 /// The reading or the writing side of a stream.
@@ -52,11 +57,32 @@ impl Direction {
 }
 
 impl Transport {
-    pub(super) fn new(stream: Stream, received_max: usize) -> Transport {
+    pub(crate) fn new(stream: Stream, received_max: usize, idle_timeout: Option<Duration>) -> Transport {
         let stream = Arc::new(stream);
         let direction = |interest| Direction { stream: stream.clone(), interest, readiness: None };
         let (reader, writer) = (direction(Interest::READABLE), direction(Interest::WRITABLE));
-        Transport { reader, writer, buffer: Vec::with_capacity(READ_BYTES), received: 0, received_max }
+        let buffer = Vec::with_capacity(READ_BYTES);
+        Transport { reader, writer, buffer, received: 0, received_max, idle_timeout, idle: None }
+    }
+
+    /// Fails an operation that is pending while neither direction has made progress within the timeout.
+    fn timed(
+        &mut self,
+        context: &mut Context<'_>,
+        outcome: Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        let Some(timeout) = self.idle_timeout else { return outcome };
+        if outcome.is_ready() {
+            self.idle = None;
+        }
+        // The timer is also started after progress, because hyper may not poll the other direction again.
+        let is_due =
+            self.idle.get_or_insert_with(|| Box::pin(sleep(timeout))).as_mut().poll(context).is_ready();
+        if is_due && outcome.is_pending() {
+            let reason = format!("no response within {timeout:?}");
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, reason)));
+        }
+        outcome
     }
 }
 
@@ -66,22 +92,46 @@ impl Read for Transport {
         context: &mut Context<'_>,
         mut target: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
-        let Transport { reader, buffer, received, received_max, .. } = self.get_mut();
-        buffer.clear();
-        let mut space = (&mut *buffer).limit(target.remaining().min(READ_BYTES));
-        *received += ready!(reader.poll(context, |stream| stream.try_read_buf(&mut space)))?;
-        if *received > *received_max {
-            let reason = format!("the response exceeds {received_max} bytes");
+        let this = self.get_mut();
+        this.buffer.clear();
+        let mut space = (&mut this.buffer).limit(target.remaining().min(READ_BYTES));
+        let read = this.reader.poll(context, |stream| stream.try_read_buf(&mut space));
+        this.received += ready!(this.timed(context, read))?;
+        if this.received > this.received_max {
+            let reason = format!("the response exceeds {} bytes", this.received_max);
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, reason)));
         }
-        target.put_slice(buffer);
+        target.put_slice(&this.buffer);
         Poll::Ready(Ok(()))
     }
 }
 
 impl Write for Transport {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.get_mut().writer.poll(context, |stream| stream.try_write(bytes))
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    /// Otherwise hyper copies the whole body.
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        let written = this.writer.poll(context, |stream| match stream.try_write_vectored(slices) {
+            // A server that rejects a request may close the connection early. Its response gives the reason, so it must be read.
+            Err(error)
+                if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
+            {
+                Ok(slices.iter().map(|slice| slice.len()).sum())
+            }
+            outcome => outcome,
+        });
+        this.timed(context, written)
     }
 
     /// A TLS stream sends its buffered records while it waits for the response.
