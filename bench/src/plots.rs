@@ -22,11 +22,11 @@ pub(crate) const OTHERS: [(&str, &str); 2] = [
     ("latency.svg", "Latency in microseconds (less is better)"),
 ];
 
-pub(crate) const OURS: RGBColor = RGBColor(15, 118, 110);
+const OURS: RGBColor = RGBColor(15, 118, 110);
 const THEIRS: RGBColor = RGBColor(160, 160, 160);
 const GOAL: RGBColor = RGBColor(200, 50, 50);
-pub(crate) const TEXT_COLOR: RGBColor = RGBColor(40, 40, 40);
-pub(crate) const GRID: RGBColor = RGBColor(225, 225, 225);
+const TEXT_COLOR: RGBColor = RGBColor(40, 40, 40);
+const GRID: RGBColor = RGBColor(225, 225, 225);
 const WIDTH: i32 = 960;
 /// The margins for the labels, and for the numbers after the bars.
 const LEFT: i32 = 420;
@@ -34,9 +34,9 @@ const RIGHT: i32 = 90;
 const TOP: i32 = 64;
 const BOTTOM: i32 = 14;
 const BAR: i32 = 11;
-pub(crate) const GAP: i32 = 7;
-pub(crate) const FONT: i32 = 12;
-pub(crate) const TITLE_FONT: i32 = 16;
+const GAP: i32 = 7;
+const FONT: i32 = 12;
+const TITLE_FONT: i32 = 16;
 
 pub(crate) type Area<'a> = DrawingArea<SVGBackend<'a>, Shift>;
 
@@ -163,13 +163,7 @@ pub(crate) type DrawResult<'a> = std::result::Result<
     plotters::drawing::DrawingAreaErrorKind<<SVGBackend<'a> as plotters::backend::DrawingBackend>::ErrorType>,
 >;
 
-pub(crate) fn write<'a>(
-    area: &Area<'a>,
-    text: &str,
-    at: (i32, i32),
-    size: i32,
-    color: RGBColor,
-) -> DrawResult<'a> {
+fn write<'a>(area: &Area<'a>, text: &str, at: (i32, i32), size: i32, color: RGBColor) -> DrawResult<'a> {
     let style = TextStyle::from(("sans-serif", size).into_font()).color(&color);
     area.draw(&Text::new(text.to_owned(), at, style))
 }
