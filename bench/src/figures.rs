@@ -9,8 +9,6 @@ pub(crate) const PER_CPU_SECOND: &str = "per server CPU-second";
 pub(crate) const P50_US: &str = "p50 us";
 pub(crate) const P99_US: &str = "p99 us";
 pub(crate) const P999_US: &str = "p99.9 us";
-/// The same for the minimal server that fsyncs before it responds, under the same load: the host's share of [`P99_US`].
-pub(crate) const MINIMAL_P99_US: &str = "p99 us of the minimal server";
 /// Latency percentiles of znode requests in the isolation workloads.
 pub(crate) const GET_P50_US: &str = "get p50 us";
 pub(crate) const GET_P99_US: &str = "get p99 us";

@@ -15,21 +15,11 @@ pub(crate) const CLIENTS: usize = 16;
 /// A multiple of both round trips. It keeps the clients from saturating the CPUs.
 const PAUSE_MAX: Duration = Duration::from_millis(40);
 
-/// What a client does between a response and its next request.
-#[derive(Clone, Copy)]
-pub(crate) enum Pause {
-    None,
-    Random,
-    /// Waits until the nodes have exchanged all messages about the previous write.
-    UntilIdle,
-}
-
 /// Repeats `write` in one thread per client.
 pub(crate) fn measure<C: Send>(
     cluster: &Cluster,
     plan: &Plan,
     round_trip: Duration,
-    pause: Pause,
     clients: &mut [C],
     write: impl Fn(&mut C) -> Result<()> + Sync,
 ) -> Result<Vec<Figure>> {
@@ -39,11 +29,7 @@ pub(crate) fn measure<C: Send>(
     let repeat = &|client: &mut C| {
         let mut latencies = histogram()?;
         while meter.elapsed(cluster) < plan.seconds {
-            std::thread::sleep(match pause {
-                Pause::None => Duration::ZERO,
-                Pause::Random => Duration::from_micros(SystemRandom.u64() % pause_max_us),
-                Pause::UntilIdle => 2 * round_trip,
-            });
+            std::thread::sleep(Duration::from_micros(SystemRandom.u64() % pause_max_us));
             let sent_us = crate::now_us(cluster.clock());
             write(client)?;
             latencies.saturating_record(crate::now_us(cluster.clock()) - sent_us);

@@ -5,7 +5,6 @@
 use super::network::REMOTE;
 use super::server::{Context, Kind, Variant};
 use anyhow::{Context as _, Result, ensure};
-use std::fmt::Write as _;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -38,7 +37,6 @@ pub(crate) struct Layout {
     pub(crate) quorum: Vec<SocketAddr>,
     /// Where ZooKeeper's servers elect their leader.
     pub(crate) election: Vec<SocketAddr>,
-    pub(crate) schema_registry: Vec<SocketAddr>,
 }
 
 /// Everything that is needed to start one cluster's nodes again and again.
@@ -79,13 +77,7 @@ impl Launch {
             Kind::ZooKeeper => self.zookeeper(node),
             Kind::Kafka | Kind::ZooKeeperAndKafka => self.kafka(node),
         };
-        let mut text = settings.iter().fold(String::new(), |mut text, (key, value)| {
-            let _infallible = writeln!(text, "{key}={value}");
-            text
-        });
-        if self.variant.schema_registry {
-            writeln!(text, "schema.registry.listeners=http://{}", self.layout.schema_registry[node])?;
-        }
+        let text: String = settings.iter().map(|(key, value)| format!("{key}={value}\n")).collect();
         let file = self.file(node);
         fs::write(&file, text).with_context(|| format!("writing {}", file.display()))?;
         match self.kind {
@@ -142,7 +134,7 @@ impl Launch {
             ("log.dirs", path(&self.data(node))),
             ("maxClientCnxns", "0".to_owned()),
             ("admin.enableServer", "false".to_owned()),
-            ("4lw.commands.whitelist", "srvr,mntr".to_owned()),
+            ("4lw.commands.whitelist", "srvr".to_owned()),
         ];
         if self.nodes() > 1 {
             settings.push(("node.id", (node + 1).to_string()));
@@ -163,7 +155,7 @@ impl Launch {
             ("clientPortAddress", self.layout.zookeeper[node].ip().to_string()),
             ("maxClientCnxns", "0".to_owned()),
             ("admin.enableServer", "false".to_owned()),
-            ("4lw.commands.whitelist", "srvr,mntr".to_owned()),
+            ("4lw.commands.whitelist", "srvr".to_owned()),
         ];
         if self.nodes() > 1 {
             let ports = self.layout.quorum.iter().zip(&self.layout.election);

@@ -59,8 +59,6 @@ pub(crate) struct Variant {
     pub(crate) flush_each: bool,
     /// The nodes reach each other through the delayed link of `network`.
     pub(crate) is_delayed: bool,
-    /// The schema registry is enabled.
-    pub(crate) schema_registry: bool,
 }
 
 /// The paths and resources of a benchmark session.
@@ -109,7 +107,6 @@ impl Cluster {
             &mut layout.kafka,
             &mut layout.quorum,
             &mut layout.election,
-            &mut layout.schema_registry,
         ] {
             *ports = (0..nodes).map(|_| free_address()).collect::<Result<_>>()?;
         }
@@ -177,10 +174,6 @@ impl Cluster {
     /// The Kafka client address of each node (node `i` has the ID `i + 1`). Unused in a ZooKeeper ensemble.
     pub(crate) fn kafka(&self) -> &[SocketAddr] {
         &self.launch.layout.kafka
-    }
-
-    pub(crate) fn schema_registry(&self, node: usize) -> SocketAddr {
-        self.launch.layout.schema_registry[node]
     }
 
     /// Where the nodes keep their data.

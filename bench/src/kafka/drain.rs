@@ -5,7 +5,7 @@
 use super::client::Client;
 use super::consume::Consume;
 use super::meter::histogram;
-use super::payload::{LARGE, Template};
+use super::payload::{Template};
 use super::produce::Produce;
 use super::topic::{Topic, describe, first, request_creation};
 use super::write::{Leader, Write};
@@ -17,7 +17,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use kafka_wire::ApiKey;
 use kafka_wire::messages::alter_partition_reassignments::balancer_action;
 use kafka_wire::messages::{AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse};
-use log::Codec;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -76,7 +75,7 @@ fn run(cluster: &mut Cluster, batch_bytes: usize) -> Result<Vec<Figure>> {
 
 fn fill(cluster: &Cluster, name: &str, batch_bytes: usize) -> Result<()> {
     let topic = Topic::wait(cluster, name, 1)?;
-    let produce = Produce { batch_bytes, producers: 1, ..base(LARGE, Codec::None, ALL) };
+    let produce = Produce { batch_bytes, producers: 1, ..base(ALL) };
     let template = Template::with_bytes(cluster.clock(), produce.payload, batch_bytes)?;
     Consume { produce, readers: 1 }.fill(cluster, &topic, &template, FILL_BYTES)
 }

@@ -1,12 +1,11 @@
 //! The latency of znode gets and sets while Kafka clients saturate the host, compared with Apache's two servers on the same host.
 //!
 //! The Kafka load is a closed loop, so the faster broker carries more of it. Its rate is reported next to the latencies.
-//! Only `zstd-same-rate` limits Zoolog to the rate of Kafka.
 use super::client::Client;
 use super::consume::{Consume, NoObserver};
 use super::consumer::Consumer;
 use super::meter::{Meter, histogram};
-use super::payload::{LARGE, Template};
+use super::payload::Template;
 use super::produce::{Produce, TIMEOUT, WRITTEN_MAX, pump};
 use super::segments::{self, evict};
 use super::topic::Topic;
@@ -20,8 +19,6 @@ use crate::{process, zk};
 use anyhow::{Context as _, Result, bail, ensure};
 use base::SystemClock;
 use jute::Request;
-use log::Codec;
-use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -47,64 +44,24 @@ pub(super) fn workloads(quick: bool) -> Vec<Workload> {
             .goal(P99_ROW, GET_P99_US, HALF)
             .goal(P99_ROW, SET_P99_US, HALF)
     };
-    let plain = |nodes| workload("producers", nodes, |cluster, plan| producers(cluster, plan, load(), None));
+    let plain = |nodes| workload("producers", nodes, producers);
     let cold = |nodes| workload("cold-consumers", nodes, cold_consumers);
     if quick {
         return vec![plain(SINGLE), cold(SINGLE)];
     }
-    let zstd =
-        workload("zstd-saturated", SINGLE, |cluster, plan| producers(cluster, plan, zstd_load(), None));
-    vec![plain(SINGLE), zstd, zstd_same_rate(), cold(SINGLE), plain(CLUSTER), cold(CLUSTER)]
-}
-
-/// Kafka is saturated, and Zoolog gets the rate of Kafka's previous run. When two Zoolog builds are compared, both are saturated.
-fn zstd_same_rate() -> Workload {
-    let peer_rate = Cell::new(None);
-    let run = move |cluster: &mut Cluster, plan: &Plan| {
-        if cluster.kind() == Kind::Zoolog {
-            return producers(cluster, plan, zstd_load(), peer_rate.get());
-        }
-        let figures = producers(cluster, plan, zstd_load(), None)?;
-        peer_rate.set(figures.iter().find(|it| it.name == RECORDS_PER_SECOND).map(|it| it.value));
-        Ok(figures)
-    };
-    Workload::new("isolation/zstd-same-rate/1node", Kind::ZooKeeperAndKafka, SINGLE, run).goal(
-        "znode set p99 beside zstd producers, same rate",
-        SET_P99_US,
-        HALF,
-    )
-}
-
-/// Large batches, which a broker must decompress to validate them.
-fn zstd_load() -> Produce {
-    Produce { partitions: 8, producers: 8, batch_bytes: 256 << 10, ..base(LARGE, Codec::Zstd, ALL) }
+    vec![plain(SINGLE), cold(SINGLE), plain(CLUSTER), cold(CLUSTER)]
 }
 
 fn load() -> Produce {
-    Produce { partitions: PARTITIONS, batches: PARTITIONS, ..base(LARGE, Codec::None, ALL) }
+    Produce { partitions: PARTITIONS, batches: PARTITIONS, ..base(ALL) }
 }
 
-/// Produces `rate` records per second, or as many as possible.
-fn producers(cluster: &mut Cluster, plan: &Plan, load: Produce, rate: Option<f64>) -> Result<Vec<Figure>> {
+fn producers(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     prepare_znode(cluster, plan)?;
-    let (topic, mut traffic) = load.prepare(cluster, plan)?;
+    let (topic, mut traffic) = load().prepare(cluster, plan)?;
     let (before, bytes_max) = (traffic.acknowledged(), WRITTEN_MAX / cluster.kafka().len() as u64);
     let figures = measure_during(cluster, |meter| {
         let more = |traffic: &Traffic| meter.elapsed(cluster) < plan.seconds && traffic.bytes() < bytes_max;
-        if let Some(rate) = rate {
-            let (mut records, mut next) = (0, 0);
-            while more(&traffic) {
-                let wait =
-                    Duration::from_secs_f64(records as f64 / rate).saturating_sub(meter.elapsed(cluster));
-                if wait.is_zero() && traffic.producers[next].is_free() {
-                    records += traffic.producers[next].send(0)?;
-                    next = (next + 1) % traffic.producers.len();
-                } else {
-                    traffic.turn(if wait.is_zero() { TIMEOUT } else { wait }, &mut NoObserver)?;
-                }
-            }
-        }
-        // After a rate-limited run, this only waits for the last responses.
         pump(cluster, &mut traffic, &mut NoObserver, more)?;
         Ok(traffic.acknowledged() - before)
     })?;

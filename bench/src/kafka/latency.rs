@@ -8,6 +8,7 @@ use super::payload::{Payload, Template};
 use super::producer::{Producer, ProducerOptions};
 use super::topic::Topic;
 use super::traffic::{Observer, Traffic};
+use super::{ALL, ONE};
 use crate::figures::{Figure, PER_SECOND};
 use crate::server::Cluster;
 use crate::workload::Plan;
@@ -26,31 +27,31 @@ const IN_FLIGHT: usize = 32;
 /// How long the last records may take to arrive.
 const TIMEOUT_US: u64 = 30_000_000;
 
-/// A rate of records.
+/// A rate of records to one partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Latency {
     pub(super) payload: Payload,
     pub(super) per_second: u64,
-    /// The number of partitions, each with its own producer. Batches are due at them in round-robin order.
-    pub(super) partitions: usize,
-    /// 1, or -1 for all.
-    pub(super) acks: i16,
 }
 
 impl Latency {
     /// One benchmark run.
     pub(super) fn run(&self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
-        let topic = Topic::create(cluster, &format!("latency-{}", plan.turn), self.partitions)?;
+        let topic = Topic::create(cluster, &format!("latency-{}", plan.turn), ONE)?;
         let records = usize::try_from(self.per_second * CADENCE_US / 1_000_000)?;
         let template = Template::with_records(cluster.clock(), self.payload, records)?;
-        let mut traffic = self.traffic(cluster, &topic, &template)?;
+        let options =
+            ProducerOptions { acks: ALL, batches: 1, idempotent: false, is_only_producer: true, in_flight: IN_FLIGHT };
+        let producer = Producer::new(cluster, topic.leaders[0], &topic, &[0], &template, options)?;
+        let consumer = Consumer::new(cluster, topic.leaders[0], &topic, &[0], &template)?;
+        let mut traffic = Traffic::new(vec![producer], vec![consumer]);
         let meter = Meter::start(cluster)?;
         let begun = crate::now_us(cluster.clock());
         let mut arrivals = Arrivals {
             clock: cluster.clock(),
             from: if plan.is_warm_up { begun } else { begun + SETTLE_US },
             batch_records: records as i64,
-            due: vec![Vec::new(); self.partitions],
+            due: Vec::new(),
             latencies: meter::histogram()?,
         };
         let mut schedule = Schedule { next: begun, end: begun + SETTLE_US + plan.seconds.as_micros() as u64 };
@@ -66,29 +67,6 @@ impl Latency {
         Ok(figures)
     }
 
-    /// A producer for each partition, and one reader of all.
-    fn traffic(&self, cluster: &Cluster, topic: &Topic, template: &Template) -> Result<Traffic> {
-        let options = ProducerOptions {
-            acks: self.acks,
-            batches: 1,
-            idempotent: false,
-            is_only_producer: true,
-            in_flight: IN_FLIGHT,
-        };
-        let producer = |(partition, leader): (i32, &usize)| {
-            Producer::new(cluster, *leader, topic, &[partition], template, options)
-        };
-        let producers = (0..).zip(&topic.leaders).map(producer).collect::<Result<_>>()?;
-        let mut consumers = Vec::new();
-        for node in 0..cluster.kafka().len() {
-            let led: Vec<i32> = topic.led_by(node).collect();
-            if !led.is_empty() {
-                consumers.push(Consumer::new(cluster, node, topic, &led, template)?);
-            }
-        }
-        Ok(Traffic::new(producers, consumers))
-    }
-
     fn drive(
         &self,
         cluster: &Cluster,
@@ -97,30 +75,23 @@ impl Latency {
         schedule: &mut Schedule,
         arrivals: &mut Arrivals<'_>,
     ) -> Result<()> {
-        let mut waiting: Vec<VecDeque<u64>> = vec![VecDeque::new(); self.partitions];
-        let mut turn = 0;
+        let mut waiting = VecDeque::new();
         let mut sent = 0;
         traffic.consume()?;
         loop {
             let now = crate::now_us(cluster.clock());
-            while let Some(due) = schedule.take(now) {
-                waiting[turn].push_back(due);
-                turn = (turn + 1) % self.partitions;
-            }
-            for ((producer, waiting), due) in
-                traffic.producers.iter_mut().zip(&mut waiting).zip(&mut arrivals.due)
-            {
-                while let Some(at) = waiting.pop_front_if(|_| producer.is_free()) {
-                    due.push(at);
-                    sent += producer.send(at)? as u64;
-                }
+            waiting.extend(std::iter::from_fn(|| schedule.take(now)));
+            let producer = &mut traffic.producers[0];
+            while let Some(at) = waiting.pop_front_if(|_| producer.is_free()) {
+                arrivals.due.push(at);
+                sent += producer.send(at)? as u64;
             }
             let over = schedule.is_over();
             if over && plan.is_warm_up {
                 // A cold JVM may be too slow for the rate, and would need minutes for the backlog.
-                waiting.iter_mut().for_each(VecDeque::clear);
+                waiting.clear();
             }
-            if over && waiting.iter().all(VecDeque::is_empty) && traffic.consumed() == sent {
+            if over && waiting.is_empty() && traffic.consumed() == sent {
                 return Ok(());
             }
             ensure!(now < schedule.end + TIMEOUT_US, "of {sent} records {} arrived", traffic.consumed());
@@ -156,17 +127,17 @@ struct Arrivals<'a> {
     /// Only batches that were due from here on are recorded.
     from: u64,
     batch_records: i64,
-    /// The due times, by partition and batch number.
-    due: Vec<Vec<u64>>,
+    /// The due times, by batch number.
+    due: Vec<u64>,
     latencies: Histogram<u64>,
 }
 
 impl Observer for Arrivals<'_> {
     fn acknowledged(&mut self, _at: u64) {}
 
-    fn consumed(&mut self, partition: usize, offset: i64) {
+    fn consumed(&mut self, _partition: usize, offset: i64) {
         let number = usize::try_from(offset / self.batch_records).ok();
-        let due = number.and_then(|number| self.due.get(partition)?.get(number));
+        let due = number.and_then(|number| self.due.get(number));
         if let Some(due) = due.filter(|due| **due >= self.from) {
             self.latencies.saturating_record(crate::now_us(self.clock) - due);
         }

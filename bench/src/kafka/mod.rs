@@ -4,7 +4,6 @@
 //! `traffic`: one thread with the connections of `producer`s and `consumer`s (`link`, `cursor`). `tools` runs real clients;
 //! `minimal_broker` and `segments` provide baselines. The other modules are workloads.
 mod client;
-mod cold;
 mod consume;
 mod consumer;
 mod cursor;
@@ -19,7 +18,6 @@ mod payload;
 mod produce;
 mod producer;
 mod real_clients;
-mod schemas;
 mod segments;
 mod small_producers;
 mod tiering;
@@ -32,7 +30,7 @@ pub(crate) use topic::broker_count;
 
 use super::figures::{P99_US, PER_CPU_SECOND, PER_SECOND};
 use super::server::{Kind, Variant};
-use super::workload::{Baseline, State, Workload};
+use super::workload::{Baseline, Workload};
 use consume::{Backlog, Consume, SENDFILE_PER_CPU_SECOND};
 use latency::Latency;
 use log::Codec;
@@ -65,32 +63,26 @@ const SOME_BATCHES: usize = 10;
 /// All workloads, or those of a quick run. Workloads that need the same clusters are consecutive.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     let real_clients = real_clients::RealClients::new();
-    let common = |nodes| {
-        let plain = base(LARGE, Codec::None, ALL);
-        let generated = [plain, spread(plain)].map(|load| produces("produce", nodes, load));
-        let others = [small_producers::workload(nodes), end_to_end(nodes)];
-        real_clients.workloads(nodes).into_iter().chain(others).chain(generated)
-    };
-    let mut workloads: Vec<Workload> = common(SINGLE).collect();
+    let common = |nodes| real_clients.workloads(nodes).into_iter().chain([small_producers::workload(nodes)]);
+    let mut workloads: Vec<Workload> = common(SINGLE).chain([end_to_end()]).collect();
     if !quick {
         workloads.extend(catch_up());
         workloads.extend(common(CLUSTER));
         workloads.extend(distance::workloads());
         workloads.push(flushed());
-        workloads.extend(cold::workloads());
     }
     workloads.extend(isolation::workloads(quick));
     if !quick {
         workloads.extend(drain::workloads());
-        workloads.extend([schema_registry(), tiering::workload()]);
+        workloads.push(tiering::workload());
     }
     workloads
 }
 
-/// Full batches of a payload to one partition.
-fn base(record_bytes: usize, codec: Codec, acks: i16) -> Produce {
+/// Full batches of uncompressed records of 1 KiB to one partition.
+fn base(acks: i16) -> Produce {
     Produce {
-        payload: Payload { record_bytes, codec },
+        payload: Payload { record_bytes: LARGE, codec: Codec::None },
         batch_bytes: BATCH_BYTES,
         partitions: ONE,
         batches: 1,
@@ -104,16 +96,10 @@ fn spread(produce: Produce) -> Produce {
     Produce { partitions: SOME, batches: SOME_BATCHES, ..produce }
 }
 
-fn produces(kind: &str, nodes: usize, produce: Produce) -> Workload {
-    Workload::new(name(kind, &produce, nodes), Kind::Kafka, nodes, move |cluster, plan| {
-        produce.run(cluster, plan)
-    })
-}
-
 fn catch_up() -> [Workload; 3] {
-    let workload = |kind, backlog, readers| {
-        let consume = Consume { produce: spread(base(LARGE, Codec::None, LEADER)), readers };
-        let name = name(kind, &consume.produce, SINGLE);
+    let workload = |kind: &str, backlog, readers| {
+        let consume = Consume { produce: spread(base(LEADER)), readers };
+        let name = format!("kafka/{kind}/1KiB/none/acks=1/{SOME}p/1node");
         Workload::new(name, Kind::Kafka, SINGLE, move |cluster, plan| {
             consume.catch_up(cluster, plan, backlog)
         })
@@ -126,43 +112,21 @@ fn catch_up() -> [Workload; 3] {
     ]
 }
 
-fn end_to_end(nodes: usize) -> Workload {
+fn end_to_end() -> Workload {
     let payload = Payload { record_bytes: SMALL, codec: Codec::None };
-    let latency = Latency { payload, per_second: 20_000, partitions: nodes, acks: ALL };
-    let name = format!("kafka/end-to-end/20k-per-s/100B/acks=all/{}", on(nodes));
-    let workload = Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| latency.run(cluster, plan));
-    // Three Kafka nodes on two cores may fall behind this request rate. A real producer would then send larger batches, so the
-    // latency of the generator's backlog is not published.
-    if nodes == CLUSTER {
-        return workload;
-    }
-    workload.goal("end-to-end p99 at 20,000 records per second", P99_US, HALF)
+    let latency = Latency { payload, per_second: 20_000 };
+    let name = "kafka/end-to-end/20k-per-s/100B/acks=all/1node";
+    Workload::new(name, Kind::Kafka, SINGLE, move |cluster, plan| latency.run(cluster, plan))
+        .goal("end-to-end p99 at 20,000 records per second", P99_US, HALF)
 }
 
 /// Both servers fsync every batch.
 fn flushed() -> Workload {
-    produces("produce-flush.messages=1", SINGLE, spread(base(LARGE, Codec::None, ALL)))
+    let produce = spread(base(ALL));
+    let name = format!("kafka/produce-flush.messages=1/1KiB/none/acks=all/{SOME}p/1node");
+    Workload::new(name, Kind::Kafka, SINGLE, move |cluster, plan| produce.run(cluster, plan))
         .variant(Variant { flush_each: true, ..Variant::default() })
         .goal(FSYNC_ROW, PER_SECOND, 4.0)
-}
-
-fn schema_registry() -> Workload {
-    Workload::new("schemas/100000-versions/1node", Kind::Zoolog, SINGLE, schemas::run)
-        .variant(Variant { schema_registry: true, ..Variant::default() })
-        .state(State::Fresh)
-}
-
-/// The name of a workload that moves records.
-fn name(kind: &str, produce: &Produce, nodes: usize) -> String {
-    let payload = produce.payload;
-    let size = if payload.record_bytes == LARGE { "1KiB" } else { "100B" };
-    let codec = match payload.codec {
-        Codec::Lz4 => "lz4",
-        Codec::Zstd => "zstd",
-        _ => "none",
-    };
-    let acks = if produce.acks == ALL { "all" } else { "1" };
-    format!("kafka/{kind}/{size}/{codec}/acks={acks}/{}p/{}", produce.partitions, on(nodes))
 }
 
 fn on(nodes: usize) -> String {

@@ -4,7 +4,7 @@ use super::client::Client;
 use super::consume::{Consume, NoObserver};
 use super::consumer::Consumer;
 use super::meter::Meter;
-use super::payload::{LARGE, Template};
+use super::payload::{Template};
 use super::produce::TIMEOUT;
 use super::topic::{Topic, first};
 use super::traffic::Traffic;
@@ -13,7 +13,6 @@ use crate::figures::Figure;
 use crate::server::{Cluster, Context, Kind};
 use crate::workload::{Baseline, Plan, State, Workload};
 use anyhow::{Context as _, Result, ensure};
-use log::Codec;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -55,7 +54,7 @@ fn run(cluster: &mut Cluster, server: &mut S3Server) -> Result<Vec<Figure>> {
     )?;
     cluster.spawn()?;
     cluster.wait()?;
-    let load = Consume { produce: base(LARGE, Codec::None, ALL), readers: 1 };
+    let load = Consume { produce: base(ALL), readers: 1 };
     let template = Template::with_bytes(cluster.clock(), load.produce.payload, load.produce.batch_bytes)?;
     let megabytes =
         |records: u64| records as f64 * template.batch.size() as f64 / template.records as f64 / 1e6;

@@ -1,11 +1,11 @@
 //! Znode writes and watch events on three nodes with a delay between them.
 use super::Role;
-use super::load::{End, Load, histogram};
+use super::load::{End, Load};
 use super::script::Script;
 use super::session::{Session, get, set};
 use crate::figures::{Figure, P50_US, PER_CPU_SECOND, PER_SECOND, TOOK_MS};
-use crate::independent::{self, CLIENTS, Pause};
-use crate::kafka::meter::Meter;
+use crate::independent::{self, CLIENTS};
+use crate::kafka::meter::{Meter, histogram};
 use crate::network::{REGIONS, ROUND_TRIP, ZONES};
 use crate::server::{Cluster, Kind};
 use crate::workload::{Plan, Workload};
@@ -15,24 +15,18 @@ use jute::{OpCode, PathRequest, PathWatchRequest, Request};
 use std::time::Duration;
 
 const ZONES_ROW: &str = "znode writes of 16 sessions, 2 ms, median";
-const SINGLE_ROW: &str = "znode writes of one session, 40 ms, median";
 const ZNODE: &str = "/distance";
 const DATA: [u8; 100] = [b'x'; 100];
 const PIPELINED_WRITES: usize = 400;
 const PIPELINED_BYTES: usize = 100_000;
 
 /// The short round trip is first, because its higher request rate warms up the peer.
-pub(super) fn workloads() -> [Workload; 9] {
-    let writes = |pause, role: Role, round_trip| {
-        let (count, suffix) = match pause {
-            Pause::Random => (CLIENTS, ""),
-            Pause::None => (1, ""),
-            Pause::UntilIdle => (1, "-idle"),
-        };
-        let name = format!("zk-set/{count}x1{suffix}/{}", role.name());
+pub(super) fn workloads() -> [Workload; 7] {
+    let writes = |role: Role, round_trip| {
+        let name = format!("zk-set/{CLIENTS}x1/{}", role.name());
         Workload::at_distance(&name, Kind::ZooKeeper, round_trip, move |cluster, plan| {
-            let mut sessions = open(cluster, role, count)?;
-            let figures = independent::measure(cluster, plan, round_trip, pause, &mut sessions, |it| {
+            let mut sessions = open(cluster, role, CLIENTS)?;
+            let figures = independent::measure(cluster, plan, round_trip, &mut sessions, |it| {
                 it.set(ZNODE, &DATA)
             })?;
             close(sessions).map(|()| figures)
@@ -47,18 +41,16 @@ pub(super) fn workloads() -> [Workload; 9] {
         )
     };
     [
-        writes(Pause::Random, Role::Follower, ZONES).goal(ZONES_ROW, P50_US, 1.0),
-        writes(Pause::Random, Role::Leader, ZONES).goal(ZONES_ROW, P50_US, 1.0),
+        writes(Role::Follower, ZONES).goal(ZONES_ROW, P50_US, 1.0),
+        writes(Role::Leader, ZONES).goal(ZONES_ROW, P50_US, 1.0),
         watches(ZONES),
-        writes(Pause::UntilIdle, Role::Leader, REGIONS).goal(SINGLE_ROW, P50_US, 1.0),
-        writes(Pause::None, Role::Leader, REGIONS).goal(SINGLE_ROW, P50_US, 1.0),
-        writes(Pause::Random, Role::Leader, REGIONS).goal_by(
+        writes(Role::Leader, REGIONS).goal_by(
             ROUND_TRIP,
             "znode writes of 16 sessions at the leader, 40 ms, median",
             P50_US,
             1.15,
         ),
-        writes(Pause::Random, Role::Follower, REGIONS).goal_by(
+        writes(Role::Follower, REGIONS).goal_by(
             ROUND_TRIP,
             "znode writes of 16 sessions at a follower, 40 ms, median",
             P50_US,

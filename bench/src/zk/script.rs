@@ -115,11 +115,6 @@ impl Script {
         Script::Keys(set_template(root, bytes))
     }
 
-    /// Reads the keys below `root`.
-    pub(super) fn get(root: &str, bytes: usize) -> Script {
-        Script::Keys(get_template(root, bytes))
-    }
-
     /// Nine reads and one write.
     pub(super) fn mixed(root: &str, bytes: usize) -> Script {
         Script::Mixed { get: get_template(root, bytes), set: set_template(root, bytes) }
@@ -237,7 +232,7 @@ mod tests {
 
     #[test]
     fn gets_and_sets_stay_within_the_keys() {
-        let (got, response_bytes) = request(&Script::get("/t", 1_024), 1, KEYS - 1);
+        let (got, response_bytes) = request(&Script::mixed("/t", 1_024), 1, KEYS - 1);
         let Request::GetData(get) = got else { panic!("a get") };
         assert_eq!(get.path, "/t/k0000000030");
         let data = Some(Bytes::from(payload(1_024)));

@@ -1,13 +1,13 @@
 //! Requests per second and per CPU-second, and their latency, over loopback.
 use super::load::{End, Load, Outcome};
 use super::script::{KEYS, Script, own_parent};
-use super::session::{Session, command};
-use super::{Role, minimal_server};
-use crate::figures::{Figure, MINIMAL_P99_US, P50_US, P99_US, P999_US, PER_CPU_SECOND, PER_SECOND};
+use super::session::Session;
+use super::Role;
+use crate::figures::{Figure, P50_US, P99_US, P999_US, PER_CPU_SECOND, PER_SECOND};
 use crate::process::own_cpu;
 use crate::server::{Cluster, Kind};
-use crate::workload::{Baseline, Plan, Workload};
-use anyhow::{Context as _, Result};
+use crate::workload::{Plan, Workload};
+use anyhow::Result;
 use jute::{PathRequest, Request};
 use std::time::Duration;
 
@@ -21,15 +21,16 @@ const DATA_BYTES: usize = 100;
 const SETUP_WINDOW: usize = 64;
 /// The load generator's CPU time, which shows that the server is the bottleneck.
 const GENERATOR_US: &str = "generator CPU us per operation";
-const WRITES_PER_FSYNC: &str = "writes per fsync";
-const SINGLE_WRITE_ROW: &str = "single synchronous znode write, median";
-const MINIMAL: Baseline = Baseline { name: "a minimal server", figure: "p50 us of the minimal server" };
 
 pub(super) fn workloads() -> Vec<Workload> {
-    let single_writes = [(1, None), (3, Some(Role::Leader)), (3, Some(Role::Follower))]
-        .map(|(nodes, role)| Case { role, ..Case::new(Op::Set, ONE, nodes) });
-    let saturating = [1, 3].map(|nodes| [Op::Create, Op::Set, Op::Get].map(|op| Case::new(op, MANY, nodes)));
-    saturating.into_iter().flatten().chain(single_writes).map(Case::workload).collect()
+    let single_write = |nodes, role| Case { role, ..Case::new(Op::Set, ONE, nodes) }.workload();
+    let row = "single synchronous znode write, median";
+    vec![
+        single_write(1, None).goal(row, P50_US, 0.8),
+        Case::new(Op::Create, MANY, 3).workload(),
+        single_write(3, Some(Role::Leader)).goal(row, P50_US, 0.8),
+        single_write(3, Some(Role::Follower)).goal("single synchronous znode write at a follower, median", P50_US, 0.9),
+    ]
 }
 
 /// Runs gets and sets at full speed for one turn.
@@ -37,19 +38,11 @@ pub(crate) fn warm_up(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
     Case::new(Op::Mixed, MANY, cluster.zookeeper().len()).measure(cluster, plan).map(drop)
 }
 
-/// How often the first node has fsynced its transaction log.
-fn fsyncs(cluster: &Cluster) -> Result<f64> {
-    let text = command(cluster.zookeeper()[0], "mntr")?;
-    let count = text.lines().find_map(|line| line.strip_prefix("zk_cnt_fsynctime\t")?.parse().ok());
-    count.context("mntr has no zk_cnt_fsynctime")
-}
-
 /// What clients do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Op {
     Create,
     Set,
-    Get,
     Mixed,
 }
 
@@ -58,7 +51,6 @@ impl Op {
         match self {
             Op::Create => "create",
             Op::Set => "set",
-            Op::Get => "get",
             Op::Mixed => "mixed90-10",
         }
     }
@@ -72,13 +64,11 @@ impl Op {
         match self {
             Op::Create => Script::create(root, connections, bytes),
             Op::Set => Script::set(root, bytes),
-            Op::Get => Script::get(root, bytes),
             Op::Mixed => Script::mixed(root, bytes),
         }
     }
 }
 
-/// One point of the matrix.
 #[derive(Clone, Copy, Debug)]
 struct Case {
     op: Op,
@@ -101,30 +91,7 @@ impl Case {
     }
 
     fn workload(self) -> Workload {
-        let run = move |cluster: &mut Cluster, plan: &Plan| self.measure(cluster, plan);
-        let workload = Workload::new(self.name(), Kind::ZooKeeper, self.nodes, run);
-        if !self.is_single_write() {
-            return workload;
-        }
-        if self.role == Some(Role::Follower) {
-            return workload.goal("single synchronous znode write at a follower, median", P50_US, 0.9);
-        }
-        let workload = workload.goal(SINGLE_WRITE_ROW, P50_US, 0.8);
-        if self.is_standalone_write() {
-            workload.goal_by(MINIMAL, SINGLE_WRITE_ROW, P50_US, 1.2)
-        } else {
-            workload
-        }
-    }
-
-    /// Whether this case has the latency goal.
-    fn is_single_write(self) -> bool {
-        (self.op, (self.connections, self.window)) == (Op::Set, ONE)
-    }
-
-    /// Whether the case has only writes to a single node, whose minimum latency the minimal server can show.
-    fn is_standalone_write(self) -> bool {
-        self.nodes == 1 && !matches!(self.op, Op::Get | Op::Mixed)
+        Workload::new(self.name(), Kind::ZooKeeper, self.nodes, move |cluster, plan| self.measure(cluster, plan))
     }
 
     /// One run: sets up, measures, and cleans up.
@@ -141,13 +108,10 @@ impl Case {
         let address = self.role.map(|role| role.address(cluster)).transpose()?;
         let addresses = address.as_ref().map_or(cluster.zookeeper(), std::slice::from_ref);
         let mut load = Load::open(cluster.clock(), addresses, self.connections)?;
-        let count_fsyncs = || self.is_standalone_write().then(|| fsyncs(cluster)).transpose();
-        let fsyncs_before = count_fsyncs()?;
         let before = (cluster.usage()?.cpu, own_cpu()?);
         let end = End::After(plan.seconds);
         let outcome = load.run(&script, self.window, &end)?;
         let (server, own) = (cluster.usage()?.cpu - before.0, own_cpu()? - before.1);
-        let fsyncs = count_fsyncs()?.zip(fsyncs_before).map(|(after, before)| (after - before).max(1.0));
         if self.op.creates() {
             load.run(
                 &Script::delete(&root, self.connections),
@@ -156,25 +120,7 @@ impl Case {
             )?;
         }
         setup.remove(cluster, self.op.creates().then_some(self.connections))?;
-        let mut figures = figures(&outcome, server, own);
-        figures.extend(
-            fsyncs.map(|fsyncs| Figure::higher(WRITES_PER_FSYNC, outcome.operations as f64 / fsyncs)),
-        );
-        if self.is_single_write()
-            && self.is_standalone_write()
-            && !plan.is_warm_up
-            && cluster.kind() == Kind::Zoolog
-        {
-            drop(load);
-            // As before every run: the dirty pages left by the deletes would otherwise be written during the measurement.
-            rustix::fs::sync();
-            let dir = cluster.data().next().context("a node's directory")?;
-            let floor =
-                minimal_server::run(cluster.clock(), &dir, &script, self.connections, self.window, &end)?;
-            figures.push(Figure::lower(MINIMAL.figure, floor.latency_us.value_at_quantile(0.5) as f64));
-            figures.push(Figure::lower(MINIMAL_P99_US, floor.latency_us.value_at_quantile(0.99) as f64));
-        }
-        Ok(figures)
+        Ok(figures(&outcome, server, own))
     }
 }
 
