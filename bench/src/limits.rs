@@ -1,7 +1,7 @@
 //! The limits of this host, as a reference for the servers' results: fsyncs, scheduling pauses, writing and sending files.
 //!
 //! Invariant: no server code runs here. Each measurement is a minimal loop of one operation.
-use super::zk::load::histogram;
+use crate::kafka::meter::histogram;
 use crate::ratios::Spread;
 use anyhow::{Context as _, Result};
 use base::SystemClock;

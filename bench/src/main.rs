@@ -2,10 +2,11 @@
 //!
 //! `server` starts clusters, `workload` defines a measurement, and `runner` alternates between the two clusters. `store` holds the
 //! results, which `report`, `plots` and `summary` publish. `limits` measures the host, and `regression` compares two Zoolog builds.
-//! `zk` and `kafka` contain the workloads and their load generators. `network` adds a delay between the nodes.
+//! `zk` and `kafka` contain the workloads and their load generators, which share `connection`. `network` adds a delay between the nodes.
 //!
 //! Invariant: a wrong response fails a workload, but a missed goal is only reported.
 mod command;
+mod connection;
 mod figures;
 mod flame_graph;
 mod independent;

@@ -102,12 +102,7 @@ impl Cluster {
         let directory =
             directory.with_context(|| format!("creating a directory in {}", context.directory.display()))?;
         let mut layout = Layout::default();
-        for ports in [
-            &mut layout.zookeeper,
-            &mut layout.kafka,
-            &mut layout.quorum,
-            &mut layout.election,
-        ] {
+        for ports in [&mut layout.zookeeper, &mut layout.kafka, &mut layout.quorum, &mut layout.election] {
             *ports = (0..nodes).map(|_| free_address()).collect::<Result<_>>()?;
         }
         let launch = Launch {

@@ -1,14 +1,15 @@
 //! A blocking connection that sends one request at a time, in the latest version that both sides support.
 //!
 //! It is for everything but the load itself: topics, groups, producer IDs and metadata.
+use crate::connection::read_frame;
 use anyhow::{Context, Result, ensure};
 use kafka_wire::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_wire::messages::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use kafka_wire::{ApiKey, Bytes, Decoder, ErrorCode, Message, RequestHeader, Versions, encode_request};
+use kafka_wire::{ApiKey, Decoder, ErrorCode, Message, RequestHeader, Versions, encode_request};
 use std::collections::HashMap;
-use std::io::{BufReader, Read, Write};
+use std::io::{BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -17,8 +18,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The version of ApiVersions that every server supports.
 const API_VERSIONS: i16 = 3;
 const CLIENT_ID: &str = "bench";
-/// The maximum size of any response except a fetch.
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// A connection and the API versions that the server supports.
 pub(super) struct Client {
@@ -90,15 +89,8 @@ impl Client {
     }
 
     fn receive_as<A: Message>(&mut self, api: ApiKey, version: i16) -> Result<A> {
-        let mut length = [0; 4];
-        self.reader
-            .read_exact(&mut length)
-            .with_context(|| format!("waiting for the response to {api:?}"))?;
-        let length = usize::try_from(i32::from_be_bytes(length)).context("invalid response size")?;
-        ensure!(length <= RESPONSE_BYTES_MAX, "a response of {length} bytes");
-        let mut reply = vec![0; length];
-        self.reader.read_exact(&mut reply)?;
-        let mut reply = Bytes::from(reply);
+        let mut reply =
+            read_frame(&mut self.reader).with_context(|| format!("waiting for the response to {api:?}"))?;
         let mut header = reply.split_to(4 + usize::from(api.response_header_version(version) >= 1));
         let correlation_id = header.split_to(4);
         ensure!(correlation_id[..] == self.correlation_id.to_be_bytes(), "the response to another request");

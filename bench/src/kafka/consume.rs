@@ -130,5 +130,5 @@ pub(super) struct NoObserver;
 impl Observer for NoObserver {
     fn acknowledged(&mut self, _at: u64) {}
 
-    fn consumed(&mut self, _partition: usize, _offset: i64) {}
+    fn consumed(&mut self, _offset: i64) {}
 }

@@ -3,14 +3,15 @@
 //! Invariants: at most one fetch is in flight. Batches arrive without gaps, and each matches the produced one in size and record
 //! count.
 use super::client::{Client, frame};
-use super::cursor::Cursor;
-use super::link::Link;
+use super::fields::Fields;
 use super::payload::Template;
 use super::topic::Topic;
+use crate::connection::Connection;
 use crate::server::Cluster;
 use anyhow::{Context, Result, ensure};
 use kafka_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_wire::{ApiKey, ErrorCode, Uuid};
+use std::net::TcpStream;
 
 /// The first version that identifies topics by ID. Older responses have a different layout.
 const FETCH_WITH_IDS: i16 = 13;
@@ -41,7 +42,7 @@ impl Position {
 }
 
 pub(super) struct Consumer {
-    pub(super) link: Link,
+    pub(super) connection: Connection,
     version: i16,
     topic_id: Uuid,
     positions: Vec<Position>,
@@ -77,7 +78,7 @@ impl Consumer {
             Position { offset: 0, moved: wanted, wanted }
         });
         Ok(Consumer {
-            link: Link::open(cluster, node)?,
+            connection: Connection::new(TcpStream::connect(cluster.kafka()[node])?)?,
             version,
             topic_id: topic.id,
             positions: positions.collect(),
@@ -132,44 +133,44 @@ impl Consumer {
 
     /// Writes as much of the pending fetch as the socket accepts.
     pub(super) fn flush(&mut self) -> Result<()> {
-        self.written += self.link.write(&self.outbox[self.written..])?;
+        self.written += self.connection.write(&self.outbox[self.written..])?;
         Ok(())
     }
 
     /// Reads the available data. Returns whether a response is complete, so that the next fetch can be sent. `seen` gets the
-    /// partition and base offset of each batch.
-    pub(super) fn receive(&mut self, mut seen: impl FnMut(usize, i64)) -> Result<bool> {
-        self.link.fill()?;
-        let Some(at) = self.link.next_response()? else { return Ok(false) };
-        let mut cursor = Cursor::new(self.link.response(at));
-        ensure!(cursor.i32()? == self.correlation_id, "the response to another fetch");
-        cursor.tags()?;
-        let _throttle = cursor.i32()?;
-        let error = cursor.i16()?;
+    /// base offset of each batch.
+    pub(super) fn receive(&mut self, mut seen: impl FnMut(i64)) -> Result<bool> {
+        self.connection.fill()?;
+        let Some(at) = self.connection.next_response()? else { return Ok(false) };
+        let mut fields = Fields::new(self.connection.response(at));
+        ensure!(fields.i32()? == self.correlation_id, "the response to another fetch");
+        fields.tags()?;
+        let _throttle = fields.i32()?;
+        let error = fields.i16()?;
         ensure!(error == 0, "fetching: {:?}", ErrorCode(error));
-        self.session = cursor.i32()?;
+        self.session = fields.i32()?;
         // A server that has no room for the session needs a full fetch every time.
         self.epoch = if self.session == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
         let expected = (self.batch_bytes, self.batch_records);
         let before = self.records;
-        for _ in 0..cursor.length()? {
+        for _ in 0..fields.length()? {
             const UUID_BYTES: usize = 16;
-            cursor.take(UUID_BYTES)?;
-            for _ in 0..cursor.length()? {
-                let (index, records) = partition(&mut cursor)?;
+            fields.take(UUID_BYTES)?;
+            for _ in 0..fields.length()? {
+                let (index, records) = partition(&mut fields)?;
                 let position = self.positions.get_mut(index).filter(|position| position.wanted);
                 let position = position.context("a response for a partition that was not requested")?;
                 let from = position.offset;
-                position.offset = advance(records, from, expected, |offset| seen(index, offset))?;
+                position.offset = advance(records, from, expected, &mut seen)?;
                 position.moved |= position.offset != from;
                 let count = (position.offset - from) as u64;
                 self.records += count;
                 self.bytes += count / self.batch_records as u64 * self.batch_bytes as u64;
             }
-            cursor.tags()?;
+            fields.tags()?;
         }
-        cursor.tags()?;
-        cursor.finish()?;
+        fields.tags()?;
+        fields.finish()?;
         if let Some((whole, left)) = &mut self.pass {
             *left -= self.records - before;
             if *left == 0 {
@@ -185,16 +186,16 @@ impl Consumer {
 }
 
 /// Parses one partition of a response: its index and its records.
-fn partition<'a>(cursor: &mut Cursor<'a>) -> Result<(usize, &'a [u8])> {
-    let (index, error) = (cursor.i32()?, cursor.i16()?);
+fn partition<'a>(fields: &mut Fields<'a>) -> Result<(usize, &'a [u8])> {
+    let (index, error) = (fields.i32()?, fields.i16()?);
     ensure!(error == 0, "fetching: {:?}", ErrorCode(error));
-    let _high_watermark = cursor.i64()?;
-    let _last_stable_offset = cursor.i64()?;
-    let _log_start_offset = cursor.i64()?;
-    ensure!(cursor.length()? == 0, "a response names aborted transactions");
-    let _preferred_replica = cursor.i32()?;
-    let records = cursor.bytes()?;
-    cursor.tags()?;
+    let _high_watermark = fields.i64()?;
+    let _last_stable_offset = fields.i64()?;
+    let _log_start_offset = fields.i64()?;
+    ensure!(fields.length()? == 0, "a response names aborted transactions");
+    let _preferred_replica = fields.i32()?;
+    let records = fields.bytes()?;
+    fields.tags()?;
     Ok((usize::try_from(index)?, records))
 }
 
@@ -207,10 +208,10 @@ fn advance(
     mut seen: impl FnMut(i64),
 ) -> Result<i64> {
     while records.len() >= HEADER_BYTES {
-        let mut cursor = Cursor::new(records);
-        let base_offset = cursor.i64()?;
-        let length = usize::try_from(cursor.i32()?)? + LENGTH_OVERHEAD;
-        let count = usize::try_from(Cursor::new(&records[RECORD_COUNT_AT..]).i32()?)?;
+        let mut fields = Fields::new(records);
+        let base_offset = fields.i64()?;
+        let length = usize::try_from(fields.i32()?)? + LENGTH_OVERHEAD;
+        let count = usize::try_from(Fields::new(&records[RECORD_COUNT_AT..]).i32()?)?;
         ensure!(
             (length, count) == expected,
             "a batch of {count} records and {length} bytes was never produced"

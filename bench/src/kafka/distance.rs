@@ -34,7 +34,5 @@ fn single_records(cluster: &Cluster, plan: &Plan, round_trip: Duration) -> Resul
     let (topic, _) = Topic::get_or_create(cluster, "distance", ONE)?;
     let write = Write::to(cluster, &topic)?;
     let mut producers = (0..CLIENTS).map(|_| write.find_leader(cluster, 0)).collect::<Result<Vec<_>>>()?;
-    independent::measure(cluster, plan, round_trip, &mut producers, |it| {
-        write.send(it).map(drop)
-    })
+    independent::measure(cluster, plan, round_trip, &mut producers, |it| write.send(it).map(drop))
 }

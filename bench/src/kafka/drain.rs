@@ -5,7 +5,7 @@
 use super::client::Client;
 use super::consume::Consume;
 use super::meter::histogram;
-use super::payload::{Template};
+use super::payload::Template;
 use super::produce::Produce;
 use super::topic::{Topic, describe, first, request_creation};
 use super::write::{Leader, Write};

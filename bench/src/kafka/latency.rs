@@ -40,8 +40,13 @@ impl Latency {
         let topic = Topic::create(cluster, &format!("latency-{}", plan.turn), ONE)?;
         let records = usize::try_from(self.per_second * CADENCE_US / 1_000_000)?;
         let template = Template::with_records(cluster.clock(), self.payload, records)?;
-        let options =
-            ProducerOptions { acks: ALL, batches: 1, idempotent: false, is_only_producer: true, in_flight: IN_FLIGHT };
+        let options = ProducerOptions {
+            acks: ALL,
+            batches: 1,
+            idempotent: false,
+            is_only_producer: true,
+            in_flight: IN_FLIGHT,
+        };
         let producer = Producer::new(cluster, topic.leaders[0], &topic, &[0], &template, options)?;
         let consumer = Consumer::new(cluster, topic.leaders[0], &topic, &[0], &template)?;
         let mut traffic = Traffic::new(vec![producer], vec![consumer]);
@@ -135,7 +140,7 @@ struct Arrivals<'a> {
 impl Observer for Arrivals<'_> {
     fn acknowledged(&mut self, _at: u64) {}
 
-    fn consumed(&mut self, _partition: usize, offset: i64) {
+    fn consumed(&mut self, offset: i64) {
         let number = usize::try_from(offset / self.batch_records).ok();
         let due = number.and_then(|number| self.due.get(number));
         if let Some(due) = due.filter(|due| **due >= self.from) {

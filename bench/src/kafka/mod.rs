@@ -1,17 +1,16 @@
 //! The Kafka workloads and their goals.
 //!
 //! `client` sends individual requests, `topic` creates and deletes topics, and `payload` builds the batches. Load goes through
-//! `traffic`: one thread with the connections of `producer`s and `consumer`s (`link`, `cursor`). `tools` runs real clients;
+//! `traffic`: one thread with the connections of `producer`s and `consumer`s, which parse with `fields`. `tools` runs real clients;
 //! `minimal_broker` and `segments` provide baselines. The other modules are workloads.
 mod client;
 mod consume;
 mod consumer;
-mod cursor;
 mod distance;
 mod drain;
+mod fields;
 mod isolation;
 mod latency;
-mod link;
 pub(crate) mod meter;
 mod minimal_broker;
 mod payload;
@@ -116,8 +115,11 @@ fn end_to_end() -> Workload {
     let payload = Payload { record_bytes: SMALL, codec: Codec::None };
     let latency = Latency { payload, per_second: 20_000 };
     let name = "kafka/end-to-end/20k-per-s/100B/acks=all/1node";
-    Workload::new(name, Kind::Kafka, SINGLE, move |cluster, plan| latency.run(cluster, plan))
-        .goal("end-to-end p99 at 20,000 records per second", P99_US, HALF)
+    Workload::new(name, Kind::Kafka, SINGLE, move |cluster, plan| latency.run(cluster, plan)).goal(
+        "end-to-end p99 at 20,000 records per second",
+        P99_US,
+        HALF,
+    )
 }
 
 /// Both servers fsync every batch.

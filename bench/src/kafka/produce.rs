@@ -139,5 +139,5 @@ impl Observer for Acks<'_> {
         self.latencies.saturating_record(crate::now_us(self.clock) - at);
     }
 
-    fn consumed(&mut self, _partition: usize, _offset: i64) {}
+    fn consumed(&mut self, _offset: i64) {}
 }

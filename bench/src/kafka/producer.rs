@@ -3,16 +3,17 @@
 //! Invariants: a request is never in flight twice at the same time. Responses arrive in order, without errors, for exactly the
 //! requested partitions, and with base offsets that follow this producer's earlier writes.
 use super::client::{Client, frame};
-use super::cursor::Cursor;
-use super::link::Link;
+use super::fields::Fields;
 use super::payload::Template;
 use super::topic::Topic;
+use crate::connection::Connection;
 use crate::server::Cluster;
 use anyhow::{Context, Result, ensure};
 use kafka_wire::messages::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 use kafka_wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use kafka_wire::{ApiKey, Bytes, Decoder, ErrorCode, Message, RequestHeader};
 use std::collections::VecDeque;
+use std::net::TcpStream;
 
 /// The first version with compact fields. Older responses have a different layout.
 const PRODUCE_COMPACT: i16 = 9;
@@ -69,7 +70,7 @@ struct Progress {
 }
 
 pub(super) struct Producer {
-    pub(super) link: Link,
+    pub(super) connection: Connection,
     version: i16,
     options: ProducerOptions,
     records_per_batch: usize,
@@ -113,7 +114,7 @@ impl Producer {
             .enumerate()
             .map(|(number, group)| Request::new(version, number, topic, group, &batch, options.acks));
         Ok(Producer {
-            link: Link::open(cluster, node)?,
+            connection: Connection::new(TcpStream::connect(cluster.kafka()[node])?)?,
             version,
             options,
             records_per_batch: template.records,
@@ -156,7 +157,7 @@ impl Producer {
         }
         self.queue.push_back(number);
         self.in_flight.push_back((number, at));
-        if !self.link.full {
+        if !self.connection.full {
             self.flush()?;
         }
         Ok(records)
@@ -166,7 +167,7 @@ impl Producer {
     pub(super) fn flush(&mut self) -> Result<()> {
         while let Some(number) = self.queue.front() {
             let frame = &self.requests[*number].frame;
-            self.written += self.link.write(&frame[self.written..])?;
+            self.written += self.connection.write(&frame[self.written..])?;
             if self.written < frame.len() {
                 break;
             }
@@ -178,14 +179,14 @@ impl Producer {
 
     /// Reads the available data. The callback gets the start time of each completed request.
     pub(super) fn receive(&mut self, mut on_response: impl FnMut(u64)) -> Result<()> {
-        self.link.fill()?;
-        while let Some(at) = self.link.next_response()? {
+        self.connection.fill()?;
+        while let Some(at) = self.connection.next_response()? {
             let (number, sent) = self.in_flight.pop_front().context("unexpected response")?;
             let request = &self.requests[number];
             let records = self.records_per_batch as u64;
             let (partitions, alone) = (&mut self.partitions, self.options.is_only_producer);
             let mut count = 0;
-            walk(self.link.response(at), self.version, number, |partition, error, base_offset| {
+            walk(self.connection.response(at), self.version, number, |partition, error, base_offset| {
                 ensure!(error == 0, "producing: {:?}", ErrorCode(error));
                 let progress = usize::try_from(partition).ok().and_then(|index| partitions.get_mut(index));
                 let progress = progress.context("a response for a partition that does not exist")?;
@@ -298,30 +299,30 @@ fn walk(
     mut each: impl FnMut(i32, i16, i64) -> Result<()>,
 ) -> Result<()> {
     const UUID_BYTES: usize = 16;
-    let mut cursor = Cursor::new(response);
-    let correlation_id = cursor.i32()?;
+    let mut fields = Fields::new(response);
+    let correlation_id = fields.i32()?;
     ensure!(
         usize::try_from(correlation_id) == Ok(number),
         "the response to request {correlation_id} instead of {number}"
     );
-    cursor.tags()?;
-    for _ in 0..cursor.length()? {
-        let _topic = if version >= PRODUCE_WITH_IDS { cursor.take(UUID_BYTES)? } else { cursor.bytes()? };
-        for _ in 0..cursor.length()? {
-            let (partition, error, base_offset) = (cursor.i32()?, cursor.i16()?, cursor.i64()?);
-            let _append_time = cursor.i64()?;
-            let _log_start = cursor.i64()?;
-            ensure!(cursor.length()? == 0, "a response has errors of single records");
-            let message = cursor.bytes()?;
+    fields.tags()?;
+    for _ in 0..fields.length()? {
+        let _topic = if version >= PRODUCE_WITH_IDS { fields.take(UUID_BYTES)? } else { fields.bytes()? };
+        for _ in 0..fields.length()? {
+            let (partition, error, base_offset) = (fields.i32()?, fields.i16()?, fields.i64()?);
+            let _append_time = fields.i64()?;
+            let _log_start = fields.i64()?;
+            ensure!(fields.length()? == 0, "a response has errors of single records");
+            let message = fields.bytes()?;
             ensure!(message.is_empty(), "producing: {}", String::from_utf8_lossy(message));
-            cursor.tags()?;
+            fields.tags()?;
             each(partition, error, base_offset)?;
         }
-        cursor.tags()?;
+        fields.tags()?;
     }
-    let _throttle = cursor.i32()?;
-    cursor.tags()?;
-    cursor.finish()
+    let _throttle = fields.i32()?;
+    fields.tags()?;
+    fields.finish()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use super::client::Client;
 use super::consume::{Consume, NoObserver};
 use super::consumer::Consumer;
 use super::meter::Meter;
-use super::payload::{Template};
+use super::payload::Template;
 use super::produce::TIMEOUT;
 use super::topic::{Topic, first};
 use super::traffic::Traffic;

@@ -26,9 +26,8 @@ pub(super) fn workloads() -> [Workload; 7] {
         let name = format!("zk-set/{CLIENTS}x1/{}", role.name());
         Workload::at_distance(&name, Kind::ZooKeeper, round_trip, move |cluster, plan| {
             let mut sessions = open(cluster, role, CLIENTS)?;
-            let figures = independent::measure(cluster, plan, round_trip, &mut sessions, |it| {
-                it.set(ZNODE, &DATA)
-            })?;
+            let figures =
+                independent::measure(cluster, plan, round_trip, &mut sessions, |it| it.set(ZNODE, &DATA))?;
             close(sessions).map(|()| figures)
         })
     };

@@ -1,8 +1,9 @@
 //! The load generator: one thread with many connections that each keep a window of requests in flight. It checks the xid, error
 //! code and length of every response.
-use super::link::{Link, Readiness};
 use super::script::Script;
 use super::session::Session;
+use crate::connection::{self, Connection, is_readable};
+use crate::kafka::meter::histogram;
 use anyhow::{Context as _, Result, ensure};
 use base::SystemClock;
 use hdrhistogram::Histogram;
@@ -11,9 +12,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The run fails if there is no response for this long.
-const TIMEOUT_US: u64 = 30_000_000;
-/// The largest latency that the histogram distinguishes.
-const LATENCY_US_MAX: u64 = 60_000_000;
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// xids wrap around and stay positive.
 const XIDS: u64 = 1 << 30;
 
@@ -38,7 +37,10 @@ pub(super) struct Outcome {
 
 /// One connection of a load.
 struct Pipeline {
-    link: Link,
+    connection: Connection,
+    /// Frames to send, and how many of their bytes the socket has accepted.
+    outbox: Vec<u8>,
+    written: usize,
     /// The requests since the session began, which determine the xids.
     xids_sent: u64,
     xids_completed: u64,
@@ -51,7 +53,7 @@ struct Pipeline {
 impl Pipeline {
     fn send(&mut self, script: &Script, connection: usize, time_us: u64) {
         self.xids_sent += 1;
-        let response_bytes = script.put(connection, self.sent, xid(self.xids_sent), self.link.output());
+        let response_bytes = script.put(connection, self.sent, xid(self.xids_sent), &mut self.outbox);
         self.sent += 1;
         self.waiting.push_back((time_us, response_bytes));
     }
@@ -59,14 +61,13 @@ impl Pipeline {
     /// Reads the available data, and returns the number of responses.
     fn receive(&mut self, now_us: u64, latency_us: &mut Histogram<u64>) -> Result<u64> {
         let before = self.xids_completed;
-        let (on_response, waiting) = (&mut self.xids_completed, &mut self.waiting);
-        self.link.receive(|frame| {
-            let (time_us, length) = waiting.pop_front().context("unexpected response")?;
-            *on_response += 1;
-            check(frame, xid(*on_response), length)?;
+        self.connection.fill()?;
+        while let Some(at) = self.connection.next_response()? {
+            let (time_us, length) = self.waiting.pop_front().context("unexpected response")?;
+            self.xids_completed += 1;
+            check(self.connection.response(at), xid(self.xids_completed), length)?;
             latency_us.saturating_record(now_us.saturating_sub(time_us).max(1));
-            Ok(())
-        })?;
+        }
         Ok(self.xids_completed - before)
     }
 }
@@ -85,7 +86,7 @@ fn check(frame: &[u8], expected: i32, length: usize) -> Result<()> {
 }
 
 /// The xid and the error code of a reply header, which has the zxid between them.
-pub(super) fn header(frame: &[u8]) -> Result<(i32, i32)> {
+fn header(frame: &[u8]) -> Result<(i32, i32)> {
     let word =
         |at: usize| frame.get(at..at + 4).and_then(|word| word.try_into().ok()).map(i32::from_be_bytes);
     Ok((word(0).context("an xid")?, word(12).context("an error")?))
@@ -94,22 +95,27 @@ pub(super) fn header(frame: &[u8]) -> Result<(i32, i32)> {
 /// Connections with one session each, spread round-robin over the nodes.
 pub(super) struct Load<'a> {
     clock: &'a SystemClock,
-    readiness: Readiness,
     pipelines: Vec<Pipeline>,
     latency_us: Histogram<u64>,
 }
 
 impl<'a> Load<'a> {
     pub(super) fn open(clock: &'a SystemClock, nodes: &[SocketAddr], connections: usize) -> Result<Load<'a>> {
-        let readiness = Readiness::new()?;
         let mut pipelines = Vec::with_capacity(connections);
-        for (number, address) in nodes.iter().cycle().take(connections).enumerate() {
-            let link = Link::new(Session::open(*address)?.into_stream())?;
-            readiness.add(number, &link)?;
-            let waiting = VecDeque::new();
-            pipelines.push(Pipeline { link, xids_sent: 0, xids_completed: 0, sent: 0, waiting });
+        for address in nodes.iter().cycle().take(connections) {
+            let connection = Connection::new(Session::open(*address)?.into_stream())?;
+            let (outbox, waiting) = (Vec::new(), VecDeque::new());
+            pipelines.push(Pipeline {
+                connection,
+                outbox,
+                written: 0,
+                xids_sent: 0,
+                xids_completed: 0,
+                sent: 0,
+                waiting,
+            });
         }
-        Ok(Load { clock, readiness, pipelines, latency_us: histogram()? })
+        Ok(Load { clock, pipelines, latency_us: histogram()? })
     }
 
     /// Runs one script to its end.
@@ -135,11 +141,11 @@ impl<'a> Load<'a> {
             self.fill(number, script, window, end, begun, now)?;
         }
         while self.pipelines.iter().any(|pipeline| !pipeline.waiting.is_empty()) {
-            let ready: Vec<usize> = self.readiness.wait(TIMEOUT_US)?.collect();
-            ensure!(!ready.is_empty(), "timed out waiting for responses");
-            for number in ready {
+            let events = connection::wait(self.pipelines.iter().map(|it| &it.connection), TIMEOUT)?;
+            ensure!(events.iter().any(|it| !it.is_empty()), "timed out waiting for responses");
+            for (number, events) in events.into_iter().enumerate().filter(|(_, it)| !it.is_empty()) {
                 now = crate::now_us(self.clock);
-                if self.pipelines[number].receive(now, &mut self.latency_us)? > 0 {
+                if is_readable(events) && self.pipelines[number].receive(now, &mut self.latency_us)? > 0 {
                     last = now;
                 }
                 self.fill(number, script, window, end, begun, now)?;
@@ -166,13 +172,13 @@ impl<'a> Load<'a> {
         while pipeline.waiting.len() < window && pipeline.sent < most {
             pipeline.send(script, number, now);
         }
-        pipeline.link.flush(number, &self.readiness)
+        pipeline.written += pipeline.connection.write(&pipeline.outbox[pipeline.written..])?;
+        if !pipeline.connection.full {
+            pipeline.outbox.clear();
+            pipeline.written = 0;
+        }
+        Ok(())
     }
-}
-
-/// An empty histogram of latencies with three digits.
-pub(crate) fn histogram() -> Result<Histogram<u64>> {
-    Histogram::new_with_bounds(1, LATENCY_US_MAX, 3).context("a histogram")
 }
 
 #[cfg(test)]

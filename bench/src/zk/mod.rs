@@ -2,9 +2,7 @@
 mod distance;
 mod footprint;
 mod java_client;
-mod link;
-pub(crate) mod load;
-mod minimal_server;
+mod load;
 mod script;
 pub(crate) mod session;
 mod throughput;

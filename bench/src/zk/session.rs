@@ -1,16 +1,17 @@
 //! A synchronous ZooKeeper session on a blocking connection, for setting up workloads and verifying their results.
+use crate::connection::read_frame;
 use anyhow::{Context as _, Result, ensure};
 use bytes::{Bytes, BytesMut};
 use jute::{
     Acl, ConnectRequest, ConnectResponse, CreateRequest, Id, OpCode, PathVersionRequest, PathWatchRequest,
     ReplyHeader, Request, RequestHeader, Response, SetDataRequest, Wire, put_frame,
 };
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 /// The timeout of every session, in milliseconds: the longest that servers grant by default.
-pub(crate) const TIMEOUT_MS: i32 = 40_000;
+const TIMEOUT_MS: i32 = 40_000;
 /// The response timeout.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The response timeout for a server that may still be starting.
@@ -18,7 +19,6 @@ const TIMEOUT_STARTING: Duration = Duration::from_millis(500);
 /// Below the default accept backlog of every server.
 const OPENED_AT_A_TIME: usize = 32;
 const PERMISSIONS_ALL: i32 = 31;
-const FRAME_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) struct Session {
     stream: TcpStream,
@@ -184,15 +184,4 @@ pub(crate) fn set(path: &str, data: &[u8]) -> Request {
 /// A delete request for any version.
 pub(crate) fn delete(path: &str) -> Request {
     Request::Delete(PathVersionRequest { path: path.into(), version: -1 })
-}
-
-/// Reads a frame; its length is bounded by what a server may send.
-pub(crate) fn read_frame(stream: &mut impl Read) -> Result<Bytes> {
-    let mut length = [0; 4];
-    stream.read_exact(&mut length)?;
-    let length = usize::try_from(i32::from_be_bytes(length)).context("a length")?;
-    ensure!(length <= FRAME_BYTES_MAX, "a frame of {length} bytes");
-    let mut frame = vec![0; length];
-    stream.read_exact(&mut frame)?;
-    Ok(Bytes::from(frame))
 }

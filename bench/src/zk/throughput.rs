@@ -1,8 +1,8 @@
 //! Requests per second and per CPU-second, and their latency, over loopback.
+use super::Role;
 use super::load::{End, Load, Outcome};
 use super::script::{KEYS, Script, own_parent};
 use super::session::Session;
-use super::Role;
 use crate::figures::{Figure, P50_US, P99_US, P999_US, PER_CPU_SECOND, PER_SECOND};
 use crate::process::own_cpu;
 use crate::server::{Cluster, Kind};
@@ -29,7 +29,11 @@ pub(super) fn workloads() -> Vec<Workload> {
         single_write(1, None).goal(row, P50_US, 0.8),
         Case::new(Op::Create, MANY, 3).workload(),
         single_write(3, Some(Role::Leader)).goal(row, P50_US, 0.8),
-        single_write(3, Some(Role::Follower)).goal("single synchronous znode write at a follower, median", P50_US, 0.9),
+        single_write(3, Some(Role::Follower)).goal(
+            "single synchronous znode write at a follower, median",
+            P50_US,
+            0.9,
+        ),
     ]
 }
 
@@ -91,7 +95,9 @@ impl Case {
     }
 
     fn workload(self) -> Workload {
-        Workload::new(self.name(), Kind::ZooKeeper, self.nodes, move |cluster, plan| self.measure(cluster, plan))
+        Workload::new(self.name(), Kind::ZooKeeper, self.nodes, move |cluster, plan| {
+            self.measure(cluster, plan)
+        })
     }
 
     /// One run: sets up, measures, and cleans up.

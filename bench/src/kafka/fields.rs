@@ -3,15 +3,15 @@
 //! Invariant: nothing is allocated, and a truncated response is an error.
 use anyhow::{Context, Result, ensure};
 
-/// A position in a response of a flexible version, with compact lengths and tagged fields.
-pub(super) struct Cursor<'a> {
+/// The unread fields of a response of a flexible version, with compact lengths and tagged fields.
+pub(super) struct Fields<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Cursor<'a> {
+impl<'a> Fields<'a> {
     /// At the start of `bytes`.
-    pub(super) fn new(bytes: &'a [u8]) -> Cursor<'a> {
-        Cursor { rest: bytes }
+    pub(super) fn new(bytes: &'a [u8]) -> Fields<'a> {
+        Fields { rest: bytes }
     }
 
     /// The next `count` bytes.
@@ -88,14 +88,14 @@ mod tests {
 
     #[test]
     fn lengths_and_tags_are_read_and_truncated_responses_are_rejected() {
-        let mut cursor = Cursor::new(&[0, 7, 3, b'a', b'b', 1, 5, 2, 9, 9, 0x81, 0x01]);
-        assert_eq!(cursor.i16().expect("two bytes"), 7);
-        assert_eq!(cursor.bytes().expect("a field"), b"ab");
-        cursor.tags().expect("one tagged field");
-        assert_eq!(cursor.length().expect("129 stands for 128"), 128);
-        assert!(cursor.i32().is_err());
-        cursor.finish().expect("nothing is left");
-        assert!(Cursor::new(&[4, b'a']).bytes().is_err());
-        assert!(Cursor::new(&[1]).finish().is_err());
+        let mut fields = Fields::new(&[0, 7, 3, b'a', b'b', 1, 5, 2, 9, 9, 0x81, 0x01]);
+        assert_eq!(fields.i16().expect("two bytes"), 7);
+        assert_eq!(fields.bytes().expect("a field"), b"ab");
+        fields.tags().expect("one tagged field");
+        assert_eq!(fields.length().expect("129 stands for 128"), 128);
+        assert!(fields.i32().is_err());
+        fields.finish().expect("nothing is left");
+        assert!(Fields::new(&[4, b'a']).bytes().is_err());
+        assert!(Fields::new(&[1]).finish().is_err());
     }
 }

@@ -1,10 +1,15 @@
-//! A non-blocking connection for load generation. Frames are sent from their own buffers, and responses are parsed in place.
-use crate::server::Cluster;
+//! Frames of both protocols: four bytes of length, then the rest.
+//!
+//! The benchmark does not use the `client` crate, because its clients share the cores with the servers and must not be the
+//! bottleneck. They send pre-encoded requests from one thread, and parse responses in place.
 use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::Errno;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::ops::Range;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::time::Duration;
 
 /// The minimum read size.
 const READ_BYTES: usize = 256 << 10;
@@ -12,27 +17,25 @@ const PREFIX_BYTES: usize = 4;
 /// More than the largest fetch response, which by default is 50 MiB plus one batch.
 const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
-/// One connection.
-pub(super) struct Link {
+/// A non-blocking connection for load generation.
+pub(crate) struct Connection {
     stream: TcpStream,
     inbox: Vec<u8>,
     /// The range of the inbox that was received and not consumed yet.
     filled: Range<usize>,
     /// Whether the last write found the socket full.
-    pub(super) full: bool,
+    pub(crate) full: bool,
 }
 
-impl Link {
-    /// Connects to a node.
-    pub(super) fn open(cluster: &Cluster, node: usize) -> Result<Link> {
-        let stream = TcpStream::connect(cluster.kafka()[node])?;
+impl Connection {
+    pub(crate) fn new(stream: TcpStream) -> Result<Connection> {
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
-        Ok(Link { stream, inbox: vec![0; READ_BYTES], filled: 0..0, full: false })
+        Ok(Connection { stream, inbox: vec![0; READ_BYTES], filled: 0..0, full: false })
     }
 
     /// Writes as much of `bytes` as the socket accepts, and returns that length.
-    pub(super) fn write(&mut self, bytes: &[u8]) -> Result<usize> {
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<usize> {
         let mut written = 0;
         while written < bytes.len() {
             match self.stream.write(&bytes[written..]) {
@@ -47,7 +50,7 @@ impl Link {
     }
 
     /// Performs one read.
-    pub(super) fn fill(&mut self) -> Result<()> {
+    pub(crate) fn fill(&mut self) -> Result<()> {
         self.make_room()?;
         match self.stream.read(&mut self.inbox[self.filled.end..]) {
             Ok(0) => bail!("the server closed a connection"),
@@ -79,13 +82,11 @@ impl Link {
         let Some(prefix) = self.inbox[self.filled.clone()].first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
         };
-        let size = usize::try_from(i32::from_be_bytes(*prefix)).context("invalid response size")?;
-        ensure!(size <= RESPONSE_BYTES_MAX, "a response of {size} bytes");
-        Ok(Some(PREFIX_BYTES + size))
+        Ok(Some(PREFIX_BYTES + frame_size(*prefix)?))
     }
 
     /// The range of the next complete response, without its length prefix.
-    pub(super) fn next_response(&mut self) -> Result<Option<Range<usize>>> {
+    pub(crate) fn next_response(&mut self) -> Result<Option<Range<usize>>> {
         let Some(whole) = self.announced()?.filter(|whole| *whole <= self.filled.len()) else {
             return Ok(None);
         };
@@ -94,14 +95,43 @@ impl Link {
         Ok(Some(response))
     }
 
-    /// The bytes of a response, which are valid until the next [`Link::fill`].
-    pub(super) fn response(&self, at: Range<usize>) -> &[u8] {
+    /// The bytes of a response, which are valid until the next [`Connection::fill`].
+    pub(crate) fn response(&self, at: Range<usize>) -> &[u8] {
         &self.inbox[at]
     }
 }
 
-impl AsFd for Link {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
+/// Waits at most `timeout` until a connection can be read, or written after it was full. Returns the events of each.
+pub(crate) fn wait<'a>(
+    connections: impl Iterator<Item = &'a Connection>,
+    timeout: Duration,
+) -> Result<Vec<PollFlags>> {
+    let interest = |it: &'a Connection| {
+        PollFd::new(&it.stream, if it.full { PollFlags::IN | PollFlags::OUT } else { PollFlags::IN })
+    };
+    let mut waiting: Vec<PollFd<'_>> = connections.map(interest).collect();
+    match poll(&mut waiting, Some(&Timespec::try_from(timeout)?)) {
+        Ok(_) | Err(Errno::INTR) => Ok(waiting.iter().map(PollFd::revents).collect()),
+        Err(error) => Err(error.into()),
     }
+}
+
+/// Whether a read would return data, an error or end of stream.
+pub(crate) fn is_readable(events: PollFlags) -> bool {
+    events.intersects(PollFlags::IN | PollFlags::ERR | PollFlags::HUP)
+}
+
+/// Reads a frame from a blocking connection, and returns it without its length prefix.
+pub(crate) fn read_frame(stream: &mut impl Read) -> Result<Bytes> {
+    let mut prefix = [0; PREFIX_BYTES];
+    stream.read_exact(&mut prefix)?;
+    let mut frame = vec![0; frame_size(prefix)?];
+    stream.read_exact(&mut frame)?;
+    Ok(frame.into())
+}
+
+fn frame_size(prefix: [u8; PREFIX_BYTES]) -> Result<usize> {
+    let size = usize::try_from(i32::from_be_bytes(prefix)).context("invalid response size")?;
+    ensure!(size <= RESPONSE_BYTES_MAX, "a response of {size} bytes");
+    Ok(size)
 }
