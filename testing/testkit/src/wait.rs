@@ -1,6 +1,9 @@
 //! Waits that fail the test instead of hanging.
+use bytes::Bytes;
 use std::future::ready;
 use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
+use tokio::net::TcpStream;
 
 /// Long enough for a loaded machine. Only a failing test waits this long.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -12,7 +15,7 @@ pub async fn within<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Polls an asynchronous condition until it holds.
-pub async fn until<F: Future<Output = bool>>(mut holds: impl FnMut() -> F) {
+pub async fn until(mut holds: impl AsyncFnMut() -> bool) {
     within(async {
         while !holds().await {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -24,4 +27,14 @@ pub async fn until<F: Future<Output = bool>>(mut holds: impl FnMut() -> F) {
 /// Polls a condition until it holds.
 pub async fn wait_until(mut holds: impl FnMut() -> bool) {
     until(|| ready(holds())).await;
+}
+
+/// Waits for a frame of either protocol; `None` at the end of the stream.
+pub(crate) async fn read_frame_within(stream: &mut TcpStream, timeout: Duration) -> Option<Bytes> {
+    let read = async {
+        let mut frame = vec![0; usize::try_from(stream.read_i32().await.ok()?).expect("a length")];
+        stream.read_exact(&mut frame).await.expect("a whole frame");
+        Some(frame.into())
+    };
+    tokio::time::timeout(timeout, read).await.expect("a frame arrives before the timeout")
 }

@@ -294,42 +294,17 @@ impl Slots {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::requests::Isolation;
+    use crate::tests::{fetch_partition, fetch_request};
     use bytes::Bytes;
     use kafka_wire::Records;
 
     fn partition(index: i32) -> FetchPartition {
-        FetchPartition {
-            topic: TopicKey::Name("t".into()),
-            partition: index,
-            current_leader_epoch: -1,
-            fetch_offset: 0,
-            last_fetched_epoch: -1,
-            log_start_offset: -1,
-            max_bytes: 1024,
-            samples: None,
-        }
+        FetchPartition { max_bytes: 1024, ..fetch_partition("t", index, 0) }
     }
 
-    fn request(id: i32, epoch: i32, partitions: &[i32]) -> FetchRequest {
-        FetchRequest {
-            max_wait_ms: 0,
-            min_bytes: 1,
-            max_bytes: 1024,
-            isolation: Isolation::ReadUncommitted,
-            allows_zstd: true,
-            allows_follower: true,
-            takes_files: false,
-            identities: Default::default(),
-            rack_id: "".into(),
-            pipelined: None,
-            replica: None,
-            session_id: id,
-            session_epoch: epoch,
-            by_id: false,
-            partitions: partitions.iter().map(|index| partition(*index)).collect(),
-            forgotten: Vec::new(),
-        }
+    fn request(session_id: i32, session_epoch: i32, partitions: &[i32]) -> FetchRequest {
+        let request = fetch_request(partitions.iter().map(|index| partition(*index)).collect());
+        FetchRequest { max_bytes: 1024, session_id, session_epoch, ..request }
     }
 
     fn fetched(index: i32, high_watermark: i64, records: &'static str) -> FetchedPartition {

@@ -1,15 +1,15 @@
 //! A test cluster of several brokers in one process. Hand-made views replace the controller, the network is function calls that
 //! can be partitioned, and ISRs are stored by compare-and-set as in the znodes.
-use super::{DiskFaults, TestClock, WALL_START_MS, topic_id};
-use crate::requests::{
-    Acks, FetchPartition, FetchRequest, Isolation, ProducePartition, ProduceRequest, ProducedPartition,
-    Replica, TopicKey,
+//!
+//! It does not use the nodes of `testkit`: tests here need views that a real controller would not publish, and a paused clock.
+use super::{
+    DiskFaults, TestClock, WALL_START_MS, empty_view, fetch_partition, fetch_request, led_by_first,
+    open_once_free, put_topic,
 };
+use crate::requests::{Acks, FetchPartition, FetchRequest, ProducedPartition, Replica, TopicKey};
 use crate::{AlteredIsr, Broker, BrokerOptions, InSyncReplicas};
-use base::test_disk::TestDisk;
-use base::{Mutex, SystemRandom, Workers, World};
+use base::{Mutex, Workers};
 use bytes::Bytes;
-use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
 use controller::layout::OfflineReplicas;
 use controller::view::{BrokerView, ClusterView, Endpoint, PartitionView, TopicView};
 use controller::{IsrChange, IsrError};
@@ -105,16 +105,8 @@ impl TestCluster {
     }
 
     async fn start_with(count: i32, settings: &[(&str, &str)], has_second_dir: bool) -> TestCluster {
-        let pairs = SETTINGS.iter().chain(settings);
-        let pairs = pairs.map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        let (config, _) = BrokerConfig::from_file(pairs).expect("the test's settings are allowed");
-        let truth = ClusterView {
-            cluster_id: "test".into(),
-            broker_config: Arc::new(config),
-            ..ClusterView::default()
-        };
         let shared = Arc::new(Shared {
-            truth: Mutex::new(truth),
+            truth: Mutex::new(empty_view(&[&SETTINGS[..], settings].concat())),
             zxid: AtomicI64::new(0),
             views: Mutex::default(),
             blind: Mutex::default(),
@@ -156,25 +148,10 @@ impl TestCluster {
     pub async fn start_node_as_registered(&mut self, id: i32) {
         let disk = DiskFaults::new(&self.clock);
         self.shared.broken.lock().insert(id, disk.broken.clone());
-        let world = World {
-            clock: self.clock.clone(),
-            disk: Arc::new(TestDisk(Arc::new(disk))),
-            random: Arc::new(SystemRandom),
-            workers: Workers::Tasks,
-            problems: base::Problems::default(),
-        };
+        let world = disk.into_world(Workers::Tasks);
         self.problems.insert(id, world.problems.clone());
         let path = self.dirs[&id].path().to_owned();
-        let mut steps = 0;
-        let dir = loop {
-            match LogDir::open(world.clone(), &path) {
-                Ok(dir) => break Arc::new(dir),
-                // The previous node has not released the directory yet.
-                Err(error) => assert!(steps < STEPS_MAX, "{error}"),
-            }
-            steps += 1;
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        };
+        let dir = open_once_free(&world, &path).await;
         let second = self
             .has_second_dir
             .then(|| Arc::new(LogDir::open(world.clone(), &path.join("second")).expect("it is free, too")));
@@ -338,14 +315,7 @@ impl TestCluster {
 
     /// Produces to `t` on a node, with a timeout of one second.
     pub async fn produce(&self, id: i32, acks: Acks, records: Bytes) -> ProducedPartition {
-        let request = ProduceRequest {
-            acks,
-            timeout_ms: 1_000,
-            allows_zstd: true,
-            identities: Default::default(),
-            partitions: vec![ProducePartition { topic: TopicKey::Name("t".into()), partition: 0, records }],
-        };
-        self.broker(id).produce(request).await.remove(0)
+        self.broker(id).produce_one("t", 0, acks, records).await
     }
 }
 
@@ -384,30 +354,8 @@ impl Shared {
 
     pub fn create(&self, name: &str, partitions: i32, replicas: &[i32], settings: &[(&str, &str)]) {
         self.change(|view| {
-            let overrides: ConfigMap =
-                settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-            let (config, errors) = TopicConfig::effective(&view.broker_config, &overrides);
-            assert!(errors.is_empty(), "{errors:?}");
-            let created_zxid = self.next_zxid();
-            let led = PartitionView {
-                leader: replicas[0],
-                leader_epoch: 0,
-                isr: replicas.to_vec(),
-                partition_epoch: 0,
-                state_zxid: created_zxid,
-                created_zxid,
-                ..PartitionView::unelected(replicas.to_vec())
-            };
-            let id = topic_id(name, 0);
-            let topic = TopicView {
-                name: name.into(),
-                id,
-                partitions: vec![led; partitions as usize],
-                overrides: Arc::default(),
-                config: Arc::new(config),
-            };
-            view.topic_names.insert(id, name.into());
-            view.topics.insert(name.into(), Arc::new(topic));
+            let led = led_by_first(replicas, self.next_zxid());
+            put_topic(view, name, vec![led; partitions as usize], settings);
         });
     }
 
@@ -631,12 +579,6 @@ async fn serve(broker: &Broker, request: kafka_wire::messages::FetchRequest) -> 
             max_wait_ms: request.max_wait_ms,
             min_bytes: request.min_bytes,
             max_bytes: request.max_bytes,
-            isolation: Isolation::ReadUncommitted,
-            allows_zstd: true,
-            allows_follower: true,
-            takes_files: false,
-            identities: Default::default(),
-            rack_id: "".into(),
             pipelined: Some(request.pipelined.clone()).filter(|it| it.sequence > 0),
             replica: Some(Replica {
                 id: request.replica_state.replica_id,
@@ -645,8 +587,8 @@ async fn serve(broker: &Broker, request: kafka_wire::messages::FetchRequest) -> 
             session_id: request.session_id,
             session_epoch: request.session_epoch,
             by_id: true,
-            partitions,
             forgotten: forgotten.collect(),
+            ..fetch_request(partitions)
         })
         .await;
     let crate::FollowerReply { timing, read_positions, ends_pipeline } =
@@ -686,33 +628,8 @@ async fn serve(broker: &Broker, request: kafka_wire::messages::FetchRequest) -> 
 
 /// A consumer's fetch of `t` at a node, from a rack.
 pub fn consumer_fetch(offset: i64, rack: &str, allows_follower: bool) -> FetchRequest {
-    FetchRequest {
-        max_wait_ms: 0,
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        isolation: Isolation::ReadUncommitted,
-        allows_zstd: true,
-        allows_follower,
-        takes_files: false,
-        identities: Default::default(),
-        rack_id: rack.into(),
-        pipelined: None,
-        replica: None,
-        session_id: 0,
-        session_epoch: -1,
-        by_id: false,
-        partitions: vec![FetchPartition {
-            topic: TopicKey::Name("t".into()),
-            partition: 0,
-            current_leader_epoch: -1,
-            fetch_offset: offset,
-            last_fetched_epoch: -1,
-            log_start_offset: -1,
-            max_bytes: 1 << 20,
-            samples: None,
-        }],
-        forgotten: Vec::new(),
-    }
+    let request = fetch_request(vec![fetch_partition("t", 0, offset)]);
+    FetchRequest { max_bytes: 1 << 20, allows_follower, rack_id: rack.into(), ..request }
 }
 
 /// A batch of one record at the test's time.

@@ -1,5 +1,5 @@
 //! Fetches: limits, long polls and their wakeups, and sessions over real partitions.
-use super::{Node, Setup, batch};
+use super::{Node, Setup, batch, fetch_partition as partition, fetch_request as request};
 use crate::requests::{
     Acks, DeleteRecords, FetchPartition, FetchReply, FetchRequest, FetchedPartition, Isolation, Replica,
     TopicKey,
@@ -9,40 +9,6 @@ use controller::view::PartitionView;
 use log::Batch;
 use std::sync::Arc;
 use std::time::Duration;
-
-fn partition(topic: &str, partition: i32, fetch_offset: i64) -> FetchPartition {
-    FetchPartition {
-        topic: TopicKey::Name(topic.into()),
-        partition,
-        current_leader_epoch: -1,
-        fetch_offset,
-        last_fetched_epoch: -1,
-        log_start_offset: -1,
-        max_bytes: 1 << 20,
-        samples: None,
-    }
-}
-
-fn request(partitions: Vec<FetchPartition>) -> FetchRequest {
-    FetchRequest {
-        max_wait_ms: 0,
-        min_bytes: 1,
-        max_bytes: 50 << 20,
-        isolation: Isolation::ReadUncommitted,
-        allows_zstd: true,
-        allows_follower: true,
-        takes_files: false,
-        identities: Default::default(),
-        rack_id: "".into(),
-        pipelined: None,
-        replica: None,
-        session_id: 0,
-        session_epoch: -1,
-        by_id: false,
-        partitions,
-        forgotten: Vec::new(),
-    }
-}
 
 async fn fetch_one(node: &Node, offset: i64) -> FetchedPartition {
     node.broker.fetch(request(vec![partition("t", 0, offset)])).await.partitions.remove(0)

@@ -6,7 +6,6 @@ mod corruption;
 #[cfg(test)]
 mod cursor;
 #[cfg(test)]
-#[cfg(test)]
 mod evidence;
 #[cfg(test)]
 mod fetching;
@@ -36,7 +35,8 @@ mod transactional;
 mod znodes;
 
 use crate::requests::{
-    Acks, FetchReply, FetchRequest, ProducePartition, ProduceRequest, ProducedPartition, TopicKey,
+    Acks, FetchPartition, FetchReply, FetchRequest, Isolation, ProducePartition, ProduceRequest,
+    ProducedPartition, TopicKey,
 };
 use crate::znodes::ZnodeFeed;
 use crate::{Broker, BrokerOptions};
@@ -60,6 +60,59 @@ impl Broker {
     /// Fetches with permission to read everything.
     async fn fetch(&self, request: FetchRequest) -> FetchReply {
         self.fetch_as(request, |_| true, |_| true).await
+    }
+
+    /// Produces to one partition, with a timeout of one second.
+    async fn produce_one(
+        &self,
+        topic: &str,
+        partition: i32,
+        acks: Acks,
+        records: Bytes,
+    ) -> ProducedPartition {
+        let request = ProduceRequest {
+            acks,
+            timeout_ms: 1_000,
+            allows_zstd: true,
+            identities: Default::default(),
+            partitions: vec![ProducePartition { topic: TopicKey::Name(topic.into()), partition, records }],
+        };
+        self.produce(request).await.remove(0)
+    }
+}
+
+/// A consumer's fetch without a session, which does not wait.
+pub(crate) fn fetch_request(partitions: Vec<FetchPartition>) -> FetchRequest {
+    FetchRequest {
+        max_wait_ms: 0,
+        min_bytes: 1,
+        max_bytes: 50 << 20,
+        isolation: Isolation::ReadUncommitted,
+        allows_zstd: true,
+        allows_follower: true,
+        takes_files: false,
+        identities: Default::default(),
+        rack_id: "".into(),
+        pipelined: None,
+        replica: None,
+        session_id: 0,
+        session_epoch: -1,
+        by_id: false,
+        partitions,
+        forgotten: Vec::new(),
+    }
+}
+
+pub(crate) fn fetch_partition(topic: &str, partition: i32, fetch_offset: i64) -> FetchPartition {
+    FetchPartition {
+        topic: TopicKey::Name(topic.into()),
+        partition,
+        current_leader_epoch: -1,
+        fetch_offset,
+        last_fetched_epoch: -1,
+        log_start_offset: -1,
+        max_bytes: 1 << 20,
+        samples: None,
     }
 }
 
@@ -122,6 +175,16 @@ impl DiskFaults {
     fn new(clock: &Arc<TestClock>) -> DiskFaults {
         DiskFaults { broken: Arc::default(), clock: clock.clone(), counts: Arc::default() }
     }
+
+    fn into_world(self, workers: Workers) -> World {
+        World {
+            clock: self.clock.clone(),
+            disk: Arc::new(TestDisk(Arc::new(self))),
+            random: Arc::new(SystemRandom),
+            workers,
+            problems: base::Problems::default(),
+        }
+    }
 }
 
 impl Faults for DiskFaults {
@@ -164,80 +227,77 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn new(settings: &[(&str, &str)]) -> Arc<Cluster> {
-        let pairs = settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
-        let (config, _) = BrokerConfig::from_file(pairs).expect("the test's settings are allowed");
-        let view = ClusterView {
-            cluster_id: "test".into(),
-            broker_config: Arc::new(config),
-            ..ClusterView::default()
-        };
-        Arc::new(Cluster { views: watch::channel(Arc::new(view)).0 })
+        Arc::new(Cluster { views: watch::channel(Arc::new(empty_view(settings))).0 })
     }
 
     /// Creates or replaces a topic that this node leads.
     pub fn put(&self, name: &str, partitions: i32, settings: &[(&str, &str)]) {
-        let led = PartitionView {
-            move_reason: None,
-            evidence: Default::default(),
-            replicas: vec![NODE],
-            adding: Vec::new(),
-            removing: Vec::new(),
-            leader: NODE,
-            leader_epoch: 0,
-            isr: vec![NODE],
-            partition_epoch: 0,
-            state_zxid: 0,
-            recovering: false,
-            created_zxid: 0,
-            offline: Vec::new(),
-            full: Vec::new(),
-        };
+        let led = led_by_first(&[NODE], 0);
         self.put_led(name, vec![led; partitions as usize], settings);
     }
 
     pub fn put_led(&self, name: &str, partitions: Vec<PartitionView>, settings: &[(&str, &str)]) {
-        self.views.send_modify(|view| {
-            let mut next = ClusterView::clone(view);
-            let overrides: ConfigMap =
-                settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-            let (config, errors) = TopicConfig::effective(&next.broker_config, &overrides);
-            assert!(errors.is_empty(), "{errors:?}");
-            let id = next.topics.get(name).map_or_else(|| topic_id(name, 0), |topic| topic.id);
-            let topic = TopicView {
-                name: name.into(),
-                id,
-                partitions,
-                overrides: Arc::default(),
-                config: Arc::new(config),
-            };
-            next.topic_names.insert(id, name.into());
-            next.topics.insert(name.into(), Arc::new(topic));
-            *view = Arc::new(next);
-        });
+        self.change(|view| put_topic(view, name, partitions, settings));
     }
 
     /// Gives a topic a new ID, as if it had been recreated.
     pub fn recreate(&self, name: &str, incarnation: u8) {
-        self.views.send_modify(|view| {
-            let mut next = ClusterView::clone(view);
-            let mut topic = TopicView::clone(next.topic(name).expect("it was created"));
-            next.topic_names.remove(&topic.id);
+        self.change(|view| {
+            let mut topic = TopicView::clone(view.topic(name).expect("it was created"));
+            view.topic_names.remove(&topic.id);
             topic.id = topic_id(name, incarnation);
-            next.topic_names.insert(topic.id, name.into());
-            next.topics.insert(name.into(), Arc::new(topic));
-            *view = Arc::new(next);
+            view.topic_names.insert(topic.id, name.into());
+            view.topics.insert(name.into(), Arc::new(topic));
         });
     }
 
     pub fn remove(&self, name: &str) {
+        self.change(|view| {
+            if let Some(topic) = view.topics.remove(name) {
+                view.topic_names.remove(&topic.id);
+            }
+        });
+    }
+
+    fn change(&self, change: impl FnOnce(&mut ClusterView)) {
         self.views.send_modify(|view| {
             let mut next = ClusterView::clone(view);
-            if let Some(topic) = next.topics.remove(name) {
-                next.topic_names.remove(&topic.id);
-            }
+            change(&mut next);
             *view = Arc::new(next);
         });
     }
+}
+
+fn empty_view(settings: &[(&str, &str)]) -> ClusterView {
+    let (config, _) =
+        BrokerConfig::from_file(settings.iter().copied()).expect("the test's settings are allowed");
+    ClusterView { cluster_id: "test".into(), broker_config: Arc::new(config), ..ClusterView::default() }
+}
+
+/// A new partition with all replicas in the ISR.
+fn led_by_first(replicas: &[i32], created_zxid: i64) -> PartitionView {
+    PartitionView {
+        leader: replicas[0],
+        leader_epoch: 0,
+        isr: replicas.to_vec(),
+        partition_epoch: 0,
+        state_zxid: created_zxid,
+        created_zxid,
+        ..PartitionView::unelected(replicas.to_vec())
+    }
+}
+
+/// Creates a topic, or replaces it and keeps its ID.
+fn put_topic(view: &mut ClusterView, name: &str, partitions: Vec<PartitionView>, settings: &[(&str, &str)]) {
+    let overrides: ConfigMap =
+        settings.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    let (config, errors) = TopicConfig::effective(&view.broker_config, &overrides);
+    assert!(errors.is_empty(), "{errors:?}");
+    let id = view.topics.get(name).map_or_else(|| topic_id(name, 0), |topic| topic.id);
+    let topic =
+        TopicView { name: name.into(), id, partitions, overrides: Arc::default(), config: Arc::new(config) };
+    view.topic_names.insert(id, name.into());
+    view.topics.insert(name.into(), Arc::new(topic));
 }
 
 fn topic_id(name: &str, incarnation: u8) -> Uuid {
@@ -277,13 +337,7 @@ impl Setup {
         let clock = TestClock::new();
         let disk = DiskFaults::new(&clock);
         let (broken, counts) = (disk.broken.clone(), disk.counts.clone());
-        let world = World {
-            clock: clock.clone(),
-            disk: Arc::new(TestDisk(Arc::new(disk))),
-            random: Arc::new(SystemRandom),
-            workers: Workers::Threads,
-            problems: base::Problems::default(),
-        };
+        let world = disk.into_world(Workers::Threads);
         let mut log_dirs = Vec::new();
         for index in 0..self.dirs {
             log_dirs.push(open_once_free(&world, &self.dir.path().join(format!("data{index}"))).await);
@@ -310,9 +364,9 @@ impl Setup {
 /// Retries the open, because a test restarts nodes within one process, and a worker thread of the previous node may briefly still
 /// hold the directory lock.
 async fn open_once_free(world: &World, path: &Path) -> Arc<LogDir> {
-    for _ in 0..3_000 {
+    for _ in 0..30_000 {
         match LogDir::open(world.clone(), path) {
-            Err(log::LogDirError::Locked { .. }) => tokio::time::sleep(Duration::from_millis(10)).await,
+            Err(log::LogDirError::Locked { .. }) => tokio::time::sleep(Duration::from_millis(1)).await,
             opened => return Arc::new(opened.expect("the directory opens")),
         }
     }
@@ -341,14 +395,7 @@ impl Node {
         acks: Acks,
         records: Bytes,
     ) -> ProducedPartition {
-        let request = ProduceRequest {
-            acks,
-            timeout_ms: 1_000,
-            allows_zstd: true,
-            identities: Default::default(),
-            partitions: vec![ProducePartition { topic: TopicKey::Name(topic.into()), partition, records }],
-        };
-        self.broker.produce(request).await.remove(0)
+        self.broker.produce_one(topic, partition, acks, records).await
     }
 
     pub async fn produce(&self, records: Bytes) -> ProducedPartition {

@@ -1,5 +1,5 @@
 //! The topic `__znodes` through the broker's API, with a feed made of batches in memory.
-use super::{Node, Setup, WALL_START_MS, batch, builder};
+use super::{Node, Setup, WALL_START_MS, batch, builder, fetch_partition, fetch_request};
 use crate::ErrorCode;
 use crate::requests::{
     Acks, FetchPartition, FetchRequest, Isolation, ListOffset, ProducePartition, ProduceRequest, Replica,
@@ -131,33 +131,9 @@ fn keyed(records: &[(&[u8], Option<&[u8]>)]) -> Bytes {
 }
 
 fn fetch(topic: TopicKey, offset: i64, max_wait_ms: i32) -> FetchRequest {
-    FetchRequest {
-        max_wait_ms,
-        min_bytes: 1,
-        max_bytes: 1 << 20,
-        isolation: Isolation::ReadUncommitted,
-        allows_zstd: true,
-        allows_follower: true,
-        takes_files: false,
-        identities: Default::default(),
-        rack_id: "".into(),
-        pipelined: None,
-        replica: None,
-        session_id: 0,
-        session_epoch: -1,
-        by_id: matches!(topic, TopicKey::Id(_)),
-        partitions: vec![FetchPartition {
-            topic,
-            partition: 0,
-            current_leader_epoch: -1,
-            fetch_offset: offset,
-            last_fetched_epoch: -1,
-            log_start_offset: -1,
-            max_bytes: 1 << 20,
-            samples: None,
-        }],
-        forgotten: Vec::new(),
-    }
+    let by_id = matches!(topic, TopicKey::Id(_));
+    let request = fetch_request(vec![FetchPartition { topic, ..fetch_partition("", 0, offset) }]);
+    FetchRequest { max_wait_ms, max_bytes: 1 << 20, by_id, ..request }
 }
 
 #[tokio::test]

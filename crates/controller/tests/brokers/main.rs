@@ -1,8 +1,11 @@
 //! Tests of several brokers on one tree: elections, ISR changes, reassignment, controlled shutdown, controller failover.
+//!
+//! The controllers run without logs or listeners, so a test decides what each broker reports.
 mod inheritance;
 mod levels;
 mod offline;
 mod recovery;
+mod single;
 
 use base::{Mutex, World};
 use controller::admin::{AdminError, ElectionKind, NewTopic, WantedReassignment};
@@ -25,7 +28,7 @@ const TIMEOUT_MS: u64 = 20_000;
 
 /// One tree that all brokers share.
 struct Cluster {
-    _dir: tempfile::TempDir,
+    dir: tempfile::TempDir,
     running: RunningEnsemble,
     client: EmbeddedClient,
 }
@@ -39,12 +42,15 @@ struct Broker {
 
 impl Cluster {
     async fn start() -> Cluster {
-        let dir = tempfile::tempdir().unwrap();
+        Cluster::start_in(tempfile::tempdir().unwrap()).await
+    }
+
+    async fn start_in(dir: tempfile::TempDir) -> Cluster {
         let config = EnsembleConfig::new(dir.path().to_owned(), 0, uuid::Uuid::from_u128(9));
         let running = RunningEnsemble::start(World::system(), config, None).expect("the node starts");
         running.ensemble().serving().await.expect("the node is serving requests");
         let client = EmbeddedClient::connect(running.ensemble(), 18_000).await.expect("a session opens");
-        Cluster { _dir: dir, running, client }
+        Cluster { dir, running, client }
     }
 
     /// Broker 0, the controller, whose writes of partitions' states can be held up.
@@ -58,17 +64,7 @@ impl Cluster {
                 Some(Arc::new(FaultyCoordinator { client, cut: None, held }) as Arc<dyn Coordinator>)
             })
         });
-        let (config, _) = BrokerConfig::from_file([("broker.id", "0")]).unwrap();
-        let advertised = config.advertised_listeners.clone();
-        let options = ControllerOptions {
-            world: World::system(),
-            config,
-            advertised,
-            cluster_id: None,
-            clean_shutdown_epoch: None,
-            supported_level: ClusterLevel::LATEST,
-        };
-        let (controller, task) = Controller::start(options, connect);
+        let (controller, task) = Controller::start(options(&[("broker.id", "0")]), connect);
         controller.ready().await;
         (held, Broker { controller, task, session: Arc::default() })
     }
@@ -99,17 +95,11 @@ impl Cluster {
     /// The same, with log directories that were closed cleanly under this broker epoch, if any.
     fn restarted(&self, id: i32, pairs: &[(&str, &str)], clean_shutdown_epoch: Option<i64>) -> Broker {
         let id = id.to_string();
-        let pairs = [("broker.id", id.as_str())].into_iter().chain(pairs.iter().copied());
-        let (config, _) = BrokerConfig::from_file(pairs).expect("the settings are good");
-        let advertised = config.advertised_listeners.clone();
-        let options = ControllerOptions {
-            world: World::system(),
-            config,
-            advertised,
-            cluster_id: None,
-            clean_shutdown_epoch,
-            supported_level: ClusterLevel::LATEST,
-        };
+        let options = options(&[&[("broker.id", id.as_str())], pairs].concat());
+        self.launch(ControllerOptions { clean_shutdown_epoch, ..options })
+    }
+
+    fn launch(&self, options: ControllerOptions) -> Broker {
         let session = Arc::new(Mutex::new(None));
         let connect = connector(self.running.ensemble(), session.clone());
         let (controller, task) = Controller::start(options, connect);
@@ -129,6 +119,18 @@ impl Cluster {
 
     async fn stop(self) {
         self.running.stop().await.expect("the node stops");
+    }
+}
+
+fn options(pairs: &[(&str, &str)]) -> ControllerOptions {
+    let (config, _) = BrokerConfig::from_file(pairs.iter().copied()).expect("the settings are good");
+    ControllerOptions {
+        world: World::system(),
+        advertised: config.advertised_listeners.clone(),
+        config,
+        cluster_id: None,
+        clean_shutdown_epoch: None,
+        supported_level: ClusterLevel::LATEST,
     }
 }
 
@@ -591,17 +593,7 @@ async fn a_new_session_takes_over_the_znodes_of_the_abandoned_one() {
             Some(Arc::new(FaultyCoordinator { client, cut, held: None }) as Arc<dyn Coordinator>)
         })
     });
-    let (config, _) = BrokerConfig::from_file([("broker.id", "4")]).unwrap();
-    let advertised = config.advertised_listeners.clone();
-    let options = ControllerOptions {
-        world: World::system(),
-        config,
-        advertised,
-        cluster_id: None,
-        clean_shutdown_epoch: None,
-        supported_level: ClusterLevel::LATEST,
-    };
-    let (controller, _task) = Controller::start(options, connect);
+    let (controller, _task) = Controller::start(options(&[("broker.id", "4")]), connect);
     controller.ready().await;
     let before = controller.view();
     cut.send_replace(true);

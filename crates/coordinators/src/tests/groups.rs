@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const SUBSCRIPTION: &[u8] = b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff";
 
-fn join_request(member_id: &str, instance_id: Option<&str>) -> JoinRequest {
+pub(crate) fn join_request(member_id: &str, instance_id: Option<&str>) -> JoinRequest {
     JoinRequest {
         group_id: "g".into(),
         member_id: member_id.into(),

@@ -1,6 +1,6 @@
 //! Tests of the coordinators on brokers that have real logs but no controller.
 mod failover;
-mod groups;
+pub(crate) mod groups;
 
 use crate::groups::{Groups, OFFSETS_TOPIC};
 use crate::{Coordinators, Created, InternalTopics, NewTopic, ProducerIdBlock, ProducerIdBlocks};

@@ -1,5 +1,7 @@
 //! A test cluster in one process: an in-memory transport that can be partitioned, directories that can be wiped, and nodes that
 //! can be killed.
+//!
+//! It does not use the nodes of `testkit`, whose sockets cannot be partitioned and whose brokers would write znodes.
 use ensemble::{
     ClusterConfig, ConfiguredVoter, Ensemble, EnsembleConfig, ForcedQuorum, Mode, RunningEnsemble, Timeline,
     TimelineCause,

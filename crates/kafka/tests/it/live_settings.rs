@@ -10,10 +10,9 @@ use kafka_wire::messages::alter_partition_reassignments::{ReassignablePartition,
 use kafka_wire::messages::*;
 use log::{Codec, Compression, Log, LogConfig};
 use std::sync::Arc;
-use std::time::Duration;
 use testkit::kafka::{Client, Node, batch, call, keyed_batch};
 use testkit::node::Bound;
-use testkit::{TIMEOUT, wait_until};
+use testkit::{until, wait_until};
 
 const TOPIC: i8 = 2;
 const SET: i8 = 0;
@@ -69,15 +68,6 @@ pub(crate) async fn set(node: &Node, key: &str, value: &str) {
 
 fn log(node: &Node) -> Option<Arc<Log>> {
     Some(node.broker.partitions().get("t", 0)?.log().clone())
-}
-
-pub(crate) async fn eventually(mut holds: impl AsyncFnMut() -> bool) {
-    let waiting = async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, waiting).await.expect("it happens in time");
 }
 
 /// What a log does with each field of its configuration is tested in the crate `log`.
@@ -147,7 +137,7 @@ async fn a_shorter_backoff_wakes_the_cleaner() {
     };
     assert!(!is_compacted().await);
     set(&node, "log.cleaner.backoff.ms", "10").await;
-    eventually(is_compacted).await;
+    until(is_compacted).await;
     node.stop().await;
 }
 
@@ -229,7 +219,7 @@ async fn assignment_intervals_apply_to_existing_groups() {
         let mut client = node.client().await;
         client.create_topic("t", 1).await;
         coordinate(&mut client, kind).await;
-        eventually(async || join(&mut client, kind, "a").await.1).await;
+        until(async || join(&mut client, kind, "a").await.1).await;
         let (epoch, _) = join(&mut client, kind, "b").await;
         set(&node, key, HOUR_MS).await;
         assert_eq!(join(&mut client, kind, "c").await.0, epoch, "{key}");

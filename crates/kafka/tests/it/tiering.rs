@@ -2,7 +2,7 @@
 use crate::cluster::Cluster;
 use crate::configs::alter;
 use crate::fetching::{base_offsets, fetch};
-use crate::live_settings::{eventually, set};
+use crate::live_settings::set;
 use crate::transactions::Writer;
 use broker::{Cursor, CursorError, Partition, RemoteMetrics, RequiredRole};
 use controller::layout;
@@ -20,7 +20,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use testkit::kafka::{Client, Node, batch, builder, call, keyed_batch};
-use testkit::{wait_until, within};
+use testkit::{until, wait_until, within};
 
 const TIERED: &[(&str, &str)] = &[("remote.storage.enable", "true"), ("retention.ms", "-1")];
 const EARLIEST: i64 = -2;
@@ -187,7 +187,7 @@ async fn records_and_offsets_span_both_tiers_after_a_restart() {
     let log = offload(&node).await;
     assert_eq!(fs::read(bucket.path(&log.partition.log_key(log.segments[0].id))).unwrap(), file);
     let node = node.restart(&bucket.settings()).await;
-    eventually(async || list_offset(&node, EARLIEST).await.is_ok()).await;
+    until(async || list_offset(&node, EARLIEST).await.is_ok()).await;
     assert_eq!(node.client().await.produce("t", 0, record_at(50)).await.log_start_offset, 0);
     assert_reads(&node, 0..5).await;
     for (timestamp, offset) in
@@ -250,7 +250,7 @@ async fn a_multipart_segment_passes_the_quotas_and_a_cache_of_one_chunk() {
     assert!(node.broker.partitions().tiering.as_ref().unwrap().cache_bytes() < 2 << 20);
 
     let node = node.restart(&bucket.settings()).await;
-    eventually(async || list_offset(&node, EARLIEST).await.is_ok()).await;
+    until(async || list_offset(&node, EARLIEST).await.is_ok()).await;
     let object =
         fs::File::options().write(true).open(bucket.path(&log.partition.log_key(log.segments[0].id)));
     object.unwrap().set_len(log.bytes() - 1).unwrap();
@@ -258,7 +258,7 @@ async fn a_multipart_segment_passes_the_quotas_and_a_cache_of_one_chunk() {
     // Read-ahead loads all chunks but the truncated one.
     wait_until(|| metrics(&node).fetches.bytes == log.bytes() / 10 * 9).await;
     assert_reads(&node, 0..18).await;
-    eventually(async || {
+    until(async || {
         fetch_once(&mut node.client().await, 18).await.error_code == ErrorCode::KAFKA_STORAGE_ERROR
     })
     .await;
@@ -340,7 +340,7 @@ async fn corrupt_and_missing_objects_are_storage_errors() {
         assert_eq!(fetch_once(&mut client, offset).await.error_code, ErrorCode::KAFKA_STORAGE_ERROR);
     }
     flip(log.partition.log_key(log.segments[0].id), 7);
-    eventually(async || base_offsets(&fetch_once(&mut client, 0).await.records) == [0, 1]).await;
+    until(async || base_offsets(&fetch_once(&mut client, 0).await.records) == [0, 1]).await;
     node.stop().await;
 }
 
@@ -366,7 +366,7 @@ async fn delete_records_retention_and_topic_deletion_remove_objects() {
     wait_until(|| bucket.objects(&log) == 2 && partition(&node).log_start_offset() == 6).await;
     assert_reads(&node, 6..7).await;
     node.controller.delete_topic("t", None, 30_000).await.unwrap();
-    eventually(async || node.tree.children(znodes::ROOT).await.unwrap().unwrap().is_empty()).await;
+    until(async || node.tree.children(znodes::ROOT).await.unwrap().unwrap().is_empty()).await;
     assert_eq!(bucket.objects(&log), 0);
     node.stop().await;
 }
@@ -417,7 +417,7 @@ async fn a_cluster_writes_only_to_its_own_prefix() {
     let mut owner = owner;
     for settings in [&empty.settings()[..], &empty.settings()[1..]] {
         owner = owner.restart(settings).await;
-        eventually(async || list_offset(&owner, EARLIEST).await == Ok(0)).await;
+        until(async || list_offset(&owner, EARLIEST).await == Ok(0)).await;
         segments(&owner, 1).await;
         wait_until(|| metrics(&owner).copies.errors > 1).await;
         assert_ne!(fetch_once(&mut owner.client().await, 0).await.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
@@ -444,7 +444,7 @@ async fn objects_that_the_tree_has_lost_are_recovered_and_only_superseded_ones_a
     };
     node.tree.multi(lost.chain([rewind]).collect()).await.unwrap();
     let path = znodes::segment_path(log.partition, log.segments[2].id);
-    eventually(async || node.tree.get(&path).await.unwrap().is_some()).await;
+    until(async || node.tree.get(&path).await.unwrap().is_some()).await;
     assert_reads(&node, 0..6).await;
     let upload = |base_offset, end_offset| format!("{base_offset:020}.{end_offset}-0-{:016x}.log", 1);
     let [pending, foreign, superseded] = [upload(6, 8), "notes.txt".to_owned(), upload(2, 5)].map(|name| {
@@ -468,7 +468,7 @@ async fn a_formerly_compacted_topic_is_read_across_its_gaps() {
         segment(&node, keys.map(|key| keyed_batch(&[(Some(key), Some(&value))]))).await;
     }
     configure(&node, &[("cleanup.policy", "compact")]).await;
-    eventually(async || base_offsets(&fetch_once(&mut client, 1).await.records) == [2, 3]).await;
+    until(async || base_offsets(&fetch_once(&mut client, 1).await.records) == [2, 3]).await;
     configure(&node, &[("cleanup.policy", "delete"), ("remote.storage.enable", "true")]).await;
     for (kept_bytes, local_start) in [("500000", 2), ("0", 4)] {
         set(&node, "log.local.retention.bytes", kept_bytes).await;
@@ -489,7 +489,7 @@ async fn a_leader_that_lost_uploaded_records_continues_after_them() {
         fs::create_dir(data.join("t-0")).unwrap();
     };
     let node = node.reopen_after(&bucket.settings(), wipe).await.serve().await;
-    eventually(async || list_offset(&node, -1).await.is_ok()).await;
+    until(async || list_offset(&node, -1).await.is_ok()).await;
     assert_eq!(node.client().await.produce("t", 0, batch(&["next"])).await.base_offset, 4);
     assert_reads(&node, 0..5).await;
     node.stop().await;
@@ -516,7 +516,7 @@ async fn new_replicas_copy_only_the_tail_and_know_the_producers() {
             ErrorCode::NONE
         );
         let node = cluster.node(target);
-        eventually(async || list_offset(node, -1).await == Ok(3)).await;
+        until(async || list_offset(node, -1).await == Ok(3)).await;
         assert_eq!(partition(node).log().log_start_offset(), local_start);
         assert_eq!(node.client().await.produce("t", 0, idempotent.clone()).await.base_offset, 0);
         assert_reads(node, 0..3).await;
@@ -535,7 +535,7 @@ async fn a_corrupt_producer_snapshot_is_replaced_from_the_bucket() {
     let corrupt =
         |data: &std::path::Path| fs::write(data.join("t-0/00000000000000000001.snapshot"), "x").unwrap();
     let node = node.reopen_after(&bucket.settings(), corrupt).await.serve().await;
-    eventually(async || list_offset(&node, -1).await.is_ok()).await;
+    until(async || list_offset(&node, -1).await.is_ok()).await;
     assert_eq!(node.client().await.produce("t", 0, idempotent).await.base_offset, 0);
     node.stop().await;
 }

@@ -1,5 +1,6 @@
 //! A Kafka client that exposes every frame, and builders of record batches.
 use crate::TIMEOUT;
+use crate::wait::read_frame_within;
 use kafka_wire::messages::create_topics::CreatableTopic;
 use kafka_wire::messages::produce::{PartitionProduceData, PartitionProduceResponse, TopicProduceData};
 use kafka_wire::messages::{CreateTopicsRequest, ProduceRequest, ProduceResponse};
@@ -88,13 +89,7 @@ impl Client {
     }
 
     pub async fn receive_frame(&mut self) -> Bytes {
-        let read = async {
-            let size = self.stream.read_i32().await?;
-            let mut frame = vec![0; usize::try_from(size).expect("not negative")];
-            self.stream.read_exact(&mut frame).await?;
-            Ok::<_, std::io::Error>(Bytes::from(frame))
-        };
-        tokio::time::timeout(self.time_limit, read).await.expect("a response in time").expect("a response")
+        read_frame_within(&mut self.stream, self.time_limit).await.expect("a response")
     }
 
     /// Waits until the server closes the connection. Receiving any data first is a failure.

@@ -1,4 +1,6 @@
-//! Minimal blocking clients of both protocols, independent of the server's codecs.
+//! Minimal blocking clients of both protocols, for tests of the binary.
+//!
+//! They encode their few requests by hand, so that a mistake in the server's codecs cannot hide behind the same mistake here.
 use crate::TIMEOUT;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -28,7 +30,7 @@ pub fn api_versions(address: SocketAddr) -> (i16, i32) {
     body.extend((-1_i16).to_be_bytes());
     let mut stream = connect(address);
     send_frame(&mut stream, &body);
-    let response = read_frame(&mut stream);
+    let response = read_frame(&mut stream).expect("a response");
     assert_eq!(response[..4], 7_i32.to_be_bytes(), "the response matches the request");
     let error = i16::from_be_bytes([response[4], response[5]]);
     (error, i32::from_be_bytes([response[6], response[7], response[8], response[9]]))
@@ -40,12 +42,12 @@ fn send_frame(stream: &mut TcpStream, body: &[u8]) {
     stream.write_all(&frame).expect("the frame is sent");
 }
 
-fn read_frame(stream: &mut TcpStream) -> Vec<u8> {
+/// `None` if the connection ends.
+fn read_frame(stream: &mut TcpStream) -> Option<Vec<u8>> {
     let mut length = [0; 4];
-    stream.read_exact(&mut length).expect("a length");
+    stream.read_exact(&mut length).ok()?;
     let mut body = vec![0; usize::try_from(i32::from_be_bytes(length)).expect("a length")];
-    stream.read_exact(&mut body).expect("a frame");
-    body
+    stream.read_exact(&mut body).ok().map(|()| body)
 }
 
 /// A ZooKeeper session.
@@ -72,16 +74,13 @@ impl Session {
         request.extend([0; 16]);
         request.push(0);
         send_frame(&mut stream, &request);
-        let mut length = [0; 4];
-        stream.read_exact(&mut length).ok()?;
-        let mut response = vec![0; usize::try_from(i32::from_be_bytes(length)).ok()?];
-        stream.read_exact(&mut response).ok()?;
+        let response = read_frame(&mut stream)?;
         assert!(response[4..8] != [0; 4], "the session has a timeout");
         Some(Session { stream, next: 0 })
     }
 
     /// Sends a request without waiting for its response.
-    pub fn send(&mut self, operation: i32, body: &[u8]) {
+    fn send(&mut self, operation: i32, body: &[u8]) {
         self.next += 1;
         let mut request = self.next.to_be_bytes().to_vec();
         request.extend(operation.to_be_bytes());
@@ -91,7 +90,7 @@ impl Session {
 
     /// The error code and body of the response to the oldest outstanding request.
     fn receive(&mut self) -> (i32, Vec<u8>) {
-        let response = read_frame(&mut self.stream);
+        let response = read_frame(&mut self.stream).expect("a response");
         let error = i32::from_be_bytes([response[12], response[13], response[14], response[15]]);
         (error, response[16..].to_vec())
     }
@@ -104,10 +103,7 @@ impl Session {
 
     /// The error code of the next response; `None` if the node is down.
     pub fn try_receive(&mut self) -> Option<i32> {
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length).ok()?;
-        let mut response = vec![0; usize::try_from(i32::from_be_bytes(length)).ok()?];
-        self.stream.read_exact(&mut response).ok()?;
+        let response = read_frame(&mut self.stream)?;
         Some(i32::from_be_bytes([response[12], response[13], response[14], response[15]]))
     }
 

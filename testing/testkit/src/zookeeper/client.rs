@@ -1,6 +1,7 @@
 //! A ZooKeeper client that exposes every frame, and builders of requests.
-use crate::within;
-use bytes::{Buf, Bytes, BytesMut};
+use crate::wait::read_frame_within;
+use crate::{TIMEOUT, within};
+use bytes::{Bytes, BytesMut};
 use jute::{
     Acl, ConnectRequest, ConnectResponse, CreateRequest, Id, PathVersionRequest, PathWatchRequest,
     ReplyHeader, Request, RequestHeader, Response, SetDataRequest, Stat, WatcherEvent, Wire, put_frame,
@@ -198,14 +199,7 @@ pub fn connect_request() -> ConnectRequest {
 
 /// Reads one frame; `None` at the end of the stream.
 pub async fn read_frame(stream: &mut TcpStream) -> Option<Bytes> {
-    let mut length = [0; 4];
-    let read = within(stream.read_exact(&mut length)).await;
-    if read.is_err() {
-        return None;
-    }
-    let mut frame = vec![0; (&length[..]).get_i32() as usize];
-    within(stream.read_exact(&mut frame)).await.expect("a whole frame");
-    Some(frame.into())
+    read_frame_within(stream, TIMEOUT).await
 }
 
 /// Everything that the server sends until it closes.

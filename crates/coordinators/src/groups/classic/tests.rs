@@ -3,6 +3,7 @@ use super::group::{AfterCommit, Effects, Group, Limits, State, Write};
 use super::member::{Protocol, Ticket};
 use crate::groups::api::{HeartbeatRequest, JoinReply, JoinRequest, LeavingMember, SyncReply, SyncRequest};
 use crate::machine::Now;
+use crate::tests::groups::join_request as request;
 use bytes::Bytes;
 use kafka_wire::ErrorCode;
 use std::collections::HashMap;
@@ -131,23 +132,6 @@ impl Fixture {
         fixture.joins.clear();
         fixture.syncs.clear();
         (fixture, a, b)
-    }
-}
-
-fn request(member_id: &str, instance_id: Option<&str>) -> JoinRequest {
-    JoinRequest {
-        group_id: "g".into(),
-        member_id: member_id.into(),
-        instance_id: instance_id.map(Arc::from),
-        client_id: "client".into(),
-        client_host: "/127.0.0.1".into(),
-        session_timeout_ms: 10_000,
-        rebalance_timeout_ms: Some(60_000),
-        protocol_type: "consumer".into(),
-        protocols: vec![protocol("range", b"\0\0\0\0\0\x01\0\x01t\xff\xff\xff\xff")],
-        requires_known_member_id: true,
-        supports_skip_assignment: true,
-        reason: None,
     }
 }
 
