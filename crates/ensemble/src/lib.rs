@@ -93,4 +93,4 @@ pub use timeline::{
 };
 pub use topic::{ZnodeProduceError, ZnodeProduced, ZnodeRead, ZnodeReadError, ZnodeTopic};
 pub use voters::ReplicaProgress;
-pub use wire_stat::stat_from_wire;
+pub use wire_stat::{stat_from_wire, stat_to_wire};

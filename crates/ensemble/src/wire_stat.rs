@@ -18,7 +18,7 @@ pub fn stat_from_wire(stat: &jute::Stat) -> Stat {
     }
 }
 
-pub(crate) fn stat_to_wire(stat: &Stat) -> jute::Stat {
+pub fn stat_to_wire(stat: &Stat) -> jute::Stat {
     jute::Stat {
         czxid: stat.czxid.0,
         mzxid: stat.mzxid.0,

@@ -115,19 +115,6 @@ impl ResponseBuilder {
         acl.shrink_to_fit();
         let stat =
             node.stat.for_client(node.owner, node.data_length, node.children).without_children(node.unlisted);
-        let stat = jute::Stat {
-            czxid: stat.czxid.0,
-            mzxid: stat.mzxid.0,
-            ctime: stat.ctime_ms,
-            mtime: stat.mtime_ms,
-            version: stat.version,
-            cversion: stat.cversion,
-            aversion: stat.aversion,
-            ephemeral_owner: stat.ephemeral_owner,
-            data_length: stat.data_length,
-            num_children: stat.num_children,
-            pzxid: stat.pzxid.0,
-        };
-        Box::new(ZnodeState { data, acl, stat })
+        Box::new(ZnodeState { data, acl, stat: ensemble::stat_to_wire(&stat) })
     }
 }

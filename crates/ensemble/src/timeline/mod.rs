@@ -162,18 +162,6 @@ impl Ensemble {
     pub fn timeline(&self) -> Option<Timeline> {
         Timeline::of(&self.core.state.read().tree)
     }
-
-    /// Waits until the timeline is no longer `known`, and returns the new one.
-    pub async fn until_timeline_changes(&self, known: Option<Timeline>) -> Option<Timeline> {
-        // A running node learns of a timeline only by installing a snapshot, which signals the membership.
-        let mut installed = self.core.state.subscribe_membership();
-        loop {
-            let current = self.timeline();
-            if current != known || installed.changed().await.is_err() {
-                return current;
-            }
-        }
-    }
 }
 
 #[cfg(test)]
