@@ -111,3 +111,19 @@ def test_a_user_in_the_shell_completes_interrupts_and_continues(zoolog, kazoo, n
         person.types("\x04")
         assert person.code() == 0
     wait_until(lambda: not kazoo.exists(f"/{name}/held"), what="the session to end")
+
+
+def test_the_shell_edits_recalls_and_runs_every_line_that_is_typed_ahead(zoolog, kazoo, name):
+    kazoo.create(f"/{name}")
+    lines = [
+        f"cräate /{name}/b\x7fa\x01\x1b[C\x1b[C\x1b[3~e\x1b[F x y \x17",
+        f"dropped\x15create /{name}/b cut\x1b[D\x1b[D\x1b[D\x0b",
+        "\x1b[A\x1b[A\x1b[B\x7fc",
+        "exit",
+    ]
+    with Person(zoolog, "shell") as person:
+        person.sees("zoolog> ")
+        person.types("".join(f"{line}\r" for line in lines))
+        assert person.code() == 0
+    assert sorted(kazoo.get_children(f"/{name}")) == ["a", "b", "bc"]
+    assert kazoo.get(f"/{name}/a")[0] == b"x"
