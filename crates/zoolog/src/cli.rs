@@ -232,7 +232,8 @@ pub(crate) struct Dev {
 pub(crate) fn definition() -> clap::Command {
     let hidden = Arg::new("log_level").long("log-level").global(true).hide(true);
     let is_verb = |command: &clap::Command| ClientCommand::has_subcommand(command.get_name());
-    Cli::command().mut_subcommands(|command| if is_verb(&command) { command.arg(&hidden) } else { command })
+    let hide = |command: clap::Command| if is_verb(&command) { command.arg(&hidden) } else { command };
+    crate::help::with_headings(Cli::command().mut_subcommands(hide))
 }
 
 impl Cli {

@@ -13,6 +13,7 @@ mod diagnostics;
 mod dry_run;
 mod export;
 mod fence;
+mod help;
 mod import;
 mod import_bucket;
 mod import_keeper;
