@@ -28,6 +28,11 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Node {{ $labels.node_id }} runs, but its broker is not registered. Check its log."}
+      - alert: ZoologAdvertisedAddressWrong
+        expr: max by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="advertised_address_wrong"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "Several nodes advertise the same address, so clients reach only one of them. Correct advertised.listeners."}
       - alert: ZoologNodeProblem
         expr: zoolog_node_problems{job="kafka-broker",kind!~"log_directory_failed|replica_corrupt|link_.*"} > 0
         for: 5m

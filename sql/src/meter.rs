@@ -22,15 +22,15 @@ pub(crate) struct Limits {
     max_rows: Option<u64>,
 
     /// Maximum query time [default: 30; unlimited with --follow]
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=31_536_000))]
+    #[arg(long, value_name = "SECONDS", value_parser = commands::seconds_parser(0..=31_536_000))]
     max_seconds: Option<u64>,
 
     /// Maximum data read from the cluster [default: 1024; unlimited with --follow]
-    #[arg(long, value_name = "MIB")]
+    #[arg(long, value_name = "MIB", value_parser = commands::parse_mebibytes)]
     max_read: Option<u64>,
 
     /// Maximum memory of the query, or of each job
-    #[arg(long, value_name = "MIB", default_value_t = 1024, env = "ZOOLOG_SQL_MAX_MEMORY")]
+    #[arg(long, value_name = "MIB", default_value_t = 1024, env = "ZOOLOG_SQL_MAX_MEMORY", value_parser = commands::parse_mebibytes)]
     pub(crate) max_memory: u64,
 
     /// The CPU scheduling priority (nice value)

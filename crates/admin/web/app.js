@@ -11,6 +11,7 @@ import { linkPage } from "./link.js";
 import { locksPage } from "./locks.js";
 import { nodesPage } from "./nodes.js";
 import { overviewPage } from "./overview.js";
+import { banner } from "./problems.js";
 import { schemasPage } from "./schemas.js";
 import { sessionsPage } from "./sessions.js";
 import { securityPage } from "./security.js";
@@ -55,7 +56,8 @@ function route() {
   document.title = [queryParameters.name, page.title, "Zoolog"].filter(Boolean).join(" · ");
   document.querySelector("dialog")?.close();
   show(side, menu(page));
-  main.replaceChildren(h("div.stack", isLetIn || me.name || !me.demands_login ? page.make(shown.signal, queryParameters) : gate()));
+  const hasBanner = page.name !== "overview" && (me.sees_kafka || me.sees_zookeeper);
+  main.replaceChildren(h("div.stack", hasBanner && banner(shown.signal), isLetIn || me.name || !me.demands_login ? page.make(shown.signal, queryParameters) : gate()));
   main.focus({ preventScroll: true });
   scrollTo(0, 0);
 }

@@ -16,6 +16,7 @@ const ACTIONS = {
   cancel: ["Stop balancing", "Unfinished moves of this run are reverted."],
 };
 const PARTITION = ["Partition", (row) => h("a", { href: link("topics", row.topic) }, `${row.topic}-${row.partition}`)];
+const omitted = (total) => total > ROWS && empty(`and ${number(total - ROWS)} more`);
 
 export function balancingPage(signal) {
   const change = (name, node) => {
@@ -50,7 +51,7 @@ function progress(report) {
   return [
     [report.paused, ...report.warnings].filter(Boolean).map((text) => notice(`${text[0].toUpperCase()}${text.slice(1)}.`)),
     report.stuck_replicas > 0 && card(count(report.stuck_replicas, "stuck replica"),
-      table([PARTITION, ["Node", (row) => number(row.node), "number"], ["Reason", (row) => row.reason]], report.stuck.slice(0, ROWS))),
+      table([PARTITION, ["Node", (row) => number(row.node), "number"], ["Reason", (row) => row.reason]], report.stuck.slice(0, ROWS)), omitted(report.stuck_replicas)),
     report.leader_changes > 0 && notice(`The preferred leader changes for ${count(report.leader_changes, "partition")}.`),
     card("Moves", report.moves.length === 0 ? empty("No replica moves are running or planned.") : [
       facts([
@@ -68,6 +69,7 @@ function progress(report) {
         ["State", (row) => (row.running ? badge("running", "info") : badge("pending"))],
         ["Left", (row) => bytes(row.bytes_left), "number"],
       ], report.moves.slice(0, ROWS)),
+      omitted(report.running_moves + report.pending_moves),
     ]),
   ];
 }

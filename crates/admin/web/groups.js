@@ -18,8 +18,8 @@ const lag = (rows) => {
 
 /** All groups, or those that consume a topic. */
 export function groupList(signal, topicName) {
-  const draw = ({ rows, silent, offsets_offline }, _, order) => [
-    offsets_offline && notice(["Groups may be missing: __consumer_offsets has ", h("a", { href: partitionsLink({ state: "offline" }, "__consumer_offsets") }, "offline partitions"), "."]),
+  const draw = ({ rows, silent, stale, offsets_offline }, _, order) => [
+    stale ? notice("Groups may be missing: this node has no quorum.") : offsets_offline && notice(["Groups may be missing: __consumer_offsets has ", h("a", { href: partitionsLink({ state: "offline" }, "__consumer_offsets") }, "offline partitions"), "."]),
     silent.map((id) => notice(["Groups may be missing: their coordinator, ", h("a", { href: link("nodes", id) }, `node ${id}`), ", is unavailable."])),
     rows.length ? table([
       ["Name", (row) => h("a.name", { href: link("groups", row.name), tabindex: -1 }, row.name), "clip", "name"],
@@ -27,7 +27,7 @@ export function groupList(signal, topicName) {
       ["Members", (row) => number(row.members), "number.tight", "-members"],
       ["Topics", (row) => row.topics.map(topic), "clip", "topics"],
       lag(rows),
-    ], rows, (row) => opening(row.name, () => (location.hash = link("groups", row.name))), order) : empty("No matching groups."),
+    ], rows, (row) => opening(row.name, () => (location.hash = link("groups", row.name))), order) : !stale && !offsets_offline && !silent.length && empty("No matching groups."),
   ];
   const states = [["", "All states"], ...["Stable", "Rebalancing", "Empty"].map((name) => [name, name])];
   return paged(signal, { name: "groups", body: { topic: topicName }, label: "Search groups", filters: [["state", "State", states]], noun: "group" }, draw);
@@ -44,6 +44,7 @@ function one(signal, name) {
         ["State", state(group.state)], ["Lag", number(group.lag)], ["Members", number(group.member_count)],
         ["Protocol", [group.type, group.protocol].filter(Boolean).join(", ")], ["Coordinator", `node ${group.coordinator}`],
       ]),
+      group.type === "share" && notice(["The console does not show the progress of a share group. Use ", h("code", "zoolog group show"), "."]),
       card(null, chart("records of consumer lag", [...group.lag_history, [0, group.lag]], { tone: "violet" })),
       group.members.length > 0 && card(["Members", group.member_count > group.members.length && h("small", `first ${group.members.length}`)], table([
         ["Client", (row) => row.client, "", "client"], ["Host", (row) => row.host.slice(1), "", "host"],
@@ -52,7 +53,7 @@ function one(signal, name) {
       card("Partitions", group.rows.length ? table([
         ["Topic", (row) => topic(row.topic), "clip", "topic"],
         ["Partition", (row) => row.partition, "", "partition"],
-        ["Consumer", (row) => row.reader ?? h("span.faint", "none"), "", "reader"],
+        ["Consumer", (row) => row.reader ?? h("span.faint", group.member_count == null ? "unknown" : "none"), "", "reader"],
         ["Committed", (row) => number(row.offset), "number", "-offset"],
         ["End offset", (row) => number(row.end), "number", "-end"],
         lag(group.rows),

@@ -36,7 +36,7 @@ function draw({ link: status, rows, direct_clients, direct_clients_total }, _, o
       ["Client", (row) => row.client_id ?? row.producer_id ?? "–"],
       ["Host", (row) => row.host ?? "–"],
       ["Idle for", (row) => span(row.idle_ms), "number"],
-    ], direct_clients)),
+    ], direct_clients), direct_clients_total > direct_clients.length && empty(`and ${number(direct_clients_total - direct_clients.length)} more`)),
     rows.length ? table([
       ["Partition", (row) => h("a.name", { href: link("topics", row.topic) }, `${row.topic}-${row.partition}`), "", "topic"],
       ["State", (row) => state(row, status)],

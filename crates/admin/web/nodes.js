@@ -28,7 +28,10 @@ export function nodesPage(signal, { name }) {
   return view;
 }
 
-const state = (row) => (failure(row) ? badge(failure(row), "bad.dot") : row.state ? badge("up", "good.dot") : badge("unknown"));
+const state = (row) => [
+  failure(row) ? badge(failure(row), "bad.dot") : row.state ? badge("up", "good.dot") : badge("unknown"),
+  row.desired_state && row.desired_state !== "active" && h("a.badge.info", { href: link("balancing") }, row.desired_state),
+];
 const diskMeter = (disk) => meter(diskUse(disk), 1, `${Math.floor(100 * diskUse(disk))}%`, diskTone(disk) || "good");
 const replicas = ({ id, replicas }) => h("a", { href: partitionsLink({ node: id }) }, number(replicas ?? 0));
 const outOfSync = ({ id, out_of_sync }) => out_of_sync > 0 && h("a.badge.warn", { href: partitionsLink({ out_of_sync: id }) }, `${number(out_of_sync)} out of sync`);
@@ -45,12 +48,14 @@ export function nodeTable(cluster, order) {
     const fullest = row.disks?.toSorted((one, other) => diskUse(other) - diskUse(one))[0];
     return { ...row, fullest, used: fullest && diskUse(fullest), role: role(row, cluster), failed: Boolean(failure(row)) };
   });
+  // Without current metadata, the counts are unknown.
+  const counted = (cell) => (cluster.is_current ? cell : () => "–");
   return table([
     ["Node", (row) => h("a.name", { href: link("nodes", row.id) }, `Node ${row.id}`), "", "id"],
     ["State", (row) => [state(row), outOfSync(row)], "", "-failed"],
     ["Role", (row) => row.role, "", "role"],
     ["Version", (row) => row.version ?? "–", "", "version"],
-    ...(cluster.kafka ? [["Leaders", (row) => number(row.leaders ?? 0), "number", "-leaders"], ["Replicas", replicas, "number", "-replicas"]] : []),
+    ...(cluster.kafka ? [["Leaders", counted((row) => number(row.leaders ?? 0)), "number", "-leaders"], ["Replicas", counted(replicas), "number", "-replicas"]] : []),
     ["Disk used", (row) => (row.fullest ? diskMeter(row.fullest) : "–"), "number.tight", "-used"],
   ], order.apply(rows), undefined, order);
 }

@@ -6,7 +6,7 @@ import { h, link } from "./dom.js";
 import { bytes, count, hex, number, span } from "./format.js";
 import { nodeTable } from "./nodes.js";
 import { partitionsLink } from "./partitions.js";
-import { failure, problems } from "./problems.js";
+import { failure, problemItem, problems } from "./problems.js";
 import { badge, card, header, live, ordering } from "./widgets.js";
 
 const PAUSE_MS = 2000;
@@ -18,8 +18,7 @@ export function overviewPage(signal) {
     const found = problems(cluster);
     const content = [
       top(cluster, found),
-      found.length > 0 && h("ul.card.problems", { "aria-label": "Problems", "data-key": "problems" },
-        found.map(({ tone, href, title, detail }) => h(`li.${tone}`, h("a", { href }, title), h("span.note", detail)))),
+      found.length > 0 && h("ul.card.problems", { "aria-label": "Problems", "data-key": "problems" }, found.map(problemItem)),
       h("div.halves", cluster.kafka && kafka(cluster, previous), cluster.tree && zookeeper(cluster.tree), cluster.kafka?.history && lagAndReplication(cluster.kafka)),
       nodeTable(cluster, order),
     ];
@@ -37,7 +36,9 @@ function top({ leader, has_quorum, uptime, nodes }, found) {
     `${members.filter((node) => !failure(node)).length} of ${count(members.length, "node")} up`,
     has_quorum ? `node ${leader} is the quorum leader` : "no quorum leader", `this node started ${span(uptime)} ago`,
   ];
-  return header("Overview", note.join(" · "), found.length ? badge(count(found.length, "problem"), `${found[0].tone}.dot`) : badge("Healthy", "good.dot"));
+  const faults = found.filter(({ isNotice }) => !isNotice);
+  return header("Overview", note.join(" · "), faults.length ? badge(count(faults.length, "problem"), `${faults[0].tone}.dot`) : badge("Healthy", "good.dot"),
+    found.length > faults.length && badge(count(found.length - faults.length, "notice"), "warn"));
 }
 
 const figure = (label, value, href) => h("a.figure", { href }, h("strong", number(value)), h("span", label));

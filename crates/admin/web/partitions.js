@@ -14,19 +14,20 @@ export const STATE_FILTER = ["state", "State", [["", "All states"], ...STATES.ma
 export const partitionsLink = (query, topic) => link("topics", topic, { tab: "partitions", ...query });
 
 function state(row) {
+  if (row.stale) return badge("unknown");
   const found = STATES.find(({ severity }) => severity === row.severity);
   return found ? h("a", { href: link("nodes", row.replicas.find((id) => !row.in_sync.includes(id)) ?? row.replicas[0]) }, badge(found.label, found.tone))
     : badge(`${row.in_sync.length} in sync`, "good.dot");
 }
 
 function replica(row, id) {
-  const [tone, title] = id === row.leader ? ["info", "leader"] : row.leader != null && row.in_sync.includes(id) ? ["", "in the ISR"] : ["warn.struck", "out of sync"];
+  const [tone, title] = row.stale ? ["", "unknown"] : id === row.leader ? ["info", "leader"] : row.leader != null && row.in_sync.includes(id) ? ["", "in the ISR"] : ["warn.struck", "out of sync"];
   return h(`a.badge.${tone}`, { href: link("nodes", id), title }, id);
 }
 
 const COLUMNS = [
   ["Partition", (row) => row.partition, "number.tight", "partition"],
-  ["Leader", (row) => (row.leader == null ? h("span.faint", "none") : `node ${row.leader}`), "", "leader"],
+  ["Leader", (row) => (row.stale || row.leader == null ? h("span.faint", row.stale ? "unknown" : "none") : `node ${row.leader}`), "", "leader"],
   ["Replicas", (row) => row.replicas.map((id) => replica(row, id)), "", "replicas"],
   ["State", state, "", "-severity"],
 ];

@@ -1,7 +1,10 @@
 // Presents the findings of the health model. Every problem links to the affected items.
-import { h, link } from "./dom.js";
+import { call, poll } from "./api.js";
+import { h, link, show } from "./dom.js";
 import { count, number } from "./format.js";
 import { STATES, partitionsLink } from "./partitions.js";
+
+const BANNER_PAUSE_MS = 5000;
 
 export const diskUse = ({ size, free }) => (size ? 1 - free / size : 0);
 export const diskTone = (disk) => (disk.full ? "bad" : disk.low ? "warn" : "");
@@ -20,7 +23,9 @@ function present({ cause, node: id, summary, advice }, { has_quorum, nodes, kafk
   }
   // What follows the first colon can be long.
   const [, head, rest] = summary.match(/^(.*?)(?:: (.*))?$/s);
-  if (cause.startsWith("link_")) return { href: link("link"), title: capitalized(rest.split(";")[0]), detail: `Reported by node ${id}.` };
+  const isOfLink = cause.startsWith("link_");
+  if (isOfLink && id == null) return { href: link("link"), title: capitalized(summary) };
+  if (isOfLink) return { href: link("link"), title: capitalized(rest.split(";")[0]), detail: `Reported by node ${id}.` };
   const outOfSync = partitionsLink({ out_of_sync: id });
   const hasReplicas = has_quorum && node?.out_of_sync > 0 && cause.endsWith(`_${node.failure}`);
   return {
@@ -34,4 +39,15 @@ function present({ cause, node: id, summary, advice }, { has_quorum, nodes, kafk
 }
 
 /** The problems in a response to `overview`, the cause first. */
-export const problems = (cluster) => cluster.findings.map((finding) => ({ tone: finding.severity === "error" ? "bad" : "warn", ...present(finding, cluster) }));
+export const problems = (cluster) => cluster.findings.filter((finding) => !finding.implied)
+  .map((finding) => ({ tone: finding.severity === "error" ? "bad" : "warn", isNotice: finding.severity === "notice", ...present(finding, cluster) }));
+
+export const problemItem = ({ tone, href, title, detail }) => h(`li.${tone}`, h("a", { href }, title), h("span.note", detail));
+
+/** An element that shows the first finding while the cluster is unhealthy, and is empty otherwise. */
+export function banner(signal) {
+  const element = h("ul.card.problems.banner", { "aria-label": "Cluster health" });
+  // The page itself reports a node that does not respond.
+  poll(signal, BANNER_PAUSE_MS, () => call("overview"), (cluster) => show(element, !cluster.healthy && problemItem(problems(cluster)[0])), () => show(element));
+  return element;
+}

@@ -2,10 +2,10 @@
 import { call, poll } from "./api.js";
 import { details, toast } from "./dialogs.js";
 import { h, link, parameters, setParameters, show } from "./dom.js";
-import { bytes, inline, number, time, whole } from "./format.js";
+import { bytes, count, inline, number, time, whole } from "./format.js";
 import { partitionsLink } from "./partitions.js";
 import { copy, download, taskButton } from "./transfer.js";
-import { button, empty, facts, notice, opening, problem, search, select, table } from "./widgets.js";
+import { badge, button, empty, facts, notice, opening, problem, search, select, table } from "./widgets.js";
 
 const PAUSE_MS = 700;
 /** How many rows stay on the page while new ones arrive, unless the user has loaded more. */
@@ -14,6 +14,14 @@ const ROWS_MAX = 500;
 const CALLS_MAX = 20;
 const ENOUGH = 50;
 
+/** The tone and the explanation of each state of a transactional record that is not committed. */
+const UNCOMMITTED = {
+  aborted: ["bad", "Its transaction was aborted. Consumers with read_committed skip it."],
+  open: ["warn", "Its transaction, or an earlier one in this partition, has not ended. Consumers with read_committed have not received it."],
+  unknown: ["warn", "The outcome of its transaction could not be determined."],
+};
+
+const mark = ({ uncommitted }) => badge(uncommitted, UNCOMMITTED[uncommitted][0]);
 const keyOf = (row) => `${row.partition}:${row.offset}`;
 const hasAny = (object) => Object.keys(object).length > 0;
 
@@ -76,8 +84,22 @@ export function feed(signal, columns, { rowsMax, arrange = (rows) => rows, isLas
     Object.assign(own, { rows: all.slice(0, rowsMax), silent, ends: { ...own.ends, ...ends }, error: null, fresh: new Set(rows) });
   };
 
+  /** Reads the records again whose transactions had not ended, the oldest first. */
+  const updateMarks = async (own) => {
+    const left = {};
+    for (const { partition, offset } of own.rows.filter((row) => row.uncommitted && row.uncommitted !== "aborted")) {
+      const { start = offset, end = 0 } = left[partition] ?? {};
+      left[partition] = { start: Math.min(start, offset), end: Math.max(end, offset + 1) };
+    }
+    if (!hasAny(left)) return;
+    const { rows } = await call("records", { ...own.query, start: "oldest", left });
+    const current = new Map(rows.map((row) => [keyOf(row), row.uncommitted]));
+    own.rows.filter((row) => current.has(keyOf(row))).forEach((row) => (row.uncommitted = current.get(keyOf(row))));
+  };
+
   const follow = (own, ended) => {
-    const load = async () => (own.isBusy || element.isPaused ? null : own.ends ? call("records", { ...own.query, since: own.ends }) : more(own));
+    const newer = () => updateMarks(own).then(() => call("records", { ...own.query, since: own.ends }));
+    const load = async () => (own.isBusy || element.isPaused ? null : own.ends ? newer() : more(own));
     poll(ended, PAUSE_MS, load, (page) => page && !own.isBusy && (add(own, page), draw()), (error) => ((own.error = error), draw()));
   };
 
@@ -106,14 +128,17 @@ export function pause(records) {
 /** The complete record with its stored bytes, in the format of `zoolog read -o json`. */
 const exported = (topic, { partition, offset }) => call("record/export", { topic, partition, offset });
 
-async function downloadRecords(topic, rows) {
-  if (!rows.length) throw new Error("There are no records to download.");
+async function downloadRecords(topic, listed) {
+  // The file has no transactions, so writing it to a topic would commit every record in it.
+  const rows = listed.filter((row) => !row.uncommitted);
+  if (!rows.length) throw new Error(`There are no ${listed.length ? "committed " : ""}records to download.`);
   const lines = [];
   // In offset order, so that writing the file to a topic keeps the order of each key.
   for (const row of rows.toSorted((one, other) => one.partition - other.partition || one.offset - other.offset)) {
     lines.push(`${JSON.stringify(await exported(topic, row))}\n`);
   }
-  return download(`${topic}.jsonl`, lines);
+  const saved = download(`${topic}.jsonl`, lines);
+  return rows.length < listed.length ? `${saved} It omits ${count(listed.length - rows.length, "uncommitted record")}.` : saved;
 }
 
 function recordActions(topic, record) {
@@ -137,9 +162,11 @@ async function open(topic, row) {
   const isCut = row.key?.cut || row.value?.cut;
   const record = isCut ? await call("record", { topic, partition: row.partition, offset: row.offset }).catch((error) => (toast(error.message, "bad"), row)) : row;
   details(`${topic} at ${record.offset}`, recordActions(topic, record),
+    record.uncommitted && notice(UNCOMMITTED[record.uncommitted][1]),
     facts([["Partition", record.partition], ["Offset", number(record.offset)], ["Time", time(record.time)], ["Size", bytes(record.encoded_size ?? record.value?.size)]]),
     h("h3", "Key"), whole(record.key), h("h3", "Value"), whole(record.value),
-    record.headers.length > 0 && [h("h3", "Headers"), facts(record.headers.map(([name, value]) => [inline(name), inline(value)]))]);
+    record.headers.length > 0 && [h("h3", "Headers"), facts(record.headers.map(([name, value]) => [inline(name), inline(value)]))],
+    record.header_count > record.headers.length && empty(`and ${number(record.header_count - record.headers.length)} more`));
 }
 
 const COLUMNS = [
@@ -147,7 +174,7 @@ const COLUMNS = [
   ["Partition", (row) => row.partition, "number.tight"],
   ["Offset", (row) => number(row.offset), "number.tight"],
   ["Key", (row) => inline(row.key), "clip.short"],
-  ["Value", (row) => inline(row.value), "clip"],
+  ["Value", (row) => [row.uncommitted && [mark(row), " "], inline(row.value)], "clip"],
 ];
 
 /** `.order.id=7` looks at a field of JSON; all else is text. */

@@ -13,6 +13,7 @@ import { action, badge, creation, crumb, empty, facts, header, live, notice, ope
 export const topicsPage = (signal, { name, tab = "records" }) => (name ? one(signal, name, tab) : all(signal, tab));
 
 function health(topic) {
+  if (topic.stale) return badge("unknown");
   const found = STATES.find(({ field }) => topic[field] > 0);
   if (!found) return badge("in sync", "good.dot");
   return h(`a.badge.${found.tone}`, { href: partitionsLink({ state: found.state }, topic.name) }, `${number(topic[found.field])} ${found.label}`);

@@ -95,6 +95,8 @@ pub(crate) struct Pending {
     pub(crate) progress: String,
     /// A condition that may need the operator.
     pub(crate) obstacle: Option<String>,
+    /// Set if only the operator can end the wait. The command fails once that has been so for this long.
+    pub(crate) gives_up_after: Option<Duration>,
 }
 
 impl Pending {
@@ -122,7 +124,11 @@ impl Pending {
                 report["stuck_replicas"], first["partition"]
             )
         });
-        Pending { progress, obstacle: stuck.or(report["paused"].as_str().map(str::to_owned)) }
+        Pending {
+            progress,
+            obstacle: stuck.or(report["paused"].as_str().map(str::to_owned)),
+            gives_up_after: None,
+        }
     }
 }
 
@@ -147,7 +153,12 @@ impl Waiting {
         let Some(limit) = self.wait else { return Ok(()) };
         let (started, mut logged) = (Instant::now(), Instant::now());
         let (mut line, mut last_obstacle) = (Progress::new(true), None);
-        while let Some(Pending { progress, obstacle }) = poll().await? {
+        let mut blocked_since = None;
+        while let Some(Pending { progress, obstacle, gives_up_after }) = poll().await? {
+            blocked_since = gives_up_after.and(blocked_since.or(Some(Instant::now())));
+            if blocked_since.zip(gives_up_after).is_some_and(|(since, limit)| since.elapsed() >= limit) {
+                return Err(Failure::Failed(obstacle.unwrap_or(progress)));
+            }
             if let Some(seconds) = limit.filter(|seconds| started.elapsed().as_secs() >= *seconds) {
                 return Err(Failure::Failed(format!(
                     "stopped waiting after {seconds} s: {}",

@@ -2,7 +2,7 @@
 //!
 //! Invariant: an offset is committed only after its record was written to stdout, so delivery is at least once.
 use crate::failure::Failure;
-use crate::output::{Output, note};
+use crate::output::{Output, note, warn};
 use crate::position::Position;
 use crate::read::Read;
 use crate::record_schemas::Decoding;
@@ -61,13 +61,15 @@ impl Consumer<'_> {
 
     /// Returns false if the member must rejoin.
     async fn print(&mut self, partitions: &[i32], out: &mut Output) -> Result<bool, Failure> {
-        let ranges = self.ranges(partitions).await?;
+        let (mut ranges, unread) = self.read.ranges(self.kafka, partitions).await?;
+        self.start_at_committed_offsets(&mut ranges).await?;
         let mut reader = self.read.reader(self.kafka, ranges);
         while self.commit().await? {
             if self.left == 0 {
                 return Ok(true);
             }
             let Some(fetched) = reader.next().await? else {
+                unread.iter().for_each(warn);
                 return if self.read.follow { std::future::pending().await } else { Ok(true) };
             };
             let next = self.read.print_all(&fetched, &mut self.decoding, &mut self.left, out).await?;
@@ -76,13 +78,15 @@ impl Consumer<'_> {
         Ok(false)
     }
 
-    async fn ranges(&mut self, partitions: &[i32]) -> Result<BTreeMap<i32, Range<i64>>, Failure> {
-        let (topic, isolation) = (&self.read.topic, self.read.isolation());
+    async fn start_at_committed_offsets(
+        &mut self,
+        ranges: &mut BTreeMap<i32, Range<i64>>,
+    ) -> Result<(), Failure> {
+        let (topic, partitions) = (&self.read.topic, Vec::from_iter(ranges.keys().copied()));
         let committed = self.kafka.committed(self.group).await?;
         let retained = Position::START
-            .find(self.kafka, topic, partitions, client::kafka::Isolation::Uncommitted)
+            .find(self.kafka, topic, &partitions, client::kafka::Isolation::Uncommitted)
             .await?;
-        let mut ranges = self.read.position().find(self.kafka, topic, partitions, isolation).await?;
         for ((partition, range), retained) in ranges.iter_mut().zip(retained.values()) {
             match committed.get(&(topic.clone(), *partition)).map(|it| it.offset) {
                 Some(offset) if (retained.start..=retained.end).contains(&offset) => range.start = offset,
@@ -103,7 +107,7 @@ impl Consumer<'_> {
                 "committed offsets take precedence over the start position; `zoolog group seek` changes them",
             );
         }
-        Ok(ranges)
+        Ok(())
     }
 
     async fn commit(&mut self) -> Result<bool, Failure> {

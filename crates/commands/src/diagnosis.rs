@@ -3,9 +3,10 @@
 use crate::failure::Failure;
 use crate::output::{note, warn};
 use crate::target::Context;
-use client::kafka::Kafka;
+use client::kafka::{BalancerQuery, Cluster, Kafka};
 use futures_util::future::join_all;
 use health::{Facts, Finding, Severity, Survey, cause};
+use serde_json::{Map, Value, json};
 use std::time::Duration;
 
 /// The default request timeout while voters are missing for a quorum, when retries are unlikely to help.
@@ -13,6 +14,7 @@ const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) fn print(finding: &Finding) {
     match finding.severity {
+        _ if finding.implied => {}
         Severity::Notice => warn(finding),
         Severity::Error | Severity::Warning => note(&finding.to_string()),
     }
@@ -27,7 +29,8 @@ pub(crate) async fn announce(context: &mut Context) -> Result<(Kafka, Facts), Fa
         survey => survey?,
     };
     let facts = Facts { survey, ..Facts::default() };
-    facts.diagnose().iter().take(1).filter(|it| it.cause != cause::VOTER_MISSING).for_each(warn);
+    let is_failure = |it: &&Finding| it.severity != Severity::Notice && it.cause != cause::VOTER_MISSING;
+    facts.diagnose().iter().take(1).filter(is_failure).for_each(|it| context.contacted.print_once(it));
     // A cluster that is starting is worth waiting for.
     if let Some(survey) = facts.survey.as_ref().filter(|it| !it.is_current() && !it.readiness.lacks_broker) {
         warn(format!("the metadata of node {} may be out of date", survey.node));
@@ -58,13 +61,50 @@ pub(crate) async fn warn_of_unreachable_nodes(kafka: &Kafka, is_affected: impl F
 }
 
 /// Prints why uploads to tiered storage are stalled.
-pub(crate) async fn announce_stalled_uploads(kafka: &Kafka, cluster: &client::kafka::Cluster) {
+pub(crate) async fn announce_stalled_uploads(kafka: &Kafka, cluster: &Cluster) {
     let reports =
         cluster.brokers.iter().map(async |it| (it.id, kafka.at(it.address.clone()).node_report().await));
     let mut facts = Facts::default();
     facts.reports.extend(join_all(reports).await);
     let is_relevant = |it: &&Finding| it.cause.starts_with("bucket_") || it.cause == cause::UPLOADS_STALLED;
     facts.diagnose().iter().filter(is_relevant).take(1).for_each(warn);
+}
+
+/// Warns that a list lacks the entries whose coordinator cannot load them from `topic`.
+pub(crate) fn warn_of_offline_coordinators(cluster: &Cluster, topic: &str, entries: &str) {
+    if cluster.topic(topic).is_ok_and(|topic| topic.partitions.iter().any(|it| it.leader < 0)) {
+        warn(format!("{entries} may be missing, because {topic} has offline partitions"));
+    }
+}
+
+/// Takes the states that operators have set from the controller if the survey lacks them, as one from Zoolog 0.3.0 does.
+pub(crate) async fn add_desired_states(kafka: &Kafka, cluster: &Cluster, facts: &mut Facts) {
+    let controller =
+        cluster.address_of(cluster.controller).filter(|_| !facts.is_unavailable(cluster.controller));
+    let is_needed = |it: &&mut Survey| {
+        it.is_current()
+            && !it.members.is_empty()
+            && it.members.iter().all(|member| member.desired_state.is_none())
+    };
+    let Some((survey, controller)) = facts.survey.as_mut().filter(is_needed).zip(controller) else { return };
+    let client = kafka.clone().with_timeout(crate::status::TIMEOUT);
+    let report =
+        client.at(controller.clone()).query_balancer(BalancerQuery::Status).await.unwrap_or_default();
+    let report: Value = serde_json::from_slice(&report).unwrap_or_default();
+    for member in &mut survey.members {
+        let node = crate::balance::items(&report, "nodes").iter().find(|node| node["node"] == member.id);
+        member.desired_state = node.and_then(|node| node["state"].as_str()).map(str::to_owned);
+    }
+}
+
+/// Converts a node's row for a table. A terminal gets one column for both states, and piped tables keep their released columns.
+pub(crate) fn fold_states(row: &mut Map<String, Value>, is_terminal: bool) {
+    let desired = row.shift_remove("desired_state").filter(|it| it.is_string() && it != "active");
+    if !is_terminal {
+        row.shift_remove("state");
+    } else if let Some((state, desired)) = row.get_mut("state").zip(desired) {
+        *state = json!([state.take(), desired]);
+    }
 }
 
 /// A member's role in JSON and in piped output.

@@ -84,6 +84,9 @@ pub fn explained(error: &client::Error) -> String {
             )
         }
         _ if error.is_security_disabled() => format!("{error}; set authorizer.class.name on every node"),
-        _ => error.to_string(),
+        _ => match crate::units::accepted_forms(&error.to_string()) {
+            Some(forms) => format!("{error}; this command also accepts {forms}"),
+            None => error.to_string(),
+        },
     }
 }

@@ -153,6 +153,7 @@ async fn delete_offsets(
 /// A lag is null unless the ends of all its partitions are known.
 pub(crate) async fn list(kafka: &Kafka) -> Result<Value, Failure> {
     let (groups, cluster) = (kafka.groups().await?, kafka.cluster().await?);
+    diagnosis::warn_of_offline_coordinators(&cluster, "__consumer_offsets", "groups");
     let requests = cluster.brokers.iter().map(async |broker| {
         let names: Vec<_> =
             groups.iter().filter(|it| it.coordinator == broker.id).map(|it| it.name.clone()).collect();
@@ -226,6 +227,10 @@ async fn details(kafka: &Kafka, name: &str) -> Result<Value, Failure> {
         row
     });
     let partitions: Vec<Value> = partitions.collect();
+    let unknown = partitions.iter().filter(|row| !row["offset"].is_null() && row["lag"].is_null()).count();
+    if unknown > 0 {
+        warn(format!("the total lag omits {} without a known end offset", counted(unknown, "partition")));
+    }
     let members = group.members.iter().map(|it| {
         let mut row =
             json!({"member": it.id, "client": it.client, "host": it.host, "partitions": it.partitions.len()});

@@ -12,6 +12,7 @@ mod bucket;
 mod completions;
 mod config;
 mod consume;
+mod contacted;
 mod debug;
 mod delete_records;
 mod destination;
@@ -74,6 +75,7 @@ pub use subcommand::ClientCommand;
 pub use target::{ClusterConnections, Target};
 pub use terminal::{confirms, wants_colour};
 pub use time::parse_past as parse_past_time;
+pub use units::{mebibytes as parse_mebibytes, seconds as seconds_parser};
 
 use failure::Failure;
 use std::process::ExitCode;

@@ -56,6 +56,7 @@ enum Action {
         partitions: bool,
         /// First waits until the copy has caught up, for at most this long [default: 300]
         #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "300")]
+        #[arg(value_parser = crate::units::seconds(0..=u64::MAX))]
         wait: Option<u64>,
     },
     /// Compares this cluster with the source, and exits with 1 if they differ
@@ -195,8 +196,7 @@ struct Switch {
 }
 
 pub(crate) fn parse_ms(text: &str) -> Result<i64, String> {
-    let ms = if text == "0" { Some(0) } else { crate::time::parse_duration(text) };
-    ms.ok_or_else(|| "expected a duration such as 30s".to_owned())
+    if text == "0" { Ok(0) } else { crate::units::milliseconds(text) }
 }
 
 impl Source {
@@ -335,13 +335,29 @@ async fn show_status(
     loop {
         let (waited, status) = (started.elapsed(), status(kafka).await?);
         let is_done = wait.is_none() || has_caught_up(&status, waited);
-        if is_done || wait.is_some_and(|limit| waited.as_secs() >= limit) {
+        let obstacle = needs_operator(&status).filter(|_| waited >= STATUS_DELAY);
+        if is_done || obstacle.is_some() || wait.is_some_and(|limit| waited.as_secs() >= limit) {
             print_status(out, &status, lists_partitions)?;
-            return is_done
-                .then_some(())
-                .ok_or_else(|| Failure::Failed("the copy has not caught up".to_owned()));
+            let reason = format!("the copy has not caught up{}", obstacle.unwrap_or_default());
+            return if is_done { Ok(()) } else { Err(Failure::Failed(reason)) };
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// How long a status may still show what an operator has just changed.
+const STATUS_DELAY: Duration = Duration::from_secs(3);
+
+/// Why the copy cannot catch up by itself, as the end of a sentence.
+fn needs_operator(status: &Value) -> Option<&'static str> {
+    let is_held = |it: &Value| {
+        it["stopped"].is_string()
+            && it["topic"].as_str().is_some_and(|topic| !status["held_topics"][topic].is_null())
+    };
+    match status["is_paused"] == true {
+        true => Some(", and cannot until you run `zoolog link resume`"),
+        false => (items(status, "partitions").iter().any(is_held))
+            .then_some(", and cannot until you run `zoolog link release` for the held topics"),
     }
 }
 

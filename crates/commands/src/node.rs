@@ -7,7 +7,7 @@ use crate::target::Context;
 use crate::terminal::Confirmation;
 use crate::voters;
 use client::kafka::{Cluster, Kafka, Quorum};
-use health::NodeState;
+use health::{NodeState, Severity};
 use net::Address;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -54,8 +54,11 @@ impl Nodes {
         let kafka = context.kafka()?;
         match self.action {
             Action::List => {
-                let rows = list(context, out.is_json || out.is_terminal).await?;
-                out.show(&rows)
+                let mut rows = list(context).await?;
+                for row in rows.iter_mut().filter_map(Value::as_object_mut).filter(|_| !out.is_json) {
+                    diagnosis::fold_states(row, out.is_terminal);
+                }
+                out.show(&rows.into())
             }
             Action::State(command) => {
                 let kafka =
@@ -80,8 +83,8 @@ impl Nodes {
     }
 }
 
-/// Piped tables keep their released columns, so they are printed without the state.
-async fn list(context: &mut Context, with_state: bool) -> Result<Value, Failure> {
+/// Also prints the notices about nodes, because a piped table has no column for their states.
+async fn list(context: &mut Context) -> Result<Vec<Value>, Failure> {
     let (kafka, mut facts) = diagnosis::announce(context).await?;
     let is_waiting = facts.survey.as_ref().is_some_and(|it| it.readiness.lacks_broker && !it.has_quorum());
     let cluster = if is_waiting { None } else { Some(kafka.cluster_with(&[]).await?) };
@@ -100,8 +103,16 @@ async fn list(context: &mut Context, with_state: bool) -> Result<Value, Failure>
         }
         None => kafka.quorum().await?,
     };
+    if let Some(cluster) = &cluster {
+        diagnosis::add_desired_states(&kafka, cluster, &mut facts).await;
+    }
     facts.survey = facts.survey.or(quorum.as_ref().map(|quorum| quorum.survey(&[])));
     facts.metadata = cluster.as_ref().map(|cluster| cluster.health_facts(|_| 0));
+    facts
+        .diagnose()
+        .iter()
+        .filter(|it| it.severity == Severity::Notice && it.node.is_some())
+        .for_each(diagnosis::print);
     let rows = facts.node_ids().into_iter().map(|id| {
         let (state, mut brokers) = (facts.state_of(id), cluster.iter().flat_map(|cluster| &cluster.brokers));
         let broker = brokers.find(|broker| broker.id == id && state != Some(NodeState::Down));
@@ -110,17 +121,15 @@ async fn list(context: &mut Context, with_state: bool) -> Result<Value, Failure>
             Some(survey) => diagnosis::role(survey, id),
             None => cluster.as_ref().filter(|cluster| cluster.controller == id).map(|_| "controller"),
         };
-        let mut row = json!({
+        json!({
             "node": id,
             "role": role.unwrap_or("broker"),
             "kafka": broker.map(|broker| broker.address.to_string()),
             "rack": broker.and_then(|broker| broker.rack.as_ref()),
             "lag": replica.and_then(|replica| replica.lag),
-        });
-        if with_state {
-            row["state"] = json!(state);
-        }
-        row
+            "state": state,
+            "desired_state": facts.desired_state_of(id),
+        })
     });
     Ok(rows.collect())
 }

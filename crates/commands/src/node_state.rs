@@ -1,9 +1,18 @@
 //! `node drain`, `node maintain`, `node resume` and `node safe-to-stop`.
+//!
+//! Invariant: `--wait` fails once nothing is left that the cluster can do without the operator.
 use crate::balance::{Pending, Waiting, items, query};
 use crate::failure::Failure;
-use crate::output::{Output, note};
-use client::kafka::{BalancerAction, BalancerQuery, Kafka};
+use crate::output::{Output, counted, listed, note, warn};
+use client::kafka::{BalancerAction, BalancerQuery, Cluster, Kafka};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// How long a blocked drain is given, in which a node that has just been started can register.
+const DRAIN_GRACE: Duration = Duration::from_secs(10);
+/// The beginnings of the balancer's reasons for a stuck replica that only an operator can remove.
+const PERMANENT_REASONS: [&str; 2] = ["every available node already has a replica", "the topic is pinned"];
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum NodeStateCommand {
@@ -45,6 +54,12 @@ impl NodeStateCommand {
             NodeStateCommand::Maintain(NodeArguments { id, waiting }) => {
                 kafka.alter_balancer(BalancerAction::Maintain(id)).await?;
                 waiting.until(async || pending(kafka, id, "maintenance").await).await?;
+                if !waiting.is_requested()
+                    && let (Ok(report), Ok(cluster)) =
+                        (query(kafka, BalancerQuery::Status).await, kafka.cluster().await)
+                {
+                    immovable(&report, &cluster, id).1.iter().for_each(warn);
+                }
                 (id, "maintenance", "in maintenance")
             }
             NodeStateCommand::Resume { id } => {
@@ -63,7 +78,10 @@ async fn pending(kafka: &Kafka, id: i32, wanted: &str) -> Result<Option<Pending>
     let state_of = |id: i32| items(&report, "nodes").iter().find(|node| node["node"] == id);
     let node = state_of(id).ok_or_else(|| Failure::Missing(format!("there is no node {id}")))?;
     if wanted == "drained" && node["state"] == "draining" {
-        return Ok(Some(Pending::of(&report)));
+        return Ok(Some(Pending {
+            gives_up_after: is_blocked(&report).then_some(DRAIN_GRACE),
+            ..Pending::of(&report)
+        }));
     }
     if node["state"] != wanted {
         return Err(Failure::Failed(format!(
@@ -76,14 +94,83 @@ async fn pending(kafka: &Kafka, id: i32, wanted: &str) -> Result<Option<Pending>
         quorum.leader == id
             && voters.any(|voter| state_of(voter.id).is_none_or(|node| node["state"] == "active"))
     });
-    let progress = if node["leaders"] != 0 {
-        format!("{} partition(s) wait for another in-sync replica to become leader", node["leaders"])
-    } else if node["controller"] == true || leads_quorum {
+    let leaders = node["leaders"].as_u64().map_or(0, |count| count as usize);
+    let (stuck, mut obstacle) = match leaders {
+        0 => (0, None),
+        _ => immovable(&report, &kafka.cluster().await?, id),
+    };
+    let has_successor = items(&report, "nodes").iter().any(|other| other["state"] == "active");
+    if node["controller"] == true && !has_successor {
+        obstacle.get_or_insert_with(|| {
+            format!("node {id} stays the controller, because no other broker is active")
+        });
+    }
+    let progress = if leaders > stuck {
+        format!("{} partition(s) wait for another in-sync replica to become leader", leaders - stuck)
+    } else if (node["controller"] == true && has_successor) || leads_quorum {
         format!("node {id} is still the controller or the quorum leader")
     } else {
-        return Ok(None);
+        return Ok(obstacle.map(|it| Pending {
+            progress: it,
+            obstacle: None,
+            gives_up_after: Some(Duration::ZERO),
+        }));
     };
-    Ok(Some(Pending { progress, obstacle: None }))
+    Ok(Some(Pending { progress, obstacle, gives_up_after: None }))
+}
+
+/// How many partitions the node leads that no other node can lead, and a message about them.
+fn immovable(report: &Value, cluster: &Cluster, id: i32) -> (usize, Option<String>) {
+    let is_active =
+        |other: i32| items(report, "nodes").iter().any(|it| it["node"] == other && it["state"] == "active");
+    let (mut count, mut single, mut others) = (0, BTreeSet::new(), BTreeSet::new());
+    for topic in cluster.topics.iter().filter(|topic| topic.name != "__znodes") {
+        for partition in topic.partitions.iter().filter(|it| it.leader == id) {
+            if !partition.replicas.iter().any(|other| *other != id && is_active(*other)) {
+                count += 1;
+                let topics = if partition.replicas.len() == 1 { &mut single } else { &mut others };
+                topics.insert(&topic.name);
+            }
+        }
+    }
+    let mut reasons = Vec::new();
+    if !single.is_empty() {
+        reasons.push(format!(
+            "the replication factor of {} is 1; raise it with `zoolog topic set TOPIC --replication-factor COUNT`, or accept the outage while the node is stopped",
+            listed(&single)
+        ));
+    }
+    if !others.is_empty() {
+        reasons.push(format!(
+            "the other replicas of {} are on nodes that are in maintenance or draining; run `zoolog node resume` for one of them",
+            listed(&others)
+        ));
+    }
+    let leaders = counted(count, "partition");
+    (
+        count,
+        (count > 0).then(|| {
+            format!("node {id} is in maintenance, but stays the leader of {leaders}: {}", reasons.join("; "))
+        }),
+    )
+}
+
+/// Whether the balancer has only moves left that no returning node would make possible.
+fn is_blocked(report: &Value) -> bool {
+    let is_permanent = |stuck: &Value| {
+        stuck["reason"]
+            .as_str()
+            .is_some_and(|reason| PERMANENT_REASONS.iter().any(|it| reason.starts_with(it)))
+    };
+    let may_return = |node: &Value| {
+        node["state"] == "maintenance" || (node["state"] == "active" && node["running"] != true)
+    };
+    let stuck = items(report, "stuck");
+    report["running_moves"] == 0
+        && report["pending_moves"] == 0
+        && !stuck.is_empty()
+        && stuck.iter().all(is_permanent)
+        && !items(report, "nodes").iter().any(may_return)
 }
 
 async fn safe_to_stop(
@@ -96,8 +183,13 @@ async fn safe_to_stop(
         (check["safe"] != true).then(|| format!("it is not safe to stop node {id}: {}", reasons.join("; ")))
     };
     let safe = waiting.until(async || {
-        let obstacle = refusal(&query(kafka, BalancerQuery::SafeToStop(id)).await?);
-        Ok(obstacle.is_some().then(|| Pending { progress: "waiting".to_owned(), obstacle }))
+        let check = query(kafka, BalancerQuery::SafeToStop(id)).await?;
+        let obstacle = refusal(&check).filter(|_| check["permanent"] != true);
+        Ok(obstacle.is_some().then(|| Pending {
+            progress: "waiting".to_owned(),
+            obstacle,
+            gives_up_after: None,
+        }))
     });
     safe.await?;
     let check = query(kafka, BalancerQuery::SafeToStop(id)).await?;
@@ -106,5 +198,31 @@ async fn safe_to_stop(
     };
     // A closed pipe must not turn the rejection into exit code 0.
     let _printed = out.show(if out.is_json { &check } else { &check["partitions"] });
-    Err(Failure::Failed(reason))
+    let advice = "; waiting does not help, so add replicas or voters, or accept the outage";
+    Err(Failure::Failed(if check["permanent"] == true { reason + advice } else { reason }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drain_is_blocked_only_if_no_node_can_return() {
+        let is_blocked_with = |reason: &str, other: Value, running_moves: u32| {
+            let nodes = json!([{"state": "draining", "running": false}, other]);
+            is_blocked(
+                &json!({"running_moves": running_moves, "pending_moves": 0, "stuck": [{"reason": reason}], "nodes": nodes}),
+            )
+        };
+        let node = |state: &str, running: bool| json!({"state": state, "running": running});
+        assert!(is_blocked_with(PERMANENT_REASONS[0], node("active", true), 0));
+        assert!(!is_blocked_with(PERMANENT_REASONS[0], node("active", true), 1));
+        assert!(!is_blocked_with(PERMANENT_REASONS[0], node("active", false), 0));
+        assert!(!is_blocked_with(PERMANENT_REASONS[0], node("maintenance", true), 0));
+        assert!(!is_blocked_with(
+            "the leader has not reported the partition's size",
+            node("active", true),
+            0
+        ));
+    }
 }

@@ -177,7 +177,7 @@ pub(crate) fn load(name: &str) -> Result<Target, Failure> {
                     value.to_ascii_lowercase().parse().map_err(|_| invalid("expected true or false for"))?
             }
             "timeout" => {
-                let seconds = value.parse().ok().filter(|it| (1..=SECONDS_MAX).contains(it));
+                let seconds = crate::units::seconds(1..=SECONDS_MAX)(&value).ok();
                 target.timeout = Some(seconds.ok_or_else(|| invalid("expected seconds for"))?);
             }
             _ => return Err(invalid("there is no connection flag named")),

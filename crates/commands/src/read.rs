@@ -1,6 +1,6 @@
 //! `read`: prints the records of a topic. `consume` has the variant that joins a group.
 use crate::failure::Failure;
-use crate::output::{Format, Output, note, warn};
+use crate::output::{Format, Output, counted, listed, note, warn};
 use crate::position::{self, Position};
 use crate::progress::Progress;
 use crate::record_schemas::Decoding;
@@ -8,7 +8,7 @@ use crate::target::{Context, Target};
 use crate::template::{Template, unescape};
 use crate::{consume, record_json, time};
 use clap::ValueEnum as _;
-use client::kafka::{Fetched, Isolation, Kafka, Reader, Span};
+use client::kafka::{Fetched, Isolation, Kafka, OffsetSpec, Reader, Span};
 use client::registry::Decoded;
 use log::{RecordView, Scratch};
 use regex::bytes::Regex;
@@ -161,7 +161,7 @@ impl Read {
         if let Some(group) = &self.group {
             return consume::run(&self, group, &kafka, decoding, out).await;
         }
-        let ranges = self.position().find(&kafka, &self.topic, &partitions, self.isolation()).await?;
+        let (ranges, unread) = self.ranges(&kafka, &partitions).await?;
         let total: i64 = ranges.values().map(|range| range.end - range.start).sum();
         let mut reader = self.reader(&kafka, ranges);
         let mut progress = Progress::new(!out.is_terminal && !self.follow);
@@ -173,7 +173,32 @@ impl Read {
             passed += fetched.offsets.end - fetched.offsets.start;
             progress.show(|| format!("read {passed} of {total}"));
         }
+        unread.iter().filter(|_| left > 0).for_each(warn);
         Ok(())
+    }
+
+    /// The offsets to read, and a warning for the end of the output if open transactions keep later records from being read.
+    pub(crate) async fn ranges(
+        &self,
+        kafka: &Kafka,
+        partitions: &[i32],
+    ) -> Result<(BTreeMap<i32, Range<i64>>, Option<String>), Failure> {
+        // The high watermarks come first, so that records which are appended in between do not count as unread.
+        let written = match self.follow || self.uncommitted {
+            true => BTreeMap::new(),
+            false => kafka.offsets(&self.topic, partitions, OffsetSpec::End, Isolation::Uncommitted).await?,
+        };
+        let ranges = self.position().find(kafka, &self.topic, partitions, self.isolation()).await?;
+        let gaps = ranges.iter().filter_map(|(partition, range)| {
+            let count = Some(written.get(partition)? - range.end).filter(|count| *count > 0)?;
+            Some(format!("{} of {}-{partition}", counted(count, "offset"), self.topic))
+        });
+        let unread = Some(listed(gaps)).filter(|gaps| !gaps.is_empty()).map(|gaps| {
+            format!(
+                "the output is incomplete: reading stopped at an open transaction, before the last {gaps}; see `zoolog transaction list`, or add --uncommitted"
+            )
+        });
+        Ok((ranges, unread))
     }
 
     /// Prints and flushes at most `left` records, which is not 0. Returns the offset at which to continue.

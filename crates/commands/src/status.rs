@@ -1,7 +1,7 @@
 //! `status`: collects the facts about a cluster, and prints the findings of the health model before them.
 use crate::diagnosis::{self, role};
 use crate::failure::{Failure, explained};
-use crate::output::{Output, listed};
+use crate::output::{Output, counted, listed, note};
 use crate::partition::{self, Health};
 use crate::progress::Progress;
 use crate::target::{Context, SECONDS_MAX};
@@ -67,15 +67,20 @@ impl Report {
         }
         if let Some(Value::Array(rows)) = fields.get_mut("unhealthy_partitions") {
             let limit = if is_terminal { TERMINAL_PARTITION_ROWS_MAX } else { PARTITION_ROWS_MAX };
+            if self.is_current && rows.len() > limit {
+                let omitted = counted(rows.len() - limit, "more unhealthy partition");
+                note(&format!("the table omits {omitted}; `zoolog status -o json` lists all"));
+            }
             rows.truncate(if self.is_current { limit } else { 0 });
         }
-        // Piped tables keep their released columns.
-        for (table, column) in
-            [("nodes", "state"), ("disks", "used_percent")].into_iter().filter(|_| !is_terminal)
-        {
+        for table in ["nodes", "disks"] {
             let rows = fields.get_mut(table).and_then(Value::as_array_mut).into_iter().flatten();
             for row in rows.filter_map(Value::as_object_mut) {
-                row.shift_remove(column);
+                diagnosis::fold_states(row, is_terminal);
+                // Piped tables keep their released columns.
+                if !is_terminal {
+                    row.shift_remove("used_percent");
+                }
             }
         }
         fields.into()
@@ -132,7 +137,11 @@ pub(crate) async fn check(context: &mut Context) -> Result<Report, Failure> {
     Ok(Report { fields, findings, is_current: facts.is_current() })
 }
 
-async fn check_kafka(kafka: &Kafka, facts: &mut Facts, fields: &mut Value) -> Result<(), client::Error> {
+pub(crate) async fn check_kafka(
+    kafka: &Kafka,
+    facts: &mut Facts,
+    fields: &mut Value,
+) -> Result<(), client::Error> {
     facts.survey = kafka.survey().await?;
     if facts.survey.as_ref().is_some_and(|survey| survey.readiness.lacks_broker) {
         fields["nodes"] = node_rows(facts, &[], None);
@@ -149,10 +158,10 @@ async fn check_kafka(kafka: &Kafka, facts: &mut Facts, fields: &mut Value) -> Re
     // A registration outlives its process, and without a quorum it never expires.
     registered.retain(|id| facts.state_of(*id) != Some(NodeState::Down));
     cluster.brokers.retain(|broker| !facts.is_unavailable(broker.id));
-    let reports =
-        cluster.brokers.iter().map(async |it| (it.id, kafka.at(it.address.clone()).node_report().await));
+    let reports = cluster.brokers.iter().map(async |it| (it.id, kafka.verified_report(&cluster, it).await));
     let (reports, levels) = tokio::join!(join_all(reports), kafka.levels(&cluster));
     facts.reports.extend(reports);
+    diagnosis::add_desired_states(kafka, &cluster, facts).await;
     if facts.survey.is_none() {
         let configured = levels.as_ref().map_or(&[][..], |levels| &levels.configured_voters);
         match kafka.quorum().await {
@@ -188,6 +197,7 @@ fn node_rows(facts: &Facts, registered: &[i32], levels: Option<&Levels>) -> Valu
             "version": member.map(|member| &member.version),
             "level": member.map(|member| member.level),
             "state": facts.state_of(id),
+            "desired_state": facts.desired_state_of(id),
         })
     });
     rows.collect()

@@ -205,8 +205,28 @@ impl ClientCommand {
     pub(crate) async fn execute(self, context: &mut Context) -> Result<(), Failure> {
         let (_, format, template) = self.common();
         let mut output = Output::new(format, template.cloned());
-        let (ClientCommand::Any(known), out) = (self, &mut output);
-        let done = match known {
+        let (ClientCommand::Any(known), contacted) = (self, context.contacted.clone());
+        contacted.forget_printed();
+        // These commands diagnose by themselves. During a migration, servers are stopped on purpose.
+        let is_diagnosed =
+            !matches!(known, Known::Status(_) | Known::Debug(_) | Known::Shell(_) | Known::Migration(_));
+        let can_stall = is_diagnosed && !matches!(known, Known::Lock(_) | Known::Watch(_));
+        let done = tokio::select! {
+            biased;
+            done = known.run(context, &mut output) => done,
+            never = contacted.explain_stall(), if can_stall => match never {},
+        };
+        let flushed = output.flush();
+        if let Some(failure) = done.as_ref().err().filter(|_| is_diagnosed) {
+            contacted.explain_failure(failure).await;
+        }
+        done.and(flushed)
+    }
+}
+
+impl Known {
+    async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        match self {
             Known::Status(it) => it.what.run(context, out).await,
             Known::Topic(it) => it.what.run(context, out).await,
             Known::Read(it) if it.follow && it.group.is_none() => {
@@ -245,9 +265,7 @@ impl ClientCommand {
             Known::Profile(it) => it.what.run(it.target, out),
             Known::Shell(_) => Box::pin(shell::run(context)).await,
             Known::Completions(it) => it.run(context, out),
-        };
-        let flushed = output.flush();
-        done.and(flushed)
+        }
     }
 }
 

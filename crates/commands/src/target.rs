@@ -3,6 +3,7 @@
 //! Invariants: flags take precedence over variables, variables over a profile, and all over the property file. A profile is
 //! never combined with a variable that specifies another cluster. A password is never an argument, which other users could read.
 use crate::Program;
+use crate::contacted::Contacted;
 use crate::failure::Failure;
 use crate::output::warn;
 use crate::{profile, terminal};
@@ -184,6 +185,7 @@ pub(crate) struct Context<P = Program> {
     /// Whether more commands follow, and come from the standard input.
     pub(crate) is_shell: bool,
     pub(crate) session: Option<ZooKeeper>,
+    pub(crate) contacted: Contacted,
     kafka: Option<Kafka>,
     password: Option<String>,
 }
@@ -191,7 +193,15 @@ pub(crate) struct Context<P = Program> {
 impl<P> Context<P> {
     pub(crate) fn new(target: Target, program: P) -> Context<P> {
         let password = variable("ZOOLOG_PASSWORD");
-        Context { target, program, is_shell: false, session: None, kafka: None, password }
+        Context {
+            target,
+            program,
+            is_shell: false,
+            session: None,
+            contacted: Contacted::default(),
+            kafka: None,
+            password,
+        }
     }
 
     /// The client of the Kafka side.
@@ -234,7 +244,9 @@ impl<P> Context<P> {
         }
         access.timeout = self.target.timeout.map_or(time_limit, Duration::from_secs);
         let servers = self.target.address(self.target.kafka.as_deref(), "--kafka")?;
-        Ok(Kafka::new(parse_servers(servers, kafka::PORT_DEFAULT)?, access))
+        let kafka = Kafka::new(parse_servers(servers, kafka::PORT_DEFAULT)?, access);
+        self.contacted.set_kafka(&kafka);
+        Ok(kafka)
     }
 
     /// The ZooKeeper address and connection settings, without credentials from the command line.
@@ -249,7 +261,9 @@ impl<P> Context<P> {
         let mut access = Access::for_zookeeper(&properties)?;
         access.timeout = self.target.timeout.map_or(time_limit, Duration::from_secs);
         let servers = self.target.address(self.target.zk.as_deref(), "--zk")?;
-        Ok((Ensemble::parse(servers)?, access))
+        let ensemble = Ensemble::parse(servers)?;
+        self.contacted.set_zookeeper(&ensemble.servers, &access);
+        Ok((ensemble, access))
     }
 
     /// The same, with the credentials.
@@ -288,6 +302,10 @@ impl<P> Context<P> {
             return Err(Failure::Usage(
                 "specify the HTTP port of a node, as in --admin http://HOST:8080".to_owned(),
             ));
+        }
+        if self.target.zk.is_some() || !self.target.has_address() {
+            // A failure of an HTTP request is diagnosed through the ZooKeeper port.
+            let _only_recorded = self.ensemble(timeout);
         }
         let encode =
             |(name, password)| base64::engine::general_purpose::STANDARD.encode(format!("{name}:{password}"));

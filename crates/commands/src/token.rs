@@ -68,8 +68,10 @@ fn parse_user(text: &str) -> Result<String, &'static str> {
 }
 
 /// Brokers read 0 as their default, which is the opposite of what it says.
-fn parse_period(text: &str) -> Result<i64, &'static str> {
-    Some(units::milliseconds(text)?).filter(|ms| *ms > 0).ok_or("expected a positive duration")
+fn parse_period(text: &str) -> Result<i64, String> {
+    Some(units::milliseconds(text)?)
+        .filter(|ms| *ms > 0)
+        .ok_or_else(|| "expected a positive duration".to_owned())
 }
 
 impl Tokens {

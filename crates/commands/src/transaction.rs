@@ -64,7 +64,14 @@ impl Transactions {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let kafka = diagnosis::client(context, !matches!(self.action, Action::Abort { .. })).await?;
         match self.action {
-            Action::List { all } => out.show(&kafka.transactions(!all).await?.iter().map(row).collect()),
+            Action::List { all } => {
+                let transactions = kafka.transactions(!all).await?;
+                // Naming the topic would be a denied request for a client that may not describe it.
+                if let Ok(cluster) = kafka.cluster().await {
+                    diagnosis::warn_of_offline_coordinators(&cluster, "__transaction_state", "transactions");
+                }
+                out.show(&transactions.iter().map(row).collect())
+            }
             Action::Show { id } => {
                 let transaction = kafka.transaction(&id).await?;
                 let mut fields = row(&transaction);

@@ -1,7 +1,8 @@
 //! Sizes and durations with units, in arguments and in the values of settings.
 //!
 //! Invariants: a plain number keeps its meaning. A setting is printed with a unit only if that is exact, so it can be typed back.
-use crate::time::parse_duration;
+use crate::time;
+use settings::Quantity;
 use std::ops::RangeInclusive;
 
 /// The largest first, and binary before decimal.
@@ -19,34 +20,24 @@ const BYTE_UNITS: [(&str, u64); 9] = [
 const TIME_UNITS: [(&str, u64); 5] =
     [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
-/// What the value of a setting counts.
-#[derive(Clone, Copy)]
-enum Quantity {
-    Bytes,
-    /// A time in steps of this many milliseconds.
-    Time(u64),
-}
+const SIZE_FORMS: &str = "a size such as 512kB, 10GB, 10G or 1.5GiB";
+const DURATION_FORMS: &str = "a duration such as 500ms, 30s, 15m, 1.5h, 1h30m, 7d or 2w";
 
-impl Quantity {
-    /// Kafka's keys name their unit.
-    fn of(key: &str) -> Option<Quantity> {
-        let is_size = ["byte_rate", "throttled.rate", "buffer.size"].iter().any(|end| key.ends_with(end));
-        let named = key.rsplit('.').find_map(|word| match word {
-            "bytes" => Some(Quantity::Bytes),
-            "ms" => Some(Quantity::Time(1)),
-            "seconds" | "secs" => Some(Quantity::Time(1_000)),
-            "minutes" => Some(Quantity::Time(60_000)),
-            "hours" => Some(Quantity::Time(3_600_000)),
-            _ => None,
-        });
-        named.or(is_size.then_some(Quantity::Bytes))
+/// The bytes in a unit. A single letter is binary, as in the options of the JVM.
+fn byte_factor(unit: &str) -> Option<u64> {
+    // These may mean minutes and bits.
+    if ["m", "Kb", "Mb", "Gb", "Tb"].contains(&unit) {
+        return None;
     }
+    let find = |name: &str| BYTE_UNITS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
+    let found = find(unit).or_else(|| find(&format!("{}iB", unit.strip_suffix('i').unwrap_or(unit))));
+    found.map(|(_, factor)| *factor)
 }
 
-/// Parses a size that has a unit, such as `50MB` or `1.5 GiB`.
+/// Parses a size that has a unit, such as `50MB`, `10G` or `1.5 GiB`.
 pub(crate) fn parse_bytes(text: &str) -> Option<u64> {
-    let (number, factor) =
-        BYTE_UNITS.iter().find_map(|(unit, factor)| Some((text.strip_suffix(unit)?.trim(), *factor)))?;
+    let (number, unit) = text.split_at(text.trim_end_matches(|c: char| c.is_ascii_alphabetic()).len());
+    let (number, factor) = (number.trim(), byte_factor(unit)?);
     if let Ok(whole) = number.parse::<u64>() {
         return whole.checked_mul(factor);
     }
@@ -63,6 +54,17 @@ pub(crate) fn format_bytes(bytes: u64) -> String {
     }
 }
 
+/// Parses a duration such as `1h30m` or `1.5h` as milliseconds. A fraction must be a whole number of them.
+fn parse_duration(text: &str) -> Option<i64> {
+    let Some((whole, rest)) = text.trim().split_once('.') else { return time::parse_duration(text) };
+    let decimals = rest.find(|c: char| !c.is_ascii_digit()).filter(|count| *count > 0)?;
+    let is_one_number = whole.bytes().all(|it| it.is_ascii_digit())
+        && !rest[decimals..].contains(|c: char| c.is_ascii_digit());
+    let scaled = time::parse_duration(&format!("{whole}{rest}")).filter(|_| is_one_number)?;
+    let scale = 10_i64.checked_pow(u32::try_from(decimals).ok()?)?;
+    (scaled % scale == 0).then_some(scaled / scale)
+}
+
 /// Parses a duration with units as a whole number of steps.
 fn parse_steps(text: &str, step_ms: u64) -> Option<u64> {
     let ms = u64::try_from(parse_duration(text)?).ok()?;
@@ -70,19 +72,32 @@ fn parse_steps(text: &str, step_ms: u64) -> Option<u64> {
 }
 
 /// A parser for a number of seconds, or a duration such as `5m`.
-pub(crate) fn seconds(
-    range: RangeInclusive<u64>,
-) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync {
+pub fn seconds(range: RangeInclusive<u64>) -> impl Fn(&str) -> Result<u64, String> + Clone + Send + Sync {
     move |text| match text.parse().ok().or_else(|| parse_steps(text, 1_000)) {
         Some(seconds) if range.contains(&seconds) => Ok(seconds),
         Some(_) => Err(format!("expected {} to {} seconds", range.start(), range.end())),
-        None => Err("expected whole seconds, or a duration such as 5m".to_owned()),
+        None => Err("expected whole seconds, or a duration such as 30s, 5m, 1.5h or 1h30m".to_owned()),
     }
 }
 
 /// Parses a duration that must have a unit, as milliseconds.
-pub(crate) fn milliseconds(text: &str) -> Result<i64, &'static str> {
-    parse_duration(text).ok_or("expected a duration such as 30s, 15m, 12h or 7d")
+pub(crate) fn milliseconds(text: &str) -> Result<i64, String> {
+    parse_duration(text).ok_or_else(|| format!("expected {DURATION_FORMS}"))
+}
+
+/// Parses a number of MiB, or a size such as `2GiB`, which is rounded up.
+///
+/// # Errors
+/// The accepted forms.
+pub fn mebibytes(text: &str) -> Result<u64, String> {
+    let parsed = text.parse().ok().or_else(|| Some(parse_bytes(text)?.div_ceil(1 << 20)));
+    parsed.ok_or_else(|| format!("expected a number of MiB, or {SIZE_FORMS}"))
+}
+
+/// The other forms that this program accepts, if a broker's message says that a size or a duration is not a number.
+pub(crate) fn accepted_forms(message: &str) -> Option<&'static str> {
+    let (key, _) = message.split_once(" for configuration ")?.1.split_once(": Not a number")?;
+    Quantity::of(key).map(|quantity| if quantity == Quantity::Bytes { SIZE_FORMS } else { DURATION_FORMS })
 }
 
 /// Parses `KEY=VALUE`, and converts a value with a unit to the plain number that brokers expect. Any other value is left for the
@@ -127,6 +142,34 @@ mod tests {
     }
 
     #[test]
+    fn common_spellings_are_converted() {
+        for (text, number) in [
+            ("retention.bytes=10G", 10_u64 << 30),
+            ("retention.bytes=10g", 10 << 30),
+            ("retention.bytes=10Gi", 10 << 30),
+            ("retention.bytes=512M", 512 << 20),
+            ("retention.bytes=1.5 gib", 3 << 29),
+            ("retention.bytes=10gb", 10_000_000_000),
+            ("retention.bytes=64KB", 64_000),
+            ("retention.ms=1.5h", 5_400_000),
+            ("retention.ms=.25 s", 250),
+            ("log.retention.hours=1.5d", 36),
+        ] {
+            assert_eq!(parse_setting(text).unwrap().1, number.to_string(), "{text}");
+        }
+        assert_eq!(["512", "2G", "1kB"].map(|text| mebibytes(text).ok()), [Some(512), Some(2048), Some(1)]);
+    }
+
+    #[test]
+    fn the_forms_are_listed_for_sizes_and_durations() {
+        let forms = |key| {
+            accepted_forms(&format!("Invalid value 1x for configuration {key}: Not a number of type LONG"))
+        };
+        let keys = ["retention.bytes", "retention.ms", "min.insync.replicas"];
+        assert_eq!(keys.map(forms), [Some(SIZE_FORMS), Some(DURATION_FORMS), None]);
+    }
+
+    #[test]
     fn an_ambiguous_or_inexact_value_is_never_converted() {
         for text in [
             "retention.ms=-1",
@@ -134,7 +177,12 @@ mod tests {
             "retention.ms=1M",
             "retention.ms=1GB",
             "retention.ms=-7d",
+            "retention.ms=1.5ms",
+            "retention.ms=1.5h30m",
+            "retention.ms=1h1.5m",
+            "retention.bytes=1000",
             "retention.bytes=5m",
+            "retention.bytes=100Mb",
             "retention.bytes=-1GB",
             "retention.bytes=1,5GB",
             "retention.bytes=1.000B",

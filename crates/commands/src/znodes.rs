@@ -268,7 +268,7 @@ pub(crate) struct Create {
     container: bool,
     /// Deletes the znode when it has no children and is unmodified for this long: 30s, 15m, 7d
     #[arg(long, value_name = "TIME", conflicts_with_all = ["ephemeral", "container"])]
-    #[arg(value_parser = |text: &str| time::parse_span(text).ok_or("expected a duration such as 500ms, 30s, 15m, 2h or 7d"))]
+    #[arg(value_parser = crate::units::milliseconds)]
     ttl: Option<i64>,
     /// The ACL
     #[arg(long, value_delimiter = ',', default_value = acl::OPEN, value_parser = acl::parse)]

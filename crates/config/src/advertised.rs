@@ -4,12 +4,35 @@
 //! that the listener will be bound to. A wildcard listener has no host. It advertises the host in the node's server entry
 //! (`server.N`, `controller.quorum.voters`) or, as in Kafka, the machine's host name. A node without configuration files or
 //! remote peers advertises `localhost`, because it is meant for local experiments.
+use crate::client_ports::PortSetting;
 use crate::node_config::NodeConfig;
 use controller::config::{Listener, SecurityProtocol};
 use net::{Address, is_loopback, is_unspecified, parse_address};
 
 /// The host of an unconfigured node, or of one whose machine has no usable name.
 const LOCAL_HOST: &str = "localhost";
+
+impl NodeConfig {
+    /// Warns if this broker advertises only loopback addresses although other nodes are on other hosts.
+    pub(crate) fn warn_about_loopback_addresses(mut self) -> NodeConfig {
+        let cluster = &self.cluster;
+        let peers = cluster.voters.iter().chain(&cluster.others).filter(|node| node.id != self.node_id);
+        let mut hosts = peers.map(|node| &node.address).chain(&cluster.bootstrap).map(|it| it.host.as_str());
+        let has_remote_peer =
+            hosts.any(|host| !is_loopback(host) && !is_unspecified(host) && Some(host) != cluster.host());
+        let is_local = |listener: &Listener| listener.host.as_deref().is_some_and(is_loopback);
+        if has_remote_peer
+            && self.frontends.kafka != PortSetting::Closed
+            && self.broker.advertised_listeners.iter().all(is_local)
+        {
+            self.warn(
+                "this broker advertises only loopback addresses, but the cluster has nodes on other hosts; unless the \
+                 ports are forwarded to the clients' host, set advertised.listeners to an address of this host",
+            );
+        }
+        self
+    }
+}
 
 /// Derives a node's advertised addresses.
 pub(crate) struct Naming<'a, F> {
@@ -247,6 +270,25 @@ mod tests {
         let map = "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT";
         let pairs = [("listeners", listeners), ("listener.security.protocol.map", map)];
         assert_eq!(advertised_addresses(&pairs, Ok("n")), ["PLAINTEXT://127.0.0.1:0", "OTHER://127.0.0.1:0"]);
+    }
+
+    #[test]
+    fn loopback_addresses_cause_a_warning_only_among_several_hosts() {
+        let warns = |voters: &str, advertised: &str| {
+            let pairs = [
+                ("node.id", "1"),
+                ("listeners", "PLAINTEXT://:9092"),
+                ("controller.quorum.voters", voters),
+                ("advertised.listeners", advertised),
+            ];
+            let pairs = pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
+            let config = load(&base::SystemDisk, &[], &pairs, &[]).expect("a configuration");
+            config.warnings.iter().any(|it| it.text.contains("advertises only loopback addresses"))
+        };
+        assert!(warns("1@a:9092,2@b:9092,3@c:9092", "PLAINTEXT://localhost:9092"));
+        assert!(!warns("1@a:9092,2@b:9092,3@c:9092", "PLAINTEXT://a:9092"));
+        assert!(!warns("1@a:9092,2@a:9093,3@a:9094", "PLAINTEXT://localhost:9092"));
+        assert!(!warns("1@localhost:9092,2@127.0.0.1:9093,3@localhost:9094", "PLAINTEXT://localhost:9092"));
     }
 
     #[test]

@@ -156,7 +156,7 @@ impl NodeConfig {
         }
     }
 
-    fn warn(&mut self, text: &str) {
+    pub(super) fn warn(&mut self, text: &str) {
         self.warnings.push(Diagnostic { origin: None, text: text.to_owned() });
     }
 }

@@ -182,6 +182,7 @@ impl Loading {
             zoo,
         }
         .restrict_default_ports(&self.entries)
+        .warn_about_loopback_addresses()
         .check_access_keys(&self.entries)
     }
 

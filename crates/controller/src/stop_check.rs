@@ -3,6 +3,7 @@
 //! Invariants: the check is pure. Missing information makes a stop unsafe. The reasons name no topic, so they
 //! can be shown without authentication.
 use crate::election::ElectionContext;
+use crate::placement::NodeState;
 use crate::view::ClusterView;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -35,29 +36,41 @@ pub struct StopCheck {
     pub safe: bool,
     /// Why it cannot.
     pub reasons: Vec<String>,
+    /// Whether it cannot stop, and no replica or voter that catches up would change the reasons.
+    pub permanent: bool,
     partitions: Vec<PartitionAtRisk>,
 }
 
 impl StopCheck {
     /// The result when the state of the cluster is unknown.
     pub fn unknown(node: i32, reason: &str) -> StopCheck {
-        StopCheck { node, safe: false, reasons: vec![reason.to_owned()], partitions: Vec::new() }
+        StopCheck {
+            node,
+            safe: false,
+            reasons: vec![reason.to_owned()],
+            permanent: false,
+            partitions: Vec::new(),
+        }
     }
 
     /// Checks a node. `view` is `None` for a node without a broker.
     pub fn new(node: i32, view: Option<&ClusterView>, quorum: &QuorumHealth) -> StopCheck {
-        let mut check = StopCheck { node, safe: false, reasons: Vec::new(), partitions: Vec::new() };
+        let mut check =
+            StopCheck { node, safe: false, reasons: Vec::new(), permanent: true, partitions: Vec::new() };
         let voters = quorum.voters.len();
         let remaining = quorum.voters.difference(&quorum.lagging).filter(|id| **id != node).count();
         if quorum.voters.contains(&node) && remaining <= voters / 2 {
             check.reasons.push(format!(
                 "the quorum would lose its majority: {remaining} of {voters} voters would remain"
             ));
+            // An observer may be about to become a voter.
+            check.permanent = remaining + 1 == voters && quorum.observers.is_empty();
         }
         if let Some(view) = view.filter(|view| view.brokers.contains_key(&node)) {
             check.add_partitions(view, &quorum.lagging);
         }
         check.safe = check.reasons.is_empty();
+        check.permanent &= !check.safe;
         check
     }
 
@@ -72,16 +85,16 @@ impl StopCheck {
                     continue;
                 }
                 // A crashed broker stays in the ISR until its session expires. The quorum notices it sooner.
-                match context
-                    .members(partition)
-                    .iter()
-                    .filter(|id| **id != node && !lagging.contains(id))
-                    .count()
-                {
+                let members = context.members(partition);
+                let remaining = members.iter().filter(|id| **id != node && !lagging.contains(id)).count();
+                match remaining {
                     0 => offline += 1,
-                    remaining if remaining < min_isr => below_min_isr += 1,
+                    _ if remaining < min_isr => below_min_isr += 1,
                     _ => continue,
                 }
+                self.permanent &= remaining + 1 == partition.replicas.len()
+                    && !partition.is_reassigning()
+                    && view.node_state(node) != NodeState::Draining;
                 if self.partitions.len() < LISTED_MAX {
                     let (topic, isr) = (topic.name.to_string(), partition.isr.clone());
                     self.partitions.push(PartitionAtRisk { topic, partition: index, isr, min_isr });

@@ -1,7 +1,8 @@
 //! The rules that turn facts into findings.
 use crate::Severity::{Error, Notice, Warning};
 use crate::{
-    Facts, Finding, Metadata, NodeReport, NodeState, Server, ServerState, Survey, cause, counted, listed,
+    Facts, Finding, Member, Metadata, NodeReport, NodeState, Server, ServerState, Survey, addresses, cause,
+    counted, listed,
 };
 use std::collections::BTreeSet;
 
@@ -18,6 +19,10 @@ impl Facts {
             .partition(|it| it.cause == cause::BROKER_FENCED);
         // The errors of this client would only repeat these findings.
         let is_explained = !has_quorum && !failed.is_empty();
+        let stopped = self.node_ids().into_iter().filter(|id| self.is_unavailable(*id)).count();
+        if self.is_current() {
+            findings.extend(addresses::diagnose(self));
+        }
         findings.extend(failed);
         findings.extend(self.reports.iter().flat_map(|(id, report)| own_problems(*id, report)));
         findings.extend(self.reports.iter().flat_map(|(id, report)| storage(*id, report)));
@@ -26,9 +31,18 @@ impl Facts {
         findings.extend(survey.into_iter().flat_map(missing_voters));
         if !is_explained {
             findings.extend(self.errors.iter().map(|error| Finding::new(cause::UNREACHABLE, Error, error)));
-            findings.extend(self.servers.iter().filter_map(|server| failed_server(server, has_quorum)));
+            // A ZooKeeper address does not identify its node, so only the numbers can be compared.
+            let is_failed = |server: &Server| matches!(server.state, ServerState::Failed(_));
+            let are_stopped = self.servers.iter().filter(|it| is_failed(it)).count() <= stopped;
+            findings.extend(self.servers.iter().filter_map(|server| {
+                Some(Finding {
+                    implied: are_stopped && is_failed(server),
+                    ..failed_server(server, has_quorum)?
+                })
+            }));
         }
         findings.extend(self.current_metadata().into_iter().flat_map(|metadata| self.replication(metadata)));
+        findings.extend(survey.into_iter().flat_map(operator_states));
         findings.sort_by_key(|finding| finding.severity == Notice);
         findings
     }
@@ -46,6 +60,11 @@ impl Facts {
             None => (is_listed == Some(true)).then_some(NodeState::Up),
             probed => probed,
         }
+    }
+
+    /// The state that an operator has set for a broker, if it is known.
+    pub fn desired_state_of(&self, id: i32) -> Option<&str> {
+        self.survey.as_ref()?.member(id)?.desired_state.as_deref()
     }
 
     /// Whether a request to a node is known to be futile.
@@ -101,7 +120,9 @@ impl Facts {
             (NodeState::Up | NodeState::Unresponsive, Some(error)) => {
                 let finding =
                     Finding::new(cause::UNREACHABLE, Error, format!("node {id} does not respond: {error}"));
-                return Some(finding.on(id).advise("check its process and its advertised address"));
+                return Some(
+                    finding.on(id).advise("check its process, and its address in advertised.listeners"),
+                );
             }
             (NodeState::Down, _) => {
                 (cause::NODE_DOWN, "down", "start it, and read its log if it stops again")
@@ -128,6 +149,13 @@ impl Facts {
             && self.current_metadata().is_some_and(|it| !it.brokers.contains(&id));
         let effect = (replicas > 0).then(|| format!(", with {}", counted(replicas, "replica")));
         let summary = format!("node {id} is {state}{}", effect.unwrap_or_default());
+        // This replaces the line for the missing voter.
+        let is_missing =
+            member.is_some_and(|it| it.is_voter && it.is_caught_up == Some(false) && has_failed(it));
+        let advice = match is_missing && self.is_current() {
+            true => format!("{advice}; do not stop another voter until it is back"),
+            false => advice.to_owned(),
+        };
         Some(Finding::new(cause, if is_unused { Notice } else { Error }, summary).on(id).advise(advice))
     }
 
@@ -170,6 +198,11 @@ fn no_quorum(survey: &Survey) -> Finding {
     let (reached, needed) = (voters - down.len() - silent.len(), voters / 2 + 1);
     let reason = match voters {
         0 => format!("node {own} is running, but has no leader"),
+        _ if survey.needs_all_voters && reached < voters => {
+            format!(
+                "node {own} reaches {reached} of {voters} voters, and the first start of a cluster needs all of them"
+            )
+        }
         _ if reached < needed => {
             format!("node {own} reaches {reached} of {voters} voters, and a leader needs {needed}")
         }
@@ -207,8 +240,47 @@ fn missing_voters(survey: &Survey) -> impl Iterator<Item = Finding> {
             _ => return None,
         };
         let advice = format!("do not stop another voter until it is {until}");
-        Some(Finding::new(cause::VOTER_MISSING, Warning, summary).on(id).advise(advice))
+        let finding = Finding::new(cause::VOTER_MISSING, Warning, summary).on(id).advise(advice);
+        Some(Finding { implied: member.is_voter && has_failed(member), ..finding })
     })
+}
+
+fn has_failed(member: &Member) -> bool {
+    matches!(member.state, Some(NodeState::Down | NodeState::Unresponsive | NodeState::Disconnected))
+}
+
+/// The states that last until an operator ends them.
+fn operator_states(survey: &Survey) -> Vec<Finding> {
+    let nodes = survey.members.iter().filter_map(|member| {
+        let (id, resume) = (member.id, format!("`zoolog node resume {}`", member.id));
+        let (cause, state, advice) = match member.desired_state.as_deref()? {
+            "maintenance" => (
+                cause::NODE_MAINTENANCE,
+                "in maintenance",
+                format!("it gives up its leaderships until you run {resume}"),
+            ),
+            "draining" => (
+                cause::NODE_DRAINING,
+                "draining",
+                format!("follow it with `zoolog balance --status`, or run {resume}"),
+            ),
+            "drained" => (
+                cause::NODE_DRAINING,
+                "drained",
+                format!("stop it and run `zoolog node remove {id}`, or run {resume}"),
+            ),
+            _ => return None,
+        };
+        Some(Finding::new(cause, Notice, format!("node {id} is {state}")).on(id).advise(advice))
+    });
+    let link = [
+        (survey.link.is_read_only, cause::LINK_READ_ONLY, "this cluster is a read-only copy of another"),
+        (survey.link.is_paused, cause::LINK_PAUSED, "the cluster link is paused"),
+    ];
+    let link = link.into_iter().filter(|(applies, ..)| *applies);
+    let link = link
+        .map(|(_, cause, summary)| Finding::new(cause, Notice, summary).advise("see `zoolog link status`"));
+    nodes.chain(link).collect()
 }
 
 fn own_problems(id: i32, report: &NodeReport) -> Vec<Finding> {

@@ -32,6 +32,21 @@ pub struct Survey {
     pub members: Vec<Member>,
     /// The partitions under their minimum ISR, which a client cannot derive from Metadata.
     pub under_min_isr: usize,
+    /// Whether no leader has been elected yet, and the first election must be unanimous.
+    pub needs_all_voters: bool,
+    /// Whether the voters have addresses on more than one host.
+    pub has_several_hosts: bool,
+    /// How a cluster link restricts this cluster.
+    pub link: LinkMode,
+}
+
+/// What an operator has set for a cluster link. Without a link, all fields are false.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LinkMode {
+    /// Writes to linked topics are rejected.
+    pub is_read_only: bool,
+    pub is_paused: bool,
 }
 
 impl Survey {
@@ -106,6 +121,12 @@ pub struct Member {
     pub is_fenced: bool,
     /// The result of probing it, if there is one.
     pub state: Option<NodeState>,
+    /// `active`, `maintenance`, `draining` or `drained`; `None` if it is not a broker, or the state is unknown.
+    pub desired_state: Option<String>,
+    /// The `host:port` that its broker advertises, by listener name.
+    pub advertised: BTreeMap<String, String>,
+    /// Whether it advertises addresses, and all of them are loopback addresses.
+    pub is_loopback_only: bool,
 }
 
 /// Whether a node works.
@@ -129,6 +150,8 @@ pub enum NodeState {
 pub struct Metadata {
     /// The brokers that are listed to clients.
     pub brokers: Vec<i32>,
+    /// Their `host:port` for this client. It is empty if the observer does not connect to advertised addresses.
+    pub addresses: BTreeMap<i32, String>,
     /// Whether one of them is the controller.
     pub has_controller: bool,
     /// The unhealthy partitions.
@@ -140,6 +163,8 @@ pub struct Metadata {
 pub struct NodeReport {
     /// Why there was no response.
     pub error: Option<String>,
+    /// The server that responded in its place at its advertised address. The report is then otherwise empty.
+    pub responder: Option<Responder>,
     /// Its data directories.
     pub disks: Vec<Disk>,
     /// Its problems, grouped by kind.
@@ -150,6 +175,14 @@ pub struct NodeReport {
     pub has_backups: bool,
     /// The age of its last backup, if it has had one since its start.
     pub backup_age_ms: Option<u64>,
+}
+
+/// A server that was reached at the address of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Responder {
+    /// A node of the same cluster.
+    Node(i32),
+    OtherCluster,
 }
 
 /// The file system of a data directory.

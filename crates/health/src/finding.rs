@@ -17,6 +17,10 @@ pub mod cause {
         NO_QUORUM "no_quorum"
         /// The client cannot query a server.
         UNREACHABLE "unreachable"
+        /// An advertised address does not lead to the node that advertises it.
+        ADVERTISED_ADDRESS_WRONG "advertised_address_wrong"
+        /// The advertised addresses work only for some clients.
+        ADVERTISED_ADDRESS_LIMITED "advertised_address_limited"
         /// A node's process is not running.
         NODE_DOWN "node_down"
         /// Requests to a node time out.
@@ -49,6 +53,14 @@ pub mod cause {
         UPLOADS_STALLED "uploads_stalled"
         /// Less than a tenth of a disk is left for producers.
         DISK_SPACE_LOW "disk_space_low"
+        /// An operator has put a node into maintenance.
+        NODE_MAINTENANCE "node_maintenance"
+        /// An operator has started to drain a node. The drain may be complete.
+        NODE_DRAINING "node_draining"
+        /// The cluster is a read-only copy of another.
+        LINK_READ_ONLY "link_read_only"
+        /// The cluster link is paused.
+        LINK_PAUSED "link_paused"
         /// The cluster link has an error, such as an unreachable source.
         LINK_FAILING "link_failing"
         /// The copy of a cluster link is far behind.
@@ -89,11 +101,14 @@ pub struct Finding {
     pub summary: String,
     /// The next step; `None` if the summary contains it.
     pub advice: Option<String>,
+    /// Whether it only repeats that a node has failed. It is then in JSON and in the metrics, but is not displayed.
+    pub implied: bool,
 }
 
 impl Finding {
     pub(crate) fn new(cause: &str, severity: Severity, summary: impl Into<String>) -> Finding {
-        Finding { cause: cause.to_owned(), severity, node: None, summary: summary.into(), advice: None }
+        let (cause, summary) = (cause.to_owned(), summary.into());
+        Finding { cause, severity, node: None, summary, advice: None, implied: false }
     }
 
     pub(crate) fn on(self, node: i32) -> Finding {

@@ -1,10 +1,12 @@
 //! The health model that `zoolog status`, the console, the readiness checks and the alerts share.
 //!
-//! Each of them collects the [`Facts`] that it can reach. `diagnosis` turns facts into [`Finding`]s, and `partitions` classifies
-//! partitions. `kafka::survey` collects the facts that only a node can know. `losses` has the messages of `zoolog loss`.
+//! Each of them collects the [`Facts`] that it can reach. `diagnosis` turns facts into [`Finding`]s, `addresses` has the rules for
+//! advertised addresses, and `partitions` classifies partitions.
+//! `kafka::survey` collects the facts that only a node can know. `losses` has the messages of `zoolog loss`.
 //!
 //! Invariants: no other code decides whether a cluster is healthy. Causes precede their effects. Without a quorum the metadata
 //! is stale, so no finding is derived from it.
+mod addresses;
 mod diagnosis;
 mod facts;
 mod finding;
@@ -14,7 +16,8 @@ mod partitions;
 mod tests;
 
 pub use facts::{
-    Disk, Facts, Member, Metadata, NodeProblem, NodeReport, NodeState, Readiness, Server, ServerState, Survey,
+    Disk, Facts, LinkMode, Member, Metadata, NodeProblem, NodeReport, NodeState, Readiness, Responder,
+    Server, ServerState, Survey,
 };
 pub use finding::{Finding, Severity, cause, counted, is_healthy, listed};
 pub use losses::{Loss, LossAction, LossReport, StrayPartition, TopicRestore};

@@ -19,7 +19,12 @@ fn cluster(leader: Option<i32>, states: [NodeState; 3], brokers: &[i32]) -> Fact
     );
     Facts {
         survey: Some(Survey { node: 1, leader, members: members.collect(), ..Survey::default() }),
-        metadata: Some(Metadata { brokers: brokers.to_vec(), has_controller: true, partitions }),
+        metadata: Some(Metadata {
+            brokers: brokers.to_vec(),
+            has_controller: true,
+            partitions,
+            ..Metadata::default()
+        }),
         ..Facts::default()
     }
 }
@@ -99,4 +104,108 @@ fn the_messages_of_one_kind_are_limited() {
     let lines: Vec<_> = facts.diagnose().into_iter().map(|it| it.summary).collect();
     assert_eq!(lines[..3], ["node 2 reports the problem clock", "node 2: 0", "node 2: 1"]);
     assert_eq!(lines[6..], ["node 2: 2 more of the kind disk"]);
+}
+
+fn members(facts: &mut Facts) -> &mut [Member] {
+    &mut facts.survey.as_mut().unwrap().members
+}
+
+/// Three running nodes with these listeners. The observer is a client of the one named `own`.
+fn advertising(listeners: &[(&str, [&str; 3])], own: &str) -> Facts {
+    let mut facts = cluster(Some(1), [Up; 3], &[1, 2, 3]);
+    for (name, addresses) in listeners {
+        for (member, address) in members(&mut facts).iter_mut().zip(addresses) {
+            member.advertised.insert((*name).to_owned(), (*address).to_owned());
+        }
+        if *name == own {
+            facts.metadata.as_mut().unwrap().addresses = (1..).zip(addresses.map(str::to_owned)).collect();
+        }
+    }
+    facts
+}
+
+const SAME: (&str, [&str; 3]) = ("OUTSIDE", ["localhost:9092"; 3]);
+const DISTINCT: (&str, [&str; 3]) = ("INSIDE", ["localhost:1", "localhost:2", "localhost:3"]);
+
+#[test]
+fn a_shared_address_is_an_error_if_it_affects_the_observer_or_every_listener() {
+    let (wrong, limited) = (["advertised_address_wrong"], ["advertised_address_limited"]);
+    assert_eq!(causes(&advertising(&[SAME], "OUTSIDE")), wrong);
+    assert_eq!(causes(&advertising(&[SAME], "")), wrong);
+    assert_eq!(causes(&advertising(&[SAME, DISTINCT], "OUTSIDE")), wrong);
+    assert_eq!(causes(&Facts { survey: None, ..advertising(&[SAME], "OUTSIDE") }), wrong);
+    for own in ["INSIDE", ""] {
+        let facts = advertising(&[SAME, DISTINCT], own);
+        assert_eq!(causes(&facts), limited);
+        assert!(is_healthy(&facts.diagnose()));
+    }
+    let line = advertising(&[SAME], "OUTSIDE").diagnose()[0].to_string();
+    assert!(
+        line.starts_with(
+            "nodes 1, 2, 3 advertise the same address, localhost:9092; set advertised.listeners"
+        )
+    );
+}
+
+#[test]
+fn an_address_that_leads_to_another_server_is_an_error() {
+    for (responder, name) in [(Responder::Node(1), "node 1"), (Responder::OtherCluster, "another cluster")] {
+        let mut facts = advertising(&[DISTINCT], "INSIDE");
+        facts.reports.entry(2).or_default().responder = Some(responder);
+        assert_eq!(
+            facts.diagnose()[0].summary,
+            format!("node 2 advertises localhost:2, which leads to {name}")
+        );
+        assert!(!is_healthy(&facts.diagnose()));
+    }
+}
+
+#[test]
+fn loopback_addresses_are_reported_only_for_several_hosts() {
+    let mut facts = advertising(&[DISTINCT], "INSIDE");
+    members(&mut facts).iter_mut().for_each(|member| member.is_loopback_only = true);
+    assert_eq!(causes(&facts), [""; 0]);
+    facts.survey.as_mut().unwrap().has_several_hosts = true;
+    assert_eq!(causes(&facts), ["advertised_address_limited"]);
+    assert!(is_healthy(&facts.diagnose()));
+}
+
+#[test]
+fn the_states_that_an_operator_has_set_are_notices() {
+    let mut facts = cluster(Some(1), [Up; 3], &[1, 2, 3]);
+    for (member, state) in members(&mut facts).iter_mut().zip(["active", "maintenance", "drained"]) {
+        member.desired_state = Some(state.to_owned());
+    }
+    facts.survey.as_mut().unwrap().link = LinkMode { is_read_only: true, is_paused: true };
+    assert_eq!(causes(&facts), ["node_maintenance 2", "node_draining 3", "link_read_only", "link_paused"]);
+    assert!(is_healthy(&facts.diagnose()));
+}
+
+#[test]
+fn a_first_start_needs_all_voters() {
+    let mut facts = cluster(None, [Up, Up, Down], &[1]);
+    assert!(facts.diagnose()[0].summary.ends_with("they have not elected a leader"));
+    facts.survey.as_mut().unwrap().needs_all_voters = true;
+    assert_eq!(
+        facts.diagnose()[0].to_string(),
+        "no quorum: node 1 reaches 2 of 3 voters, and the first start of a cluster needs all of them; leave node 1 running, and start node 3"
+    );
+}
+
+#[test]
+fn one_stopped_node_is_displayed_once() {
+    let mut facts = cluster(Some(1), [Up, Up, Down], &[1, 2]);
+    members(&mut facts)[2].is_caught_up = Some(false);
+    let refused = Server { address: "c:2181".to_owned(), state: ServerState::Failed("refused".to_owned()) };
+    facts.servers.push(refused.clone());
+    let displayed = |facts: &Facts| facts.diagnose().into_iter().filter(|it| !it.implied).collect::<Vec<_>>();
+    assert_eq!(
+        causes(&facts),
+        ["node_down 3", "voter_missing 3", "unreachable", "partitions_under_replicated"]
+    );
+    assert_eq!(displayed(&facts).len(), 2);
+    assert!(displayed(&facts)[0].to_string().ends_with("do not stop another voter until it is back"));
+    // One stopped node does not explain two unreachable servers.
+    facts.servers.push(refused);
+    assert_eq!(displayed(&facts).len(), 4);
 }

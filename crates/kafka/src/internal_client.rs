@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const SIZE_BYTES: usize = 4;
 /// The APIs that are forwarded to other nodes: those that only a partition leader, a group coordinator or a specific broker can
 /// serve.
-const FORWARDED_APIS: [ApiKey; 13] = [
+const FORWARDED_APIS: [ApiKey; 15] = [
     ApiKey::Produce,
     ApiKey::Fetch,
     ApiKey::ListOffsets,
@@ -36,6 +36,8 @@ const FORWARDED_APIS: [ApiKey; 13] = [
     ApiKey::OffsetFetch,
     ApiKey::DescribeGroups,
     ApiKey::ConsumerGroupDescribe,
+    ApiKey::ShareGroupDescribe,
+    ApiKey::StreamsGroupDescribe,
     ApiKey::ListGroups,
     ApiKey::DeleteGroups,
     ApiKey::DescribeConfigs,

@@ -8,10 +8,10 @@ use ensemble::{Ensemble, ZNODES_TOPIC};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use health::{Member, Metadata, NodeState, Partitions, Readiness, Replication, Survey};
+use health::{LinkMode, Member, Metadata, NodeState, Partitions, Readiness, Replication, Survey};
 use kafka_wire::messages::DescribeQuorumRequest;
 use kafka_wire::{Request, Response};
-use net::{Address, CallError, Lane, Peers};
+use net::{Address, CallError, Lane, Peers, is_loopback, is_unspecified};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -81,7 +81,37 @@ pub async fn probe(ensemble: &Ensemble, peers: Option<&Peers>, node: Option<&Nod
             (None, None) => probed.map(|_| NodeState::Unresponsive),
         };
     }
+    // A converted majority of a ZooKeeper ensemble can elect a leader without the others.
+    survey.needs_all_voters = survey.leader.is_none()
+        && ensemble.election_status().needs_all_voters
+        && !config.cluster.allows_majority_bootstrap
+        && !ensemble.is_migrating();
+    let hosts = voters.iter().filter_map(|id| ensemble.address_of(*id)).map(|address| address.host);
+    let hosts: BTreeSet<String> = hosts.filter(|host| !is_loopback(host) && !is_unspecified(host)).collect();
+    survey.has_several_hosts = hosts.len() > 1;
+    if let Some(view) = &view {
+        add_view(&mut survey, view);
+    }
     survey
+}
+
+/// Adds the advertised addresses, and the states that operators have set.
+fn add_view(survey: &mut Survey, view: &ClusterView) {
+    let brokers = view.broker_ids();
+    for member in survey.members.iter_mut().filter(|member| brokers.contains(&member.id)) {
+        let state = if view.is_drained(member.id) { "drained" } else { view.node_state(member.id).name() };
+        member.desired_state = Some(state.to_owned());
+        let endpoints = view.brokers.get(&member.id).map_or(&[][..], |broker| &broker.endpoints);
+        member.is_loopback_only = !endpoints.is_empty() && endpoints.iter().all(|it| is_loopback(&it.host));
+        for endpoint in endpoints {
+            let address = Address { host: endpoint.host.clone(), port: endpoint.port };
+            member.advertised.insert(endpoint.listener.clone(), address.to_string());
+        }
+    }
+    if let Some(link) = &view.link {
+        let is_copy = link.state.is_mirror();
+        survey.link = LinkMode { is_read_only: is_copy && !link.state.forwards(), is_paused: link.is_paused };
+    }
 }
 
 /// Any response shows that a voter runs, and the leader's response describes the quorum.
@@ -192,6 +222,7 @@ pub fn metadata(view: &ClusterView, voters: &[i32]) -> Metadata {
     }
     Metadata {
         brokers: view.brokers.keys().copied().collect(),
+        addresses: BTreeMap::new(),
         has_controller: view.controller.is_some(),
         partitions,
     }

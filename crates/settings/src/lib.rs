@@ -20,6 +20,7 @@ mod error;
 mod fields;
 mod layers;
 mod listener;
+mod quantity;
 mod registry;
 mod support;
 mod tables;
@@ -50,6 +51,7 @@ pub use fields::{
 };
 pub use layers::ConfigMap;
 pub use listener::{Listener, QuorumVoter, SecurityProtocol};
+pub use quantity::Quantity;
 pub use registry::{
     broker_config, broker_config_or_listener_override, broker_configs, closest_key, group_config,
     group_configs, topic_config, topic_configs, zookeeper_config, zookeeper_configs,

@@ -4,6 +4,7 @@ use std::fmt;
 use super::def::{ConfigDef, ConfigType, ListRule, Validator};
 use super::error::ConfigError;
 use super::listener::{parse_host_port, parse_quorum_voter};
+use super::quantity::Quantity;
 
 /// A value of the type that its key's row names.
 #[derive(Clone, PartialEq)]
@@ -72,8 +73,7 @@ fn java_double(value: f64) -> String {
 /// and what is allowed, in the words of Kafka's ConfigException.
 pub fn parse_value(def: &ConfigDef, text: &str) -> Result<ConfigValue, ConfigError> {
     let trimmed = text.trim_matches(|c| c <= ' ');
-    let not_a_number =
-        || ConfigError::invalid(def.name, text, format!("Not a number of type {}", def.config_type.name()));
+    let not_a_number = || ConfigError::invalid(def.name, text, expected_number(def, trimmed));
     let value = match def.config_type {
         ConfigType::Boolean if trimmed.eq_ignore_ascii_case("true") => ConfigValue::Boolean(true),
         ConfigType::Boolean if trimmed.eq_ignore_ascii_case("false") => ConfigValue::Boolean(false),
@@ -91,6 +91,18 @@ pub fn parse_value(def: &ConfigDef, text: &str) -> Result<ConfigValue, ConfigErr
     };
     validate(def, &value)?;
     Ok(value)
+}
+
+/// Kafka's message. If the text looks like a number with a unit or a fraction, it also names the expected form.
+fn expected_number(def: &ConfigDef, text: &str) -> String {
+    let message = format!("Not a number of type {}", def.config_type.name());
+    let has_suffix =
+        text.starts_with(|c: char| c.is_ascii_digit()) && text.contains(|c: char| !c.is_ascii_digit());
+    match Quantity::of(def.name) {
+        _ if !has_suffix => message,
+        Some(quantity) => format!("{message}; expected a whole number of {}", quantity.unit()),
+        None => format!("{message}; expected a number without a unit"),
+    }
 }
 
 fn parse_finite(text: &str) -> Option<f64> {

@@ -4,13 +4,16 @@ use super::brokers::{Brokers, PartitionTarget};
 use super::paging::{Paging, ROWS};
 use super::problem::{CallResult, Problem, about};
 use client::kafka::list_offsets::{EARLIEST, LATEST, Offsets};
-use client::kafka::{Committed, GroupOffsets, ListedGroup, Member};
+use client::kafka::{BrokerClient, Committed, Group, GroupOffsets, ListedGroup, Member};
 use futures_util::future::join_all;
 use hyper::StatusCode;
 use kafka_wire::ErrorCode;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+/// The type of group that has delivery state instead of committed offsets, so that its lag does not follow from them.
+const SHARE: &str = "share";
 
 /// The groups that the user may describe, and the brokers that failed to list theirs.
 async fn all(brokers: Brokers<'_>) -> Result<(Vec<ListedGroup>, Vec<i32>), Problem> {
@@ -26,6 +29,28 @@ async fn all(brokers: Brokers<'_>) -> Result<(Vec<ListedGroup>, Vec<i32>), Probl
         }
     }
     Ok((groups, silent))
+}
+
+/// The members of groups of one coordinator, by group. Groups that cannot be described are omitted.
+async fn describe(broker: &BrokerClient<'_>, groups: &[&ListedGroup]) -> HashMap<String, Group> {
+    let (mut described, mut others) = (HashMap::new(), Vec::new());
+    for ListedGroup { name, kind, .. } in groups {
+        let found = match kind.as_str() {
+            SHARE => broker.share_group(name).await,
+            "streams" => broker.streams_group(name).await,
+            _ => {
+                others.push(name.clone());
+                continue;
+            }
+        };
+        match found {
+            Ok(found) => described.extend(found.map(|group| (name.clone(), group))),
+            Err(client::Error::Lost { .. }) => return described,
+            Err(_) => {}
+        }
+    }
+    described.extend(broker.describe_groups(&others).await);
+    described
 }
 
 /// The end offsets of these partitions.
@@ -72,13 +97,16 @@ pub(super) async fn list(context: &RequestContext<'_>, Query { topic, state, pag
     paging.sort(&mut groups, summary);
     let needs_all = topic.is_some() || paging.sorts_by(&["members", "topics", "lag"]);
     let described = if needs_all { &groups[..] } else { paging.of(&groups) };
-    let mut by_node: BTreeMap<i32, Vec<String>> = BTreeMap::new();
-    described.iter().for_each(|group| by_node.entry(group.coordinator).or_default().push(group.name.clone()));
+    let mut by_node: BTreeMap<i32, Vec<&ListedGroup>> = BTreeMap::new();
+    for group in described {
+        by_node.entry(group.coordinator).or_default().push(group);
+    }
     let (mut offsets, mut members) = (HashMap::new(), HashMap::new());
-    for (node, ids) in &by_node {
-        let broker = brokers.at(*node);
-        let (committed, rosters) = tokio::join!(broker.group_offsets(ids), broker.describe_groups(ids));
-        silent.extend(committed.is_err().then_some(*node));
+    for (node, listed) in by_node {
+        let (broker, mut ids) = (brokers.at(node), Vec::new());
+        ids.extend(listed.iter().filter(|group| group.kind != SHARE).map(|group| group.name.clone()));
+        let (committed, rosters) = tokio::join!(broker.group_offsets(&ids), describe(&broker, &listed));
+        silent.extend(committed.is_err().then_some(node));
         offsets.extend(committed.unwrap_or_default());
         members.extend(rosters.into_iter().map(|(id, roster)| (id, roster.members)));
     }
@@ -108,6 +136,7 @@ pub(super) async fn list(context: &RequestContext<'_>, Query { topic, state, pag
         row
     });
     page["silent"] = silent.into();
+    page["stale"] = context.is_stale().into();
     let offsets_topic = context.view().and_then(|view| view.topic(controller::view::OFFSETS_TOPIC).cloned());
     page["offsets_offline"] =
         offsets_topic.is_some_and(|it| it.partitions.iter().any(|partition| partition.leader < 0)).into();
@@ -138,7 +167,7 @@ pub(super) async fn show(
     let listed = broker.groups(node).await.map_err(about(&name))?;
     let missing = || Problem::new(StatusCode::NOT_FOUND, format!("There is no group {name}."));
     let listed = listed.into_iter().find(|group| group.name == ids[0]).ok_or_else(missing)?;
-    let roster = broker.describe_groups(&ids).await.remove(&ids[0]);
+    let roster = describe(&broker, &[&listed]).await.remove(&ids[0]);
     let members = roster.as_ref().map_or(&[][..], |roster| &roster.members);
     let committed =
         broker.group_offsets(&ids).await.map_err(about(&name))?.remove(&ids[0]).unwrap_or_default();
@@ -173,7 +202,7 @@ pub(super) async fn show(
         "type": &*listed.kind,
         "protocol": roster.as_ref().map(|roster| &*roster.assignor),
         "coordinator": node,
-        "lag": lag(&committed, &ends),
+        "lag": lag(&committed, &ends).filter(|_| listed.kind != SHARE),
         "member_count": roster.as_ref().map(|roster| roster.members.len()),
         "members": members["rows"],
         "topics": topics.iter().take(ROWS).collect::<Vec<_>>(),

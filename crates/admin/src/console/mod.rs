@@ -175,6 +175,11 @@ impl<'a> RequestContext<'a> {
         self.state.kafka.lock().as_ref().map(|node| node.controller.view())
     }
 
+    /// Whether this node has no quorum leader, so that its metadata may be out of date.
+    fn is_stale(&self) -> bool {
+        kafka::survey::leader(&self.state.sources.ensemble).is_none()
+    }
+
     fn requires_login(&self) -> bool {
         caller::requires_login(self.state)
     }

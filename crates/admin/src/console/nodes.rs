@@ -55,11 +55,12 @@ pub(super) async fn overview(context: &RequestContext<'_>, _: NoParameters) -> C
             "transaction_history": context.console.timeline.series(now_ms, |it| it.transaction_rate),
         })
     });
-    let kafka = metadata.map(|metadata| partitions(context, &metadata, now_ms));
+    let kafka = metadata.map(|metadata| partitions(context, &metadata, facts.is_current(), now_ms));
     Ok(json!({
         "now": now_ms,
         "uptime": now_ms - context.state.begun_ms,
         "has_quorum": has_quorum(&facts),
+        "is_current": facts.is_current(),
         "healthy": health::is_healthy(&findings),
         "findings": findings,
         "nodes": nodes,
@@ -85,9 +86,11 @@ fn describable<'a>(context: &'a RequestContext<'_>) -> Option<Brokers<'a>> {
     context.brokers().ok().filter(|brokers| brokers.internal_client.may_describe_cluster())
 }
 
-fn partitions(context: &RequestContext<'_>, metadata: &Cluster, now_ms: u64) -> Value {
+fn partitions(context: &RequestContext<'_>, metadata: &Cluster, is_current: bool, now_ms: u64) -> Value {
     let (health, timeline) = (Health::new(context), &context.console.timeline);
-    let count = |state| metadata.topics.iter().map(|topic| health.count(state, topic)).sum::<usize>();
+    let count = |state| {
+        is_current.then(|| metadata.topics.iter().map(|topic| health.count(state, topic)).sum::<usize>())
+    };
     let history = describable(context).map(|_| {
         json!({
             "records": timeline.series(now_ms, |it| it.record_rate),
@@ -140,6 +143,7 @@ pub(super) async fn list(context: &RequestContext<'_>, _: NoParameters) -> CallR
     Ok(json!({
         "leader": ensemble.leader(),
         "has_quorum": has_quorum(&facts),
+        "is_current": facts.is_current(),
         "epoch": ensemble.status().epoch,
         "now": ensemble.world().clock.wall_ms(),
         "rows": rows,
@@ -155,6 +159,7 @@ async fn rows(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> (Vec<
     let (facts, quorum) = tokio::join!(collect(context, metadata), quorum);
     for member in facts.survey.iter().flat_map(|survey| &survey.members) {
         row(&mut rows, member.id)["votes"] = member.is_voter.into();
+        row(&mut rows, member.id)["desired_state"] = json!(member.desired_state);
     }
     if let Ok(internal_client) = context.tree() {
         let config =
@@ -163,6 +168,9 @@ async fn rows(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> (Vec<
     }
     if let Some((metadata, view)) = metadata.zip(context.view()) {
         add_brokers(&mut rows, metadata);
+        if facts.is_current() {
+            add_replica_counts(&mut rows, metadata);
+        }
         view.fenced_brokers().for_each(|id| row(&mut rows, id)["fenced"] = true.into());
         for (id, member) in view.member_levels().into_iter().filter(|_| brokers.is_some()) {
             row(&mut rows, id)["version"] = json!(member.version);
@@ -194,6 +202,12 @@ async fn collect(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> Fa
         metadata: metadata.map(|cluster| cluster.health_facts(|topic| health.min_isr(topic))),
         ..Facts::default()
     };
+    // The console does not connect to advertised addresses, so it diagnoses those of all listeners if the user may see them.
+    match (describable(context), &mut facts.metadata, &mut facts.survey) {
+        (Some(_), Some(metadata), _) => metadata.addresses.clear(),
+        (None, _, Some(survey)) => survey.members.iter_mut().for_each(|member| member.advertised.clear()),
+        _ => {}
+    }
     let timed_out =
         || NodeReport { error: Some(format!("no response within {TIMEOUT:?}")), ..NodeReport::default() };
     if sources.internal_connector.is_none() {
@@ -248,6 +262,18 @@ fn add_members(rows: &mut Rows, config: &str) {
 }
 
 fn add_brokers(rows: &mut Rows, metadata: &Cluster) {
+    for broker in &metadata.brokers {
+        row(rows, broker.id)["broker"] = json!({
+            "address": format!("{}:{}", broker.address.host, broker.address.port),
+            "rack": broker.rack.as_deref(),
+            "controls": broker.id == metadata.controller,
+            "leads": null,
+            "copies": null,
+        });
+    }
+}
+
+fn add_replica_counts(rows: &mut Rows, metadata: &Cluster) {
     let mut totals: BTreeMap<i32, [usize; 3]> = BTreeMap::new();
     for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
         for &node in &partition.replicas {
@@ -272,13 +298,9 @@ fn add_brokers(rows: &mut Rows, metadata: &Cluster) {
     }
     for broker in &metadata.brokers {
         let (leads, copies) = counts.get(&broker.id).copied().unwrap_or_default();
-        row(rows, broker.id)["broker"] = json!({
-            "address": format!("{}:{}", broker.address.host, broker.address.port),
-            "rack": broker.rack.as_deref(),
-            "controls": broker.id == metadata.controller,
-            "leads": leads,
-            "copies": copies,
-        });
+        let fields = &mut row(rows, broker.id)["broker"];
+        fields["leads"] = leads.into();
+        fields["copies"] = copies.into();
     }
 }
 

@@ -11,12 +11,17 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Determines the states of partitions. The view provides `min.insync.replicas`.
-pub(super) struct Health(Option<Arc<ClusterView>>);
+/// Determines the states of partitions.
+pub(super) struct Health {
+    /// The source of `min.insync.replicas`.
+    view: Option<Arc<ClusterView>>,
+    /// Whether the states come from outdated metadata. The console then displays them as unknown.
+    pub(super) is_stale: bool,
+}
 
 impl Health {
     pub(super) fn new(context: &RequestContext<'_>) -> Health {
-        Health(context.view())
+        Health { view: context.view(), is_stale: context.is_stale() }
     }
 
     pub(super) fn is(&self, state: State, topic: &Topic, partition: &Partition) -> bool {
@@ -24,7 +29,7 @@ impl Health {
     }
 
     pub(super) fn min_isr(&self, topic: &str) -> usize {
-        self.0.as_ref().map_or(0, |view| kafka::survey::min_isr(view, topic))
+        self.view.as_ref().map_or(0, |view| kafka::survey::min_isr(view, topic))
     }
 
     pub(super) fn count(&self, state: State, topic: &Topic) -> usize {
@@ -45,6 +50,7 @@ impl Health {
             "replicas": partition.replicas,
             "in_sync": partition.in_sync,
             "severity": self.severity(topic, partition),
+            "stale": self.is_stale,
         })
     }
 }

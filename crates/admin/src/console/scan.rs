@@ -1,17 +1,19 @@
 //! Searches one partition for records, forwards or backwards.
 //!
 //! Invariants: a scan ends when it has enough records or has used its byte budget, and always advances by at least one offset. It
-//! returns where the next scan starts, so that no record is repeated or skipped. Control batches are not returned.
+//! returns where the next scan starts, so that no record is repeated or skipped. Control batches are not returned. A record
+//! of a transaction that is not committed is returned with that state.
 use super::blob;
 use super::brokers::{Brokers, PartitionTarget};
 use super::paging::contains;
 use super::problem::{Problem, about};
 use bytes::Bytes;
+use client::kafka::Uncommitted;
 use client::registry::{Decoded, Decoder, Registry};
 use log::{CheckedBatches, RecordView, Scratch};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -172,11 +174,18 @@ impl Scan {
         range: Range<i64>,
     ) -> Result<Piece, Problem> {
         let batches = fetch(brokers, place, range.start, FETCH_BYTES).await?;
+        let leader = brokers.at(place.node);
+        let uncommitted = leader
+            .uncommitted(place.topic, place.partition, batches.clone())
+            .await
+            .map_err(about(place.topic))?;
         self.load_schemas(place.topic, batches.clone()).await;
         let (scan, partition) = (self.clone(), place.partition);
         // Decompressing and searching can be slow, so they must not block the front ends' threads.
-        let sifted =
-            tokio::task::spawn_blocking(move || scan.filter_batches(batches, partition, &range)).await;
+        let sifted = tokio::task::spawn_blocking(move || {
+            scan.filter_batches(batches, &uncommitted, partition, &range)
+        })
+        .await;
         let sifted = sifted.unwrap_or_else(|error| Err(error.to_string()));
         sifted.map_err(|reason| {
             Problem::unavailable(format!("Partition {} cannot be read: {reason}.", place.partition))
@@ -197,7 +206,13 @@ impl Scan {
         }
     }
 
-    fn filter_batches(&self, batches: Bytes, partition: i32, range: &Range<i64>) -> Result<Piece, String> {
+    fn filter_batches(
+        &self,
+        batches: Bytes,
+        uncommitted: &BTreeMap<i64, Uncommitted>,
+        partition: i32,
+        range: &Range<i64>,
+    ) -> Result<Piece, String> {
         let (mut scratch, mut unpacked) = (Scratch::new(), 0);
         let mut piece = Piece { found: VecDeque::new(), next: None, cost: batches.len().max(FETCH_COST_MIN) };
         for batch in CheckedBatches::new(batches) {
@@ -228,9 +243,11 @@ impl Scan {
                     self.keep(&mut wanted, record);
                 }
             }
-            wanted.iter().for_each(|record| {
-                self.keep(&mut piece.found, self.show(record, &decode(record), partition))
-            });
+            for record in &wanted {
+                let mut found = self.show(record, &decode(record), partition);
+                found.json["uncommitted"] = json!(uncommitted.get(&header.base_offset));
+                self.keep(&mut piece.found, found);
+            }
             unpacked += json_bytes;
         }
         piece.cost = piece.cost.max(unpacked);
@@ -265,6 +282,7 @@ impl Scan {
             "value": blob::show(record.value, self.shown_bytes),
             "encoded_size": decoded.value.as_ref().and(stored.value).map(<[u8]>::len),
             "headers": headers.collect::<Vec<_>>(),
+            "header_count": record.headers().count(),
         });
         Found { offset: record.offset, timestamp: record.timestamp, json }
     }
@@ -299,7 +317,8 @@ mod tests {
         };
         let batches = [batch(BatchBuilder::new(0)), batch(BatchBuilder::new(1).control())].concat();
         let scan = Scan { enough: 9, budget: 99, shown_bytes: 9, ..Scan::default() };
-        let piece = scan.filter_batches(batches.into(), 0, &(0..9)).expect("they can be read");
+        let piece =
+            scan.filter_batches(batches.into(), &BTreeMap::new(), 0, &(0..9)).expect("they can be read");
         assert_eq!(
             (piece.found.iter().map(|it| it.offset).collect::<Vec<_>>(), piece.next),
             (vec![0], Some(2))

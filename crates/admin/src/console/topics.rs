@@ -45,6 +45,7 @@ impl Measures {
             "lagging": health.count(State::UnderReplicated, topic),
             "under_min_isr": health.count(State::UnderMinIsr, topic),
             "severity": topic.partitions.iter().map(|partition| health.severity(topic, partition)).max(),
+            "stale": health.is_stale,
             "records": numbers().map(span).sum::<Option<i64>>(),
         });
         put_size(&mut summary, self.sizes.total(topic));

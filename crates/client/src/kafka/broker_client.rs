@@ -3,11 +3,11 @@
 //! This file has the requests about partitions. The others are next to the retrying methods of [`Kafka`] that use them.
 use super::cluster::{cluster_of, metadata_request};
 use super::list_offsets::{self, Offsets};
-use super::{Call, Cluster, Kafka, Sizes, Topic, check, only};
+use super::{Call, Cluster, Isolation, Kafka, Sizes, Topic, check, only};
 use crate::Error;
 use kafka_wire::Bytes;
 use kafka_wire::messages::describe_log_dirs::DescribableLogDirTopic;
-use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
+use kafka_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use kafka_wire::messages::{DescribeLogDirsRequest, FetchRequest, ProduceRequest};
 use net::Address;
@@ -67,6 +67,18 @@ impl BrokerClient<'_> {
         offset: i64,
         max_bytes: i32,
     ) -> Result<Bytes, Error> {
+        let data = self.fetch_partition(topic, partition, offset, max_bytes, Isolation::Uncommitted).await?;
+        Ok(data.records.unwrap_or_default().to_bytes())
+    }
+
+    pub(super) async fn fetch_partition(
+        &self,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+        max_bytes: i32,
+        isolation: Isolation,
+    ) -> Result<PartitionData, Error> {
         let partitions = vec![FetchPartition {
             partition,
             fetch_offset: offset,
@@ -74,13 +86,13 @@ impl BrokerClient<'_> {
             ..Default::default()
         }];
         let topics = vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }];
-        let request = FetchRequest { max_bytes, topics, ..Default::default() };
+        let request =
+            FetchRequest { max_bytes, isolation_level: isolation as i8, topics, ..Default::default() };
         let response = self.kafka.call_version(&self.address, &request, FETCH_FROM_LEADER).await?;
         check(response.error_code, None, topic)?;
         // A throttled response has no partitions.
         let data = response.responses.into_iter().flat_map(|it| it.partitions).next().unwrap_or_default();
-        check(data.error_code, None, topic)?;
-        Ok(data.records.unwrap_or_default().to_bytes())
+        check(data.error_code, None, topic).map(|()| data)
     }
 
     /// Appends one record batch with `acks=all` and returns its base offset.

@@ -1,10 +1,10 @@
 //! Collects the facts of the health model through the Kafka protocol.
-use super::{BrokerClient, Cluster, Kafka, Partition, Quorum, address};
+use super::{Broker, BrokerClient, Cluster, Kafka, Partition, Quorum, address};
 use crate::Error;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use health::{Disk, Member, Metadata, NodeProblem, NodeReport, Partitions, Replication, Survey};
-use kafka_wire::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
+use health::{Disk, Member, Metadata, NodeProblem, NodeReport, Partitions, Replication, Responder, Survey};
+use kafka_wire::messages::{DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest};
 use net::Address;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,15 +27,7 @@ impl Kafka {
             .with_own_connections(SURVEY_CLIENT_ID)
             .with_timeout(self.access.timeout.max(SURVEY_TIMEOUT_MIN));
         let request = DescribeClusterRequest { include_health: true, ..Default::default() };
-        let query = async |server: Address| {
-            let response = async {
-                match client.offers::<DescribeClusterRequest>(&server).await? {
-                    true => client.call(&server, &request).await,
-                    false => Ok(Default::default()),
-                }
-            };
-            (response.await, server)
-        };
+        let query = async |server: Address| (client.describe_cluster(&server, &request).await, server);
         let rank = |survey: &Option<Survey>| survey.as_ref().map(|it| (it.is_current(), it.has_quorum()));
         let (mut servers, mut next, mut attempts) = (self.known_servers(), 0, FuturesUnordered::new());
         let mut best = Err(Error::Settings("no server address was specified".to_owned()));
@@ -70,6 +62,38 @@ impl Kafka {
                     servers.push(broker);
                 }
             }
+        }
+    }
+
+    /// The report of a broker, if this client can connect to its advertised address and reaches that broker there.
+    pub async fn verified_report(&self, cluster: &Cluster, broker: &Broker) -> NodeReport {
+        let request = DescribeClusterRequest { include_node_id: true, ..Default::default() };
+        let response = match self.describe_cluster(&broker.address, &request).await {
+            Ok(response) => response,
+            Err(error) => return NodeReport { error: Some(error.to_string()), ..NodeReport::default() },
+        };
+        let is_foreign = !response.cluster_id.is_empty()
+            && cluster.id.as_deref().is_some_and(|id| id != &*response.cluster_id);
+        let is_shared = cluster.brokers.iter().any(|it| it.id != broker.id && it.address == broker.address);
+        // Apache Kafka and Zoolog before 0.4.0 do not report their node ID.
+        let responder = match response.node_id {
+            _ if is_foreign => Some(Responder::OtherCluster),
+            id if id >= 0 && id != broker.id => Some(Responder::Node(id)),
+            id if id < 0 && is_shared => None,
+            _ => return self.at(broker.address.clone()).node_report().await,
+        };
+        NodeReport { responder, ..NodeReport::default() }
+    }
+
+    /// The response is empty if the server does not support the request.
+    async fn describe_cluster(
+        &self,
+        server: &Address,
+        request: &DescribeClusterRequest,
+    ) -> Result<DescribeClusterResponse, Error> {
+        match self.offers::<DescribeClusterRequest>(server).await? {
+            true => self.call(server, request).await,
+            false => Ok(DescribeClusterResponse::default()),
         }
     }
 }
@@ -108,6 +132,7 @@ impl BrokerClient<'_> {
         });
         NodeReport {
             error: None,
+            responder: None,
             disks: disks.collect(),
             problems: problems.collect(),
             stalled_uploads: response.remote_logs.into_iter().map(|it| it.topic.into()).collect(),
@@ -136,7 +161,13 @@ impl Cluster {
                 .for_each(|it| partitions.add(&topic.name, it.index, it.replication(min_isr)));
         }
         let brokers = self.brokers.iter().map(|broker| broker.id).collect();
-        Metadata { brokers, has_controller: self.address_of(self.controller).is_some(), partitions }
+        let addresses = self.brokers.iter().map(|broker| (broker.id, broker.address.to_string())).collect();
+        Metadata {
+            brokers,
+            addresses,
+            has_controller: self.address_of(self.controller).is_some(),
+            partitions,
+        }
     }
 }
 

@@ -32,6 +32,7 @@ mod tokens;
 mod topics;
 mod transactions;
 mod transport;
+mod uncommitted;
 mod users;
 mod writer;
 
@@ -56,6 +57,7 @@ pub use tokens::Token;
 pub use topics::NewTopic;
 pub use transactions::{OpenTransaction, Transaction};
 pub use transport::Transport;
+pub use uncommitted::Uncommitted;
 pub use users::ScramUser;
 pub use writer::{Record, Writer, partition_of};
 

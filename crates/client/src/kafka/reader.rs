@@ -247,7 +247,7 @@ fn whole_batches(records: Bytes, span: Span) -> Result<Vec<Batch>, String> {
 }
 
 /// Removes markers, and a producer's batches from the start of an aborted transaction to its next marker (KIP-98).
-fn keep_committed(batches: &mut Vec<Batch>, mut aborted: Vec<AbortedTransaction>) {
+pub(super) fn keep_committed(batches: &mut Vec<Batch>, mut aborted: Vec<AbortedTransaction>) {
     aborted.sort_unstable_by_key(|transaction| transaction.first_offset);
     let mut coming = aborted.into_iter().peekable();
     let mut aborting = BTreeSet::new();
@@ -267,7 +267,7 @@ fn keep_committed(batches: &mut Vec<Batch>, mut aborted: Vec<AbortedTransaction>
 }
 
 /// The key of a marker is its version and its kind, two bytes each; kind 0 aborts.
-fn is_abort(marker: &Batch) -> bool {
+pub(super) fn is_abort(marker: &Batch) -> bool {
     let mut scratch = log::Scratch::new();
     let first = marker.records(&mut scratch).ok().and_then(|mut records| records.next()?.ok());
     first.and_then(|record| record.key).is_some_and(|key| key.get(2..4) == Some(&[0, 0]))

@@ -1,6 +1,6 @@
 //! Share group administration: members and start offsets (KIP-932).
 use super::groups::{check_group, each_of, is_described};
-use super::{Group, Kafka, Member, check, only};
+use super::{BrokerClient, Group, Kafka, Member, check, only};
 use crate::Error;
 use kafka_wire::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -23,17 +23,11 @@ pub struct ShareOffset {
     pub lag: Option<i64>,
 }
 
-impl Kafka {
-    pub(super) async fn share_group(
-        &self,
-        coordinator: &Address,
-        name: &str,
-    ) -> Result<Option<Group>, Error> {
-        if !self.offers::<ShareGroupDescribeRequest>(coordinator).await? {
-            return Ok(None);
-        }
+impl BrokerClient<'_> {
+    /// A group that this broker coordinates, if it is a share group.
+    pub async fn share_group(&self, name: &str) -> Result<Option<Group>, Error> {
         let request = ShareGroupDescribeRequest { group_ids: vec![name.into()], ..Default::default() };
-        let group = only(self.call(coordinator, &request).await?.groups, name)?;
+        let group = only(self.call(&request).await?.groups, name)?;
         let members = group.members.iter().map(|member| Member {
             id: member.member_id.to_string(),
             client: member.client_id.to_string(),
@@ -50,6 +44,19 @@ impl Kafka {
             assignor,
             members: members.collect(),
         }))
+    }
+}
+
+impl Kafka {
+    pub(super) async fn share_group(
+        &self,
+        coordinator: &Address,
+        name: &str,
+    ) -> Result<Option<Group>, Error> {
+        match self.offers::<ShareGroupDescribeRequest>(coordinator).await? {
+            true => self.at(coordinator.clone()).share_group(name).await,
+            false => Ok(None),
+        }
     }
 
     /// A share group's progress, by topic and partition.

@@ -1,6 +1,6 @@
 //! The members and tasks of streams groups (KIP-1071). Their offsets are those of any consumer group.
 use super::groups::{each_of, is_described};
-use super::{Group, Kafka, Member, only};
+use super::{BrokerClient, Group, Kafka, Member, only};
 use crate::Error;
 use kafka_wire::messages::StreamsGroupDescribeRequest;
 use kafka_wire::messages::streams_group_heartbeat::TaskIds;
@@ -23,11 +23,18 @@ impl Kafka {
         coordinator: &Address,
         name: &str,
     ) -> Result<Option<Group>, Error> {
-        if !self.offers::<StreamsGroupDescribeRequest>(coordinator).await? {
-            return Ok(None);
+        match self.offers::<StreamsGroupDescribeRequest>(coordinator).await? {
+            true => self.at(coordinator.clone()).streams_group(name).await,
+            false => Ok(None),
         }
+    }
+}
+
+impl BrokerClient<'_> {
+    /// A group that this broker coordinates, if it is a streams group.
+    pub async fn streams_group(&self, name: &str) -> Result<Option<Group>, Error> {
         let request = StreamsGroupDescribeRequest { group_ids: vec![name.into()], ..Default::default() };
-        let group = only(self.call(coordinator, &request).await?.groups, name)?;
+        let group = only(self.call(&request).await?.groups, name)?;
         let subtopologies = group.topology.and_then(|it| it.subtopologies).unwrap_or_default();
         let inputs = |tasks: &TaskIds| -> Vec<_> {
             let own = subtopologies.iter().filter(|it| it.subtopology_id == tasks.subtopology_id);

@@ -53,8 +53,9 @@ impl History {
             count if response.truncated && count < self.limit as usize => {
                 return check_complete(&response, out);
             }
-            _ if out.is_json => {}
-            0 => note(&format!("{} has no readable changes after zxid {:#x}", self.path, response.from_zxid)),
+            0 if !out.is_json => {
+                note(&format!("{} has no readable changes after zxid {:#x}", self.path, response.from_zxid))
+            }
             _ if response.truncated => note("there are older changes; use --limit or --until to see them"),
             _ => {}
         }

@@ -157,13 +157,6 @@ fn is_compact_date(digits: &str) -> bool {
         .is_ok()
 }
 
-/// Reads `500ms`, `30s`, `15m`, `2h` or `7d` as milliseconds.
-pub(crate) fn parse_span(text: &str) -> Option<i64> {
-    let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-    let units = [("ms", 1), ("s", 1000), ("m", MINUTE_MS), ("h", HOUR_MS), ("d", DAY_MS)];
-    count.parse::<i64>().ok()?.checked_mul(units.iter().find(|(name, _)| *name == unit)?.1)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

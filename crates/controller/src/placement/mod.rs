@@ -118,6 +118,7 @@ impl Move {
 /// Why a replica that should move does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StuckReason {
+    // `zoolog node drain --wait` recognizes this reason and `Pinned` by the beginning of their texts.
     #[error("every available node already has a replica; add a node or lower the replication factor")]
     NoTarget,
     #[error("no available node has enough disk space; free space or add a node")]

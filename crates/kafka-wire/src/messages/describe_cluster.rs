@@ -10,6 +10,7 @@ messages! {
         include_fenced_brokers: bool [2+];
         include_levels: bool [0+] tag 10000 [0+];
         include_health: bool [0+] tag 10030 [0+];
+        include_node_id: bool [0+] tag 10031 [0+];
         tree_request: Bytes [0+] tag 10040 [0+];
     }
 
@@ -26,6 +27,7 @@ messages! {
         node_levels: Vec<DescribeClusterNodeLevel> [0+] tag 10001 [0+];
         configured_voters: Vec<i32> [0+] tag 10002 [0+];
         health_json: Bytes [0+] tag 10030 [0+];
+        node_id: i32 [0+] tag 10031 [0+] = -1;
         tree_response: Bytes [0+] tag 10040 [0+];
     }
 

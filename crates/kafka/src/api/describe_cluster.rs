@@ -51,6 +51,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> 
     DescribeClusterResponse {
         cluster_id: Str::from(&*view.cluster_id),
         health_json,
+        node_id: if request.include_node_id { call.frontend.ensemble.config().node_id } else { -1 },
         controller_id: controller.unwrap_or(-1),
         brokers: brokers
             .into_iter()

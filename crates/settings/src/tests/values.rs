@@ -62,6 +62,16 @@ fn refusals_name_key_value_and_what_is_allowed() {
             "abc",
             "Invalid value abc for configuration retention.ms: Not a number of type LONG",
         ),
+        (
+            "retention.ms",
+            "1.5h",
+            "Invalid value 1.5h for configuration retention.ms: Not a number of type LONG; expected a whole number of milliseconds",
+        ),
+        (
+            "retention.bytes",
+            "10G",
+            "Invalid value 10G for configuration retention.bytes: Not a number of type LONG; expected a whole number of bytes",
+        ),
         ("retention.ms", "-5", "Invalid value -5 for configuration retention.ms: Value must be at least -1"),
         ("retention.ms", "", "Invalid value  for configuration retention.ms: Not a number of type LONG"),
         (
