@@ -154,6 +154,19 @@ def test_a_restored_source_does_not_replace_the_copy_without_an_operator(cluster
     assert b"/app/lost" in file.read_bytes()
 
 
+def test_user_quotas_and_passwords_do_not_keep_an_anonymous_link_from_the_tree(cluster, connect):
+    source, standby = cluster(), cluster()
+    owner = connect(source)
+    owner.create("/app")
+    source.cli("quota", "set", "--user", "ann", "producer_byte_rate=1000000")
+    standby.link("start", "--from", source.kafka)
+    copy = connect(standby)
+    assert_copied(owner, copy)
+    source.cli("user", "create", "bob", stdin=b"secret")
+    assert_copied(owner, copy)
+    assert standby.cli.json("quota", "list") == source.cli.json("quota", "list")
+
+
 def test_restricted_znodes_are_copied_only_for_a_super_user(owned, cluster, connect, tmp_path):
     source, standby, address = ZoologCluster(), cluster(), f"127.0.0.1:{ports.block(1)}"
     login = "org.apache.kafka.common.security.plain.PlainLoginModule required"

@@ -85,7 +85,7 @@ pub fn protected_parents() -> impl Iterator<Item = String> {
 }
 
 /// The subtrees that hold passwords, values derived from them, or their location. Only nodes may read them.
-const SECRET_ROOTS: [&str; 4] = [LINK, "/config/users", "/config/brokers", "/delegation_token/tokens"];
+pub const SECRET_ROOTS: [&str; 4] = [LINK, "/config/users", "/config/brokers", "/delegation_token/tokens"];
 
 /// The ACL of a znode that a node creates when Kafka's znodes are protected (`ZkData.defaultAcls`). Nodes need no entry, because
 /// they bypass ACLs.

@@ -57,8 +57,8 @@ pub async fn serve(ensemble: &Ensemble, auth: &Identities, request: TreeRequest)
     let promotion = match &request {
         TreeRequest::Read(cursor) => {
             let chroot = ensemble.read(|view| Reserved::chroot_of(view.tree())).unwrap_or_default();
-            let own_link = chroot.full(controller::layout::LINK).into_owned();
-            let chunk = ensemble.read_for_link(auth, *cursor, own_link).await?;
+            let private = controller::layout::SECRET_ROOTS.map(|root| chroot.full(root).into_owned());
+            let chunk = ensemble.read_for_link(auth, *cursor, private.into()).await?;
             return Ok(Chunk { kafka_chroot: chroot.to_string(), ..chunk });
         }
         TreeRequest::Fence(it) | TreeRequest::EndSessions(it) | TreeRequest::Unfence(it) => it.clone(),

@@ -25,12 +25,13 @@ fn unavailable(cause: impl std::fmt::Display) -> Rejection {
 }
 
 impl Ensemble {
-    /// Serves [`super::TreeRequest::Read`]. `private` is the subtree of this cluster's own link, which is always restricted and never copied.
+    /// Serves [`super::TreeRequest::Read`]. `private` has the subtrees of Kafka's metadata that are restricted even in an
+    /// unsecured cluster. They are never copied, so they are omitted.
     pub async fn read_for_link(
         &self,
         auth: &Identities,
         cursor: ReadStart,
-        private: String,
+        private: Vec<String>,
     ) -> Result<Chunk, Rejection> {
         if let ReadStart::Log(Position { offset, .. }) = cursor {
             let mut applied = self.core.state.subscribe();
@@ -50,7 +51,7 @@ impl Ensemble {
             .map_err(unavailable)?
     }
 
-    fn read_chunk(&self, auth: &[AuthId], cursor: ReadStart, private: &str) -> Result<Chunk, Rejection> {
+    fn read_chunk(&self, auth: &[AuthId], cursor: ReadStart, private: &[String]) -> Result<Chunk, Rejection> {
         let (end, told_from, state) = {
             let shared = self.core.state.read();
             (shared.applied_end, shared.secrecy.told_from, StoredState::of(&shared.tree).state)
@@ -61,7 +62,7 @@ impl Ensemble {
             ));
         }
         let (batches, next) = self.batches_at(cursor, end)?;
-        let (batches, omitted) = without_subtree(batches, private)?;
+        let (batches, omitted) = without_subtrees(batches, private)?;
         if !tree::is_super(auth) && !self.core.config.tree.skip_acl {
             let filtered = ZnodeTopic::new(self).filter(auth, std::slice::from_ref(&batches), told_from);
             match filtered.map_err(unavailable)? {
@@ -131,10 +132,12 @@ fn end_of(bytes: Bytes, offset: i64) -> Result<i64, Rejection> {
         .try_fold(offset, |_, batch| Ok(batch.map_err(unavailable)?.header().next_offset()))
 }
 
-/// Removes the records of a subtree from verified batches, which keep their offsets. Also returns how many there were.
-fn without_subtree(bytes: Bytes, root: &str) -> Result<(Bytes, u64), Rejection> {
+/// Removes the records of subtrees from verified batches, which keep their offsets. Also returns how many there were.
+fn without_subtrees(bytes: Bytes, roots: &[String]) -> Result<(Bytes, u64), Rejection> {
     let is_within = |key: Option<&[u8]>| {
-        matches!(key.and_then(|key| key.strip_prefix(root.as_bytes())), Some([] | [b'/', ..]))
+        roots.iter().any(|root| {
+            matches!(key.and_then(|key| key.strip_prefix(root.as_bytes())), Some([] | [b'/', ..]))
+        })
     };
     let (mut kept, mut omitted, mut scratch) = (Vec::with_capacity(bytes.len()), 0, Scratch::new());
     for batch in CheckedBatches::without_crc(bytes) {
