@@ -116,6 +116,18 @@ def test_finalize_and_a_fail_back_stop_at_records_that_they_would_lose(cluster):
     old.cli(*PROMOTE, "--no-write-back")
 
 
+def test_a_refused_demotion_changes_nothing(cluster):
+    source, target = linked(cluster)
+    target.cli(*PROMOTE)
+    source.cli("topic", "delete-records", "orders", "--before", 8, "--yes")
+    refusal = target.cli.fails(1, "link", "demote", "--yes")
+    assert "orders-0" in refusal and "--accept-data-loss" in refusal
+    assert target.status()["state"] == "promoted"
+    assert write(target, "orders", "still promoted") == [10]
+    assert partition(target, "orders")["start_offset"] == 0
+    assert target.cli.json("link", "demote", "--yes", "--accept-data-loss")["state"] == "forwarding"
+
+
 @pytest.mark.long
 def test_a_restarted_standby_remembers_the_brokers_and_its_last_complete_copy(cluster):
     source, target = cluster(count=3), cluster()

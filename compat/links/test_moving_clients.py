@@ -114,7 +114,7 @@ def test_open_transactions_continue_without_write_back(cluster, owned, kind):
 
 
 @long
-@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
+@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1", "kafka-3.9.1"])
 def test_with_polled_offsets_only_transactional_producers_restart(cluster, owned, kind):
     source, target, applications = moved(cluster, owned, kind, 1, LIBRDKAFKA, "--poll-offsets")
     findings = cluster().link("check", "--from", source.kafka, "--no-tree", "--poll-offsets")

@@ -22,6 +22,7 @@ PROMOTE = ("link", "promote", "--yes", "--quiet-period", "0s", "--pause-timeout"
 DEMOTE = ("link", "demote", "--yes", "--pause-timeout", "60s")
 OWN_RULE = ("--deny", "*", "--operation", "write", "--topic", "*")
 MODULES = "org.apache.kafka.common.security"
+ALLOW_EVERYONE = "allow.everyone.if.no.acl.found"
 WIDER_ACCESS = "link.allow.wider.access=true\n"
 PLAIN = {
     "sasl.enabled.mechanisms": "PLAIN",
@@ -121,6 +122,87 @@ def test_the_sources_defaults_are_inherited_or_reported(cluster, kind):
     assert "min.insync.replicas is 2 at the source and 1 here" in found
     target.link("start", "--from", source.kafka, "--no-tree")
     eventually(lambda: config(target, "orders").get("min.insync.replicas"), "2")
+
+
+def test_a_minimum_above_the_sources_replication_factor_is_no_weaker_here(cluster):
+    source, target = cluster(), cluster()
+    source.cli("topic", "create", "orders", "min.insync.replicas=2")
+    assert "is lowered" not in findings(target, "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--no-tree")
+    assert target.cli.json("link", "forward")["warnings"] == []
+
+
+@long
+def test_a_copy_follows_the_replication_factor_and_a_promotion_names_a_lower_one(cluster):
+    source, target = cluster(count=3), cluster(count=2, settings={"default.replication.factor": 1})
+    topics.create(source.kafka, "orders", 1, 1)
+    target.link("start", "--from", source.kafka, "--no-tree")
+
+    def replicas():
+        return [it["replicas"] for it in target.cli.json("topic", "list") if it["topic"] == "orders"]
+
+    assert replicas() == [1]
+    source.cli("topic", "set", "orders", "--replicas", 3, "--yes")
+    eventually(replicas, [2])
+    assert "fewer replicas than at the source" in target.cli.run(*PROMOTE).stderr.decode()
+
+
+@pytest.mark.parametrize("kind", ["zoolog", *APACHE])
+def test_a_demotion_admits_no_client_that_was_excluded_after_the_promotion(cluster, kind):
+    settings = AUTHORIZER | ({ALLOW_EVERYONE: "true"} if kind == "zoolog" else {})
+    source, target = cluster(kind, settings=settings), cluster(settings=settings)
+    topics.create(source.kafka, "orders")
+    for one in (source, target):
+        cli(one)("user", "create", "eve", stdin=b"secret")
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.cli(*PROMOTE)
+    target.cli("acl", "create", "--deny", "bob", "--operation", "read", "--topic", "orders")
+    target.cli("user", "delete", "eve", "--yes")
+    assert "could still authenticate at the source: eve" in target.cli.fails(1, *DEMOTE)
+    cli(source)("user", "delete", "eve", "--yes")
+    if kind == "zoolog":
+        only_ann = ("acl", "create", "--allow", "ann", "--operation", "read", "--topic", "salaries")
+        target.cli(*only_ann)
+        assert "would open the resources" in target.cli.fails(1, *DEMOTE)
+        source.cli(*only_ann)
+    target.cli(*DEMOTE)
+    assert "User:bob" in str(acls(source)) and acls(source) == acls(target)
+
+
+@long
+@pytest.mark.parametrize(("kind", "value"), [("kafka-4.3.1", "true"), ("kafka-4.3.1", "false"), ("kafka-3.9.1", "true")])
+def test_forward_finds_out_whether_kafka_allows_everyone(with_sasl, cluster, tmp_path, kind, value):
+    source, address = with_sasl(kind, AUTHORIZER | PLAIN | {ALLOW_EVERYONE: value})
+    target, file = cluster(settings=AUTHORIZER | {ALLOW_EVERYONE: "true"}), tmp_path / "source.properties"
+    file.write_text(PLAIN_LOGIN)
+    topics.create(source.kafka, "orders")
+    if value == "false":
+        cli(source)("acl", "create", "--allow", "link", "--operation", "all", "--topic", "*", "--cluster")
+    target.link("start", "--from", address, "--no-tree", "--source-config", file)
+    # The link authenticates and this cluster's clients do not, which is another obstacle.
+    refusal = target.cli.fails(1, "link", "forward")
+    assert "anonymous clients" in refusal
+    assert (ALLOW_EVERYONE in refusal, "is false at the source" in refusal) == (value == "false",) * 2
+
+
+def test_update_gives_a_running_link_other_credentials(with_sasl, cluster, tmp_path):
+    (source, address), target = with_sasl("zoolog", PLAIN), cluster()
+    topics.create(source.kafka, "orders")
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("forward")
+    update = ("link", "update", "--from", address, "--source-config", file := tmp_path / "source.properties")
+    file.write_text(PLAIN_LOGIN.replace("secret", "wrong"))
+    assert "cannot connect to the source" in target.cli.fails(1, *update)
+    file.write_text(PLAIN_LOGIN)
+    assert "anonymous clients can write" in target.cli.fails(1, *update)
+    assert target.status()["command_config"] is None
+    file.write_text(PLAIN_LOGIN + WIDER_ACCESS)
+    assert target.cli.json(*update)["command_config"] == str(file)
+    assert write(target, "orders", "authenticated") == [0]
+    target.link("update", "--from", source.kafka, "--no-source-config")
+    file.unlink()
+    assert write(target, "orders", "anonymous") == [1]
+    logs.wait_equal(source.kafka, target.kafka, "orders")
 
 
 @pytest.mark.parametrize("kind", ["zoolog", *APACHE])

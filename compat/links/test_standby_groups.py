@@ -86,7 +86,7 @@ def test_local_groups_consume_on_a_standby_and_survive_a_restart_and_a_failover(
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
+@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1", "kafka-3.9.1"])
 def test_running_members_of_local_groups_continue_through_a_promotion_and_a_demotion(cluster, kind):
     source, standby = cluster(kind), cluster(count=3, settings=SETTINGS)
     topics.create(source.kafka, "orders", 1, 1)
@@ -116,6 +116,69 @@ def test_a_fail_back_keeps_the_offsets_of_local_groups(cluster):
     west.link("start", "--from", east.kafka, "--no-tree", "--failback", "--yes", *LOCAL)
     write(east, "orders", "b")
     assert_continue(west, "b")
+
+
+@pytest.mark.parametrize("options", [
+    pytest.param([], id="copied"), pytest.param(["--poll-offsets"], id="polled", marks=pytest.mark.long)])
+def test_a_fail_back_returns_local_groups_to_the_first_replaced_record(cluster, options):
+    east, west = cluster(settings=SETTINGS), cluster()
+    topics.create(east.kafka, "orders", 1, 1)
+    write(east, "orders", "a")
+    commit(east, "billing", "orders", 1)
+    west.link("start", "--from", east.kafka, "--no-tree", *options)
+    logs.wait_equal(east.kafka, west.kafka, "orders")
+    west.link("failover", "--yes")
+    write(east, "orders", "lost", "also lost")
+    commit(east, "analytics-classic", "orders", 3)
+    write(west, "orders", "b", "c", "d")
+    east.link("start", "--from", west.kafka, "--no-tree", "--failback", "--yes", *LOCAL, *options)
+    logs.wait_equal(west.kafka, east.kafka, "orders")
+    assert committed(east, "analytics-classic", "orders") == 1
+
+
+def test_update_changes_which_groups_consume_on_the_standby(cluster):
+    source, standby = cluster(), cluster(settings=SETTINGS)
+    topics.create(source.kafka, "orders", 1, 1)
+    write(source, "orders", "a", "b")
+    commit(source, "analytics-classic", "orders", 1)
+    standby.link("start", "--from", source.kafka, "--no-tree")
+    assert "regular expression" in standby.cli.fails(1, "link", "update", "--local-groups", "(")
+    assert committed(standby, "analytics-classic", "orders") == 1
+    standby.link("update", *LOCAL)
+    with member(standby, "classic") as consumer:
+        assert read_and_commit(consumer, "b") == ["a", "b"]
+    assert [committed(it, "analytics-classic", "orders") for it in (source, standby)] == [1, 2]
+    assert standby.cli.json("link", "update", "--local-groups", "")["local_groups"] is None
+    assert committed(standby, "analytics-classic", "orders") == 1
+
+
+@pytest.mark.long
+def test_the_copied_offsets_are_not_compacted_while_a_topic_is_held(cluster):
+    source, standby = cluster(settings={"log.cleaner.enable": "false"}), cluster(settings={"log.cleaner.backoff.ms": 50})
+    eager = ("segment.ms=1", "min.cleanable.dirty.ratio=0")
+    topics.create(source.kafka, "orders", 1, 1)
+    topics.create(source.kafka, "held", 1, 1)
+    source.cli("topic", "create", "control", "--partitions", 1, "cleanup.policy=compact", *eager)
+    commit(source, "billing", "orders", 0)
+    source.cli("topic", "set", "__consumer_offsets", *eager, "--yes")
+    standby.link("start", "--from", source.kafka, "--no-tree")
+    source.cli("topic", "delete", "held", "--yes")
+    eventually(lambda: list(standby.status()["held_topics"]), ["held"])
+
+    def is_compacted(topic):
+        theirs, ours = (sum(map(len, logs.read(it.kafka, topic).values())) for it in (source, standby))
+        return ours < theirs
+
+    for offset in range(1, 6):
+        commit(source, "billing", "orders", offset)
+    logs.wait_equal(source.kafka, standby.kafka, "__consumer_offsets")
+    for _ in range(5):
+        write(source, "control", "key")
+    eventually(lambda: [it["end_offset"] for it in standby.status()["partitions"] if it["topic"] == "control"], [5])
+    eventually(lambda: is_compacted("control"), True)
+    assert not is_compacted("__consumer_offsets")
+    standby.link("release", "held", "--yes")
+    eventually(lambda: is_compacted("__consumer_offsets"), True)
 
 
 @pytest.mark.parametrize("kind", ["zoolog", *(pytest.param(it, marks=pytest.mark.long) for it in ("kafka-4.3.1", "kafka-3.9.1"))])

@@ -69,7 +69,7 @@ pub(crate) fn print_failover(out: &mut Output, report: &Value, is_dry_run: bool)
         ("Group offsets that are lowered to the end of the copy:", &report["lowered_offsets"]),
         ("Group offsets that are changed so that no record or output is lost:", &group_offsets(report, true)),
         (
-            "Groups whose output may be missing. Check it, and if so reset each offset to the value in TO:",
+            "Groups that may lack output, or may have read another topic with this name. Check that, and if so reset each offset to the value in TO:",
             &group_offsets(report, false),
         ),
     ] {

@@ -1,20 +1,23 @@
 //! Finds what the source's version, permissions, settings and users would prevent, for `zoolog link check` and `start`.
-//! `access` compares which clients the clusters admit, `permissions` tests the link's principal, and `settings` compares the brokers.
+//! `access` and `open_resources` compare which clients the clusters admit,
+//! `permissions` tests the link's principal, and `settings` compares the brokers.
 //!
 //! Invariants: nothing is changed in either cluster. A temporary failure of the source is an error, never a finding, so it cannot
 //! make a link poll offsets for good.
 mod access;
+mod open_resources;
 mod permissions;
 mod settings;
 
 pub(crate) use access::LinkLogin;
 pub use access::forwarding_obstacles;
+pub(crate) use open_resources::is_covered;
 pub(crate) use permissions::{may_have_transactions, transaction_obstacle};
 
 use super::sync::fence_record::wildcard_fence;
 use super::sync::translation::{MIN_ISR_KEY, SIZE_KEY, translate};
 use super::sync::uncopied::{Credentials, MISSING_USERS, TOKENS};
-use super::sync::{acl_name, defaults_of, readable_configs};
+use super::sync::{acl_name, defaults_of, lowest_factor, readable_configs};
 use super::{LinkContext, schemas};
 use access::ALLOW_EVERYONE_KEY;
 use client::Error;
@@ -145,7 +148,7 @@ pub async fn inspect(
     let (values, login) = (BrokerSettings::new(settings), LinkLogin::read(context, record).await?);
     inspection.topics(&topics).await?;
     inspection.acls(&values).await?;
-    for obstacle in access::find_obstacles(context, &inspection.source, &link, &login).await? {
+    for obstacle in access::find_obstacles(context, &inspection.source, &link, &login, false).await? {
         inspection.add(Severity::Warning, format!("writes cannot be forwarded: {obstacle}"));
     }
     inspection.credentials(&login).await?;
@@ -307,11 +310,12 @@ impl Inspection<'_> {
                 &format!("this cluster does not accept the source's {key}"),
             );
         }
-        let is_too_high = |value: &String| value.parse().is_ok_and(|minimum: usize| minimum > brokers);
-        let lowered = readable().filter(|(_, config)| config.value(MIN_ISR_KEY).is_some_and(is_too_high));
+        let lowered = topics.iter().zip(&configs).filter(|(topic, config)| {
+            config.as_ref().is_some_and(|it| it.min_isr(lowest_factor(topic)) > brokers)
+        });
         let message =
             format!("{MIN_ISR_KEY} of these topics is lowered to this cluster's {brokers} broker(s)");
-        self.add_for(Severity::Warning, lowered.map(|(name, _)| name).collect(), &message);
+        self.add_for(Severity::Warning, lowered.map(|(topic, _)| name_of(topic)).collect(), &message);
         if let Some(warning) = settings::compare_topic_defaults(broker, &defaults_of(&configs)) {
             self.add(Severity::Warning, warning);
         }

@@ -19,6 +19,9 @@ pub(crate) async fn serve(
         GroupsRequest::Import { to_local, groups } => {
             encode(&local_groups::import(context, to_local, groups).await?)
         }
+        GroupsRequest::Lower { topic, partition, offset } => {
+            encode(&local_groups::lower_here(context, link, &topic, partition, offset).await?)
+        }
     })
 }
 

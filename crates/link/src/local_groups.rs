@@ -8,7 +8,7 @@ use controller::ClusterLevel;
 use controller::link::{
     ExportedGroups, GroupsRequest, LinkRecord, LinkState, LinkView, MovedOffset, NodeRequest,
 };
-use controller::view::{LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC};
+use controller::view::{LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC, is_internal_topic};
 use coordinators::groups::Groups;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -108,6 +108,45 @@ pub(crate) async fn import(
         return Err("the local groups are not being moved".to_owned());
     }
     coordinator(context, to_local).import_local(groups).await.map_err(|error| error.to_string())
+}
+
+/// Lowers the offsets that this cluster's own groups have in a partition, before its records from `offset` on are replaced. The
+/// groups would otherwise skip the new ones. If offsets are polled, that applies to all groups.
+pub(crate) async fn lower(
+    context: &LinkContext,
+    link: &LinkView,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+) -> Result<(), String> {
+    let view = context.controller.view();
+    let state = view.topic(if link.copies_coordinators { LOCAL_GROUPS_TOPIC } else { OFFSETS_TOPIC });
+    let count = state.map_or(0, |it| it.partitions.len());
+    if count == 0 || is_internal_topic(topic) || view.level < ClusterLevel::VERIFIED_LINKS {
+        return Ok(());
+    }
+    let failed = |reason: String| format!("cannot lower the offsets of this cluster's groups: {reason}");
+    let request = NodeRequest::Groups(GroupsRequest::Lower { topic: topic.to_owned(), partition, offset });
+    let served = context.call_nodes::<Vec<i32>>(link, request).await.map_err(failed)?;
+    match BTreeSet::from_iter(served.into_values().flatten()).len() < count {
+        true => Err(failed("a partition with their offsets has no leader".to_owned())),
+        false => Ok(()),
+    }
+}
+
+/// This node's part of [`lower`]. A delayed request has no effect once the partition is no longer a copy.
+pub(crate) async fn lower_here(
+    context: &LinkContext,
+    link: &LinkView,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+) -> Result<Vec<i32>, String> {
+    if !link.mirrors(topic) {
+        return Err(format!("the topic {topic} is not being copied"));
+    }
+    let groups = coordinator(context, link.copies_coordinators);
+    groups.lower_offsets(topic, partition, offset).await.map_err(|error| error.to_string())
 }
 
 fn coordinator(context: &LinkContext, is_local: bool) -> &Arc<Groups> {

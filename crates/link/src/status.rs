@@ -90,7 +90,7 @@ pub(super) async fn direct_clients(
     Ok(clients)
 }
 
-/// A fail-back replaces the settings of the topics that it copies. The others keep the fence of the earlier promotion.
+/// A fail-back removes the fence of the earlier promotion from the topics that it selects. The others keep it.
 fn fenced_topics(view: &ClusterView, link: &LinkView) -> Option<String> {
     if !link.is_failback || link.state == LinkState::Starting {
         return None;

@@ -7,7 +7,7 @@ use crate::layout::{self, TopicAssignment};
 use crate::reassignment::{Assignment, check_target};
 use crate::view::{ClusterView, PartitionView, TopicView};
 use ensemble::{Coordinator, CoordinatorError, Write};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The maximum number of attempts at an assignment change that conflicts with other writes.
@@ -85,6 +85,28 @@ impl Controller {
             ReassignmentResult { topic: one.topic, partition: one.partition, result }
         };
         Ok(wanted.into_iter().map(result_of).collect())
+    }
+
+    /// Starts to add replicas to a topic, up to `factor` or the number of brokers. It does nothing if the topic is pinned or has an
+    /// offline partition, and leaves manual reassignments running.
+    pub async fn raise_replication_factor(
+        &self,
+        name: &str,
+        factor: usize,
+        timeout_ms: u64,
+    ) -> Result<(), AdminError> {
+        let view = self.view();
+        let Some(topic) = view.topic(name) else { return Ok(()) };
+        let targets =
+            crate::placement::raised_to(&view, &BTreeSet::new(), topic, factor.min(view.brokers.len()));
+        let Some(targets) = targets else { return Ok(()) };
+        let wanted = targets.into_iter().map(|(partition, replicas)| WantedReassignment {
+            topic: topic.name.clone(),
+            partition,
+            replicas: Some(replicas),
+        });
+        let results = self.alter_partition_reassignments(wanted.collect(), true, timeout_ms).await?;
+        results.into_iter().try_for_each(|it| it.result)
     }
 
     /// The reassignments under way, of these partitions or of all.

@@ -76,7 +76,11 @@ impl Controller {
         if let Some(other) = id.and_then(|id| self.view().topic_by_id(id).cloned()) {
             return Err(AdminError::InvalidRequest(format!("The topic {} has the same ID.", other.name)));
         }
-        let entry = LinkedTopic { source_id: id.map(format_id), ..LinkedTopic::default() };
+        let entry = LinkedTopic {
+            source_id: id.map(format_id),
+            linked_generation: link.generation,
+            ..LinkedTopic::default()
+        };
         let writes = vec![link.check(), link.topic_write(&topic.name, Some(&entry))];
         self.create_topic_with(topic, id, writes, false, timeout_ms).await.map(drop)
     }

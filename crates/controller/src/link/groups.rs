@@ -40,6 +40,35 @@ pub enum OffsetReason {
     UnknownOutput,
     /// The start offset of a share group was never copied.
     ShareGroup,
+    /// The offset was first committed or was removed after the last [`TopicCheck`], so the source may have deleted the topic.
+    UnconfirmedTopic,
+}
+
+/// Relates the commits in `__consumer_offsets`, which name no topic ID, to the linked topics: the link has read the source's end
+/// offsets of that topic, and has then found that the source still has each linked topic.
+///
+/// A topic's deletion removes its offsets. So an offset that exists at these positions was committed in the copied topic, and
+/// neither in an earlier nor in a later one with the same name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopicCheck {
+    /// The end offset of each partition.
+    pub end_offsets: Vec<i64>,
+    /// The check covers the topics that were linked up to this generation of the link.
+    pub generation: Option<i64>,
+    /// For the topics up to this generation, the copy of `__consumer_offsets` has reached such a check. It then has the removal
+    /// of the offsets in their predecessors.
+    pub copied_generation: Option<i64>,
+}
+
+impl TopicCheck {
+    /// The position in a partition of `__consumer_offsets` at which the offsets are known to belong to a topic; 0 if there is none.
+    /// `log_end` is the end of the copy of that partition.
+    pub fn confirmed_end(&self, linked_generation: i64, partition: i32, log_end: i64) -> i64 {
+        let end = usize::try_from(partition).ok().and_then(|it| self.end_offsets.get(it)).map_or(0, |it| *it);
+        let generation = if log_end >= end { self.generation } else { self.copied_generation };
+        if Some(linked_generation) <= generation { end } else { 0 }
+    }
 }
 
 /// A request between nodes. It needs cluster level 5.
@@ -62,6 +91,16 @@ pub enum GroupsRequest {
         to_local: bool,
         /// The offsets of each group.
         groups: BTreeMap<String, Vec<MovedOffset>>,
+    },
+    /// Lowers the offsets that this cluster's own groups have in a partition. The response has the partitions of their
+    /// coordinator's topic that the node serves.
+    Lower {
+        /// The topic that they read.
+        topic: String,
+        /// Its partition.
+        partition: i32,
+        /// The highest offset that stays.
+        offset: i64,
     },
 }
 

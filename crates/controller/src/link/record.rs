@@ -1,5 +1,5 @@
 //! The states of a cluster link and the payloads of its znodes. They contain no secrets.
-use super::FailoverReport;
+use super::{FailoverReport, TopicCheck};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -105,6 +105,9 @@ pub struct LinkRecord {
     /// from cluster level 5 on.
     #[serde(default)]
     pub complete_ms: Option<i64>,
+    /// The last stored check of the topics that are not held. From cluster level 5 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic_check: Option<TopicCheck>,
     /// The source's cluster ID. A cluster with another ID at the same address is not the source.
     pub source_cluster_id: String,
     /// The path, on every node, of the client properties for the source.
@@ -199,6 +202,11 @@ pub struct LinkedTopic {
     pub hold: Option<String>,
     /// When the hold began, in milliseconds since the Unix epoch, if that is known.
     pub held_ms: Option<i64>,
+    /// The last check before the hold.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic_check: Option<TopicCheck>,
+    /// The generation of the link in which the copy was created; 0 if it is older than the link.
+    pub linked_generation: i64,
     /// Whether diverging records may be set aside. It is set by a release, a fail-back or a demotion, and cleared when all
     /// partitions follow the source again.
     pub is_released: bool,

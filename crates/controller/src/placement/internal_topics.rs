@@ -1,5 +1,5 @@
 //! Adds replicas to internal topics that were created while the cluster had fewer brokers than their configured
-//! replication factor.
+//! replication factor. A cluster link uses the same placement for copies that have fewer replicas than their source.
 //!
 //! Invariants: only a factor that the configuration sets explicitly is enforced. A reassignment by an operator,
 //! including a cancellation, stays in effect until a broker registers.
@@ -32,7 +32,16 @@ pub(crate) fn raised_assignments(view: &ClusterView, leaving: &BTreeSet<i32>) ->
 fn raise(view: &ClusterView, leaving: &BTreeSet<i32>, topic: &TopicView) -> Option<Targets> {
     let key = replication_key(&topic.name).filter(|key| view.broker_config.file_value(key).is_some())?;
     let Some(ConfigValue::Short(factor)) = view.broker_config.value(key) else { return None };
-    let factor = usize::try_from(factor).ok()?;
+    raised_to(view, leaving, topic, usize::try_from(factor).ok()?)
+}
+
+/// The new replicas of a topic's partitions, if its factor can be raised now.
+pub(crate) fn raised_to(
+    view: &ClusterView,
+    leaving: &BTreeSet<i32>,
+    topic: &TopicView,
+    factor: usize,
+) -> Option<Targets> {
     let reassigned_zxid = view.reassigned_zxids.get(&topic.name).copied().unwrap_or(-1);
     if topic.config.balancer_pinned
         || view.deleting.contains(&topic.name)

@@ -26,7 +26,7 @@ mod state;
 pub(crate) mod tests;
 mod usage;
 
-pub(crate) use internal_topics::{raised_assignments, replication_key};
+pub(crate) use internal_topics::{raised_assignments, raised_to, replication_key};
 pub(crate) use new_partitions::{NewPartitions, assign};
 pub(crate) use schedule::{cancellations, startable};
 pub use state::{NodeLoad, NodeState, PlacementView};

@@ -9,6 +9,7 @@ use super::records::GroupRecord;
 use crate::machine::{Now, RecordPosition};
 use crate::shard::read_entities;
 use broker::Partition;
+use controller::link::OffsetReason;
 use kafka_wire::ErrorCode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -79,6 +80,7 @@ impl CopiedGroups {
             let (read, now) = (partition.clone(), Now { monotonic: 0, wall: world.clock.wall_ms() });
             let history = world.workers.blocking(move || read_history(&read, Pipelines::Ignored)).await;
             for Conclusion { key, current, applied, .. } in history.map_err(|it| it.to_string())??.0 {
+                let applied = applied.filter(|it| it.reason == OffsetReason::HeldTopic);
                 let ((group_id, topic, partition), Some(applied)) = (key, applied) else { continue };
                 let value = applied.offset.map(|offset| super::failover::moved(current, offset, now.wall));
                 let origin = RecordPosition { offset: -1, producer_id: None, now };

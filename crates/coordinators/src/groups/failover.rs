@@ -29,11 +29,13 @@ pub(super) fn read_history(
 ) -> Result<(Vec<Conclusion>, bool), String> {
     let (view, log) = (partition.view(), partition.log());
     let link = view.link.as_ref().ok_or("there is no cluster link")?;
-    let (mut history, mut next) = (History::new(link, partition.index(), pipelines), 0);
+    let (mut history, mut next) = (History::new(link, partition.index(), log.log_end_offset(), pipelines), 0);
     scan_from(log, log.log_start_offset(), Entry::topic(&view.broker_config).load_bytes, |header, entry| {
         let (LogEntry::Marker { offset, .. }
         | LogEntry::Record { record: log::RecordView { offset, .. }, .. }) = entry;
-        history.is_compacted |= offset != std::mem::replace(&mut next, offset + 1);
+        if offset != std::mem::replace(&mut next, offset + 1) {
+            history.gap_end = offset;
+        }
         match entry {
             LogEntry::Marker { producer_id, commits, .. } => {
                 let is_copied = header.partition_leader_epoch < link.leader_epoch_floor;

@@ -1,7 +1,10 @@
 //! Derives from the commits in a copy of `__consumer_offsets` the offsets from which groups lose nothing. No I/O.
 //!
-//! The current offset is not enough: it can belong to a later topic of the same name, or to a transaction whose output was not
-//! copied. Invariant: once the results are appended to the log, the same evidence yields no further change.
+//! The current offset is not enough: it can belong to another topic of the same name, or to a transaction whose output was not
+//! copied. The link's [`controller::link::TopicCheck`] identifies the topic. Without one, as below cluster level 5, the time of
+//! the hold is used.
+//!
+//! Invariant: once the results are appended to the log, the same evidence yields no further change.
 use super::records::{GroupRecord, OffsetValue};
 use crate::transactions::outputs::{OffsetsMarker, Outputs, Sequence, Verdict};
 use controller::link::{HOLD_CONFLICT, HOLD_RECREATED, LinkView, LinkedTopic, OffsetReason};
@@ -43,6 +46,10 @@ pub(super) struct Commits {
     /// The lowest offsets that a tombstone has removed: at about the time at which the topic was held, and earlier.
     deleted_with_topic: Option<i64>,
     deleted_earlier: Option<i64>,
+    /// The offset that is known to belong to the copied topic, or a lower one that was committed since.
+    confirmed: Option<i64>,
+    /// Whether a tombstone follows the topic's last check.
+    is_deleted_since_check: bool,
     /// The offset before the first commit that has to be undone, and before the first one that may have to.
     rewound: Option<SafeOffset>,
     doubted: Option<SafeOffset>,
@@ -58,13 +65,21 @@ pub(super) struct History<'a> {
     keys: BTreeMap<Key, Commits>,
     /// The commits of open transactions with the offsets of their records, by producer ID.
     staged: BTreeMap<i64, BTreeMap<Key, (OffsetValue, i64)>>,
-    /// Whether compaction has removed records, so that a key's first commit in the log may have had predecessors.
-    pub(super) is_compacted: bool,
+    /// The log end offset.
+    log_end: i64,
+    /// The position after the last records that compaction has removed so far, or 0. A key's first commit in the log may then
+    /// have had predecessors.
+    pub(super) gap_end: i64,
     pub(super) has_share_groups: bool,
 }
 
 impl<'a> History<'a> {
-    pub(super) fn new(link: &'a LinkView, partition: i32, pipelines: Pipelines<'a>) -> History<'a> {
+    pub(super) fn new(
+        link: &'a LinkView,
+        partition: i32,
+        log_end: i64,
+        pipelines: Pipelines<'a>,
+    ) -> History<'a> {
         let (markers, keys, staged) = Default::default();
         History {
             link,
@@ -73,9 +88,21 @@ impl<'a> History<'a> {
             markers,
             keys,
             staged,
-            is_compacted: false,
+            log_end,
+            gap_end: 0,
             has_share_groups: false,
         }
+    }
+
+    /// The position at which the offsets are known to belong to the copy of a topic; `None` if the link has not checked that.
+    fn confirmed_end(&self, topic: &str) -> Option<i64> {
+        let linked = self.link.topics.get(topic).filter(|_| self.link.copies_coordinators)?;
+        let check = match linked.hold.as_deref() {
+            None => &self.link.topic_check,
+            Some(HOLD_CONFLICT) => return None,
+            Some(_) => &linked.topic_check,
+        };
+        Some(check.as_ref()?.confirmed_end(linked.linked_generation, self.partition, self.log_end))
     }
 
     /// Applies the record at `position`, which was written at `time_ms`.
@@ -98,6 +125,14 @@ impl<'a> History<'a> {
             }
             (None, _) => {
                 self.staged.values_mut().for_each(|staged| _ = staged.remove(&key));
+                if let Some(end) = self.confirmed_end(&key.1) {
+                    if position < end {
+                        self.keys.remove(&key);
+                    } else if self.keys.contains_key(&key) || self.gap_end > 0 {
+                        self.keys.entry(key).or_default().delete_since_check(self.gap_end > end);
+                    }
+                    return;
+                }
                 // Polling stops at a hold, so only this cluster's clients remove polled offsets.
                 match self
                     .keys
@@ -129,18 +164,19 @@ impl<'a> History<'a> {
     }
 
     fn commit(&mut self, key: Key, value: OffsetValue, position: i64, verdict: Verdict<'_>) {
+        let is_confirmed = self.confirmed_end(&key.1).is_some_and(|end| position < end);
         let commits = self.keys.entry(key).or_default();
         let offset = commits.current.as_ref().map(|(value, _)| value.offset);
         let before =
             |reason, missing: &[String]| SafeOffset { offset, reason, missing_output: missing.to_vec() };
-        let is_certain = offset.is_some() || !self.is_compacted;
+        let is_certain = offset.is_some() || self.gap_end == 0;
         let slot = if is_certain && verdict != Verdict::Unknown {
             &mut commits.rewound
         } else {
             &mut commits.doubted
         };
         // Later commits of a held topic refer to its successor.
-        if slot.is_none() && commits.deleted_with_topic.is_none() {
+        if slot.is_none() && commits.deleted_with_topic.is_none() && !commits.is_deleted_since_check {
             *slot = match verdict {
                 Verdict::Complete => None,
                 Verdict::Missing(missing) => Some(before(OffsetReason::MissingOutput, missing)),
@@ -151,23 +187,32 @@ impl<'a> History<'a> {
             commits.since_ms = value.committed_at;
         }
         if commits.current.as_ref().is_none_or(|(_, known)| *known < position) {
+            if is_confirmed {
+                commits.confirmed = Some(value.offset);
+            } else if !commits.is_deleted_since_check {
+                commits.confirmed = commits.confirmed.min(Some(value.offset));
+            }
             commits.current = Some((value, position));
         }
     }
 
     /// The conclusions, once every record has been applied.
-    pub(super) fn finish(self) -> Vec<Conclusion> {
-        let link = self.link;
+    pub(super) fn finish(mut self) -> Vec<Conclusion> {
+        let (link, keys) = (self.link, std::mem::take(&mut self.keys));
         let conclude = |(key, commits): (Key, Commits)| {
             let held = link.topics.get(&key.1).filter(|it| it.hold.is_some() && link.copies_coordinators);
-            let restored = held.and_then(|topic| commits.restored(topic));
+            let (restored, unconfirmed) = match self.confirmed_end(&key.1) {
+                Some(_) => commits.checked(held.is_some()),
+                None => (held.and_then(|topic| commits.restored(topic)), None),
+            };
             let current = commits.current.map(|(value, _)| value);
             let kept = restored.as_ref().map_or(current.as_ref().map(|it| it.offset), |it| it.offset);
             let applied = commits.rewound.filter(|it| it.offset < kept).or(restored);
             let kept = applied.as_ref().map_or(kept, |it| it.offset);
-            Conclusion { key, current, applied, doubted: commits.doubted.filter(|it| it.offset < kept) }
+            let doubted = [commits.doubted, unconfirmed].into_iter().flatten().min_by_key(|it| it.offset);
+            Conclusion { key, current, applied, doubted: doubted.filter(|it| it.offset < kept) }
         };
-        self.keys.into_iter().map(conclude).collect()
+        keys.into_iter().map(conclude).collect()
     }
 }
 
@@ -184,7 +229,30 @@ pub(super) struct Conclusion {
 }
 
 impl Commits {
-    /// Applies a tombstone in a held topic.
+    /// Applies a tombstone that follows the topic's last check. The commits before the first one belong to the copied topic, unless
+    /// compaction has removed an earlier one.
+    fn delete_since_check(&mut self, has_gap: bool) {
+        let last = self.current.take().map(|(value, _)| value.offset);
+        if !std::mem::replace(&mut self.is_deleted_since_check, true) && !has_gap {
+            self.confirmed = self.confirmed.and(last);
+        }
+    }
+
+    /// In a checked topic, the offset that replaces the current one, and the one about which the operator decides.
+    fn checked(&self, is_held: bool) -> (Option<SafeOffset>, Option<SafeOffset>) {
+        let current = self.current.as_ref().map(|(value, _)| value.offset);
+        let reason = if is_held { OffsetReason::HeldTopic } else { OffsetReason::UnconfirmedTopic };
+        let safe = |offset| SafeOffset { offset, reason, missing_output: Vec::new() };
+        if !is_held && !self.is_deleted_since_check {
+            // Most likely the group is only new, and must not read the whole topic.
+            return (None, self.confirmed.is_none().then(|| safe(None)));
+        }
+        // Without a hold, an operator may have deleted the offset and committed a lower one.
+        let offset = if is_held { self.confirmed } else { self.confirmed.min(current.or(self.confirmed)) };
+        ((offset != current || current.is_none()).then(|| safe(offset)), None)
+    }
+
+    /// Applies a tombstone in a held topic that was not checked.
     fn delete(&mut self, held_ms: Option<i64>, time_ms: i64) {
         let Some((value, _)) = self.current.take() else { return };
         let lowest = match held_ms {
@@ -220,6 +288,7 @@ impl Commits {
 mod tests {
     use super::*;
     use crate::transactions::outputs::tests::{marker, outputs};
+    use controller::link::TopicCheck;
 
     const HELD_MS: i64 = 1_000_000;
     const DELETED: &str = "deleted";
@@ -274,7 +343,7 @@ mod tests {
             (Some(DELETED), &[(Some(10), early), (None, then), (Some(10), late)], None),
         ] {
             let link = link(hold, hold.map(|_| HELD_MS));
-            let mut history = History::new(&link, 0, Pipelines::Ignored);
+            let mut history = History::new(&link, 0, 0, Pipelines::Ignored);
             for (position, (offset, time_ms)) in (0..).zip(records) {
                 history.record(record(*offset, *time_ms), position, *time_ms, None);
             }
@@ -282,10 +351,74 @@ mod tests {
         }
     }
 
+    /// In `log`, a number is a commit, `x` a tombstone, `|` the position of the check and `~` a gap.
+    fn checked_outcome(hold: Option<&str>, linked_generation: i64, log: &str) -> [Option<i64>; 2] {
+        let words: Vec<&str> = log.split(' ').collect();
+        let end = words.iter().position(|it| *it == "|").unwrap_or(99) as i64;
+        let check =
+            Some(TopicCheck { end_offsets: vec![end], generation: Some(2), copied_generation: Some(1) });
+        let mut link = link(None, None);
+        let mut topic =
+            LinkedTopic { hold: hold.map(Into::into), linked_generation, ..LinkedTopic::default() };
+        *(if hold.is_some() { &mut topic.topic_check } else { &mut link.record.topic_check }) = check;
+        link.topics.insert("in".into(), Arc::new(topic));
+        let mut history = History::new(&link, 0, words.len() as i64, Pipelines::Ignored);
+        for (position, word) in (0..).zip(words) {
+            match word {
+                "|" => {}
+                "~" => history.gap_end = position + 1,
+                _ => history.record(record(word.parse().ok(), 0), position, 0, None),
+            }
+        }
+        outcome(history)
+    }
+
+    #[test]
+    fn only_an_offset_that_exists_at_the_check_belongs_to_the_held_topic() {
+        for (log, expected) in [
+            ("10 |", None),
+            ("10 | x", Some(10)),
+            ("10 | 12 x 60", Some(12)),
+            ("10 | x 5 x", Some(10)),
+            // These commits can belong to an earlier or a later topic.
+            ("90 x |", None),
+            ("90 x 10 | x", Some(10)),
+            ("| 60", Some(-1)),
+            ("| 60 x", Some(-1)),
+            // Compaction can have removed a tombstone, or the commit.
+            ("10 | ~ 60", Some(10)),
+            ("10 | ~ 60 x", Some(10)),
+            ("~ | x", Some(-1)),
+            // The failover is repeated.
+            ("10 | x 60 10", None),
+        ] {
+            assert_eq!(checked_outcome(Some(DELETED), 0, log), [expected, None], "{log}");
+        }
+    }
+
+    #[test]
+    fn a_deletion_that_the_link_has_not_noticed_loses_no_offset() {
+        for (linked_generation, log, expected) in [
+            (0, "10 | 12", [None, None]),
+            (0, "10 x |", [None, None]),
+            (0, "10 | x", [Some(10), None]),
+            (0, "10 | x 60", [Some(10), None]),
+            (0, "10 | x 5", [None, None]),
+            (0, "| 60", [None, Some(-1)]),
+            // The copy ends before the check, so it may lack the tombstone of a new topic's predecessor.
+            (1, "10", [None, None]),
+            (2, "10", [None, Some(-1)]),
+            (2, "10 |", [None, None]),
+            (3, "10 |", [None, Some(-1)]),
+        ] {
+            assert_eq!(checked_outcome(None, linked_generation, log), expected, "{linked_generation}: {log}");
+        }
+    }
+
     #[test]
     fn a_hold_of_unknown_age_gets_the_lowest_candidate() {
         let link = link(Some(HOLD_RECREATED), None);
-        let mut history = History::new(&link, 0, Pipelines::Ignored);
+        let mut history = History::new(&link, 0, 0, Pipelines::Ignored);
         for (position, offset) in (0..).zip([Some(10), None, Some(60)]) {
             history.record(record(offset, 0), position, 0, None);
         }
@@ -305,8 +438,8 @@ mod tests {
             (3..=4, Some(4), true, [None, Some(-1)]),
         ] {
             let outputs = outputs(false, decided.clone(), copied, (0, 0));
-            let mut history = History::new(&link, 0, Pipelines::Copied(&outputs));
-            history.is_compacted = is_compacted;
+            let mut history = History::new(&link, 0, 0, Pipelines::Copied(&outputs));
+            history.gap_end = i64::from(is_compacted);
             for number in 1..=4 {
                 history.record(record(Some(10 * i64::from(number)), 0), number.into(), 0, Some(7));
                 history.marker(7, true, Some(marker(number, false)));
@@ -321,7 +454,7 @@ mod tests {
     fn recent_polled_offsets_are_only_reported() {
         let mut link = link(None, None);
         link.record.copies_coordinators = false;
-        let mut history = History::new(&link, 0, Pipelines::PolledSince(150));
+        let mut history = History::new(&link, 0, 0, Pipelines::PolledSince(150));
         for number in 1..=3 {
             history.record(record(Some(10 * number), 100 * number), number, 100 * number, None);
         }

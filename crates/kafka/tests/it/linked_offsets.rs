@@ -120,7 +120,9 @@ async fn fail_over_pipeline(is_v2: bool, poll_offsets: bool) -> (i64, Vec<GroupO
     })
     .await;
     source.stop().await;
-    let report = fail_over(&target).await;
+    let mut report = fail_over(&target).await;
+    // The source may have stopped before the link's next check of its topics.
+    report.group_offsets.retain(|it| it.is_applied || it.reason != OffsetReason::UnconfirmedTopic);
     let resumed = stable_offset(&mut target.client().await).await;
     target.stop().await;
     (resumed, report.group_offsets)

@@ -2,6 +2,7 @@
 //!
 //! Invariants: what the source does not reveal counts as restricted. Only the file with the link's credentials can permit wider
 //! access, and never to a cluster without an authorizer.
+use super::open_resources::{covers_everything, is_open_to_link};
 use super::settings::BrokerSettings;
 use super::{TIMEOUT, any_broker, optional};
 use crate::LinkContext;
@@ -153,6 +154,8 @@ impl Listeners {
 struct Local {
     has_authorizer: bool,
     allows_everyone: bool,
+    /// Whether every resource of a forwarded request has an ACL, so that `allows_everyone` has no effect on it.
+    has_acls_everywhere: bool,
     super_users: BTreeSet<Principal>,
     listeners: Listeners,
     has_registry: bool,
@@ -176,16 +179,24 @@ impl Local {
 struct Source {
     has_authorizer: bool,
     settings: BrokerSettings,
+    /// Whether it opens the resources without an ACL to everyone, if its responses show that.
+    allows_everyone: Option<bool>,
     /// The names of its ACLs, including those that it has removed since they were last copied.
     acls: BTreeSet<String>,
     scram_users: Option<BTreeSet<String>>,
 }
 
-/// Why forwarding would give the clients of this cluster permissions that they lack at the source.
-pub async fn forwarding_obstacles(context: &LinkContext, link: &LinkView) -> Vec<String> {
+/// Why forwarding would give the clients of this cluster permissions that they lack at the source. `is_restricted` says that the
+/// link's principal is known to be no super user there.
+pub async fn forwarding_obstacles(
+    context: &LinkContext,
+    link: &LinkView,
+    is_restricted: bool,
+) -> Vec<String> {
     let source = context.source(link).kafka().with_timeout(TIMEOUT);
-    let found =
-        async { find_obstacles(context, &source, link, &LinkLogin::read(context, link).await?).await };
+    let found = async {
+        find_obstacles(context, &source, link, &LinkLogin::read(context, link).await?, is_restricted).await
+    };
     found
         .await
         .unwrap_or_else(|error| vec![format!("cannot find out which clients the source admits: {error}")])
@@ -196,21 +207,38 @@ pub(super) async fn find_obstacles(
     kafka: &Kafka,
     link: &LinkView,
     login: &LinkLogin,
+    is_restricted: bool,
 ) -> Result<Vec<String>, Error> {
     let (view, broker) = (context.controller.view(), any_broker(kafka).await?);
     let (access, client) = (&view.broker_config.access, kafka.at(broker.address));
-    let mut source = Source::default();
+    let (mut source, mut their_acls) = (Source::default(), None);
     match client.acls().await {
         Err(error) if error.is_security_disabled() => {}
         // A source that rejects the request counts as having an authorizer.
         listed => {
             source.has_authorizer = true;
-            source.acls.extend(optional(listed)?.iter().flatten().map(acl_name));
+            their_acls = optional(listed)?;
+            source.acls.extend(their_acls.iter().flatten().map(acl_name));
         }
     }
     if source.has_authorizer || login.authenticates {
         let settings = optional(client.settings(Resource::Broker(broker.id), false).await)?;
         source.settings = BrokerSettings::new(settings.unwrap_or_default());
+    }
+    if access.allow_everyone_if_no_acl_found
+        && source.settings.hides(ALLOW_EVERYONE_KEY)
+        && let Some(acls) = &their_acls
+    {
+        // A super user may use every resource, whatever the setting.
+        let has_no_super_users =
+            !source.settings.hides("super.users") && source.settings.value("super.users").is_none();
+        let is_open = is_open_to_link(kafka, acls).await?;
+        source.allows_everyone = is_open.filter(|is_open| !is_open || is_restricted || has_no_super_users);
+    }
+    let mut effective = Vec::from_iter(local_acls(&view));
+    if !link.state.accepts_writes() {
+        // These are copied before anything is forwarded.
+        effective.extend(their_acls.into_iter().flatten());
     }
     if login.scram_user.is_some() {
         let users = optional(client.scram_users().await)?;
@@ -219,6 +247,7 @@ pub(super) async fn find_obstacles(
     let local = Local {
         has_authorizer: access.has_authorizer,
         allows_everyone: access.allow_everyone_if_no_acl_found,
+        has_acls_everywhere: covers_everything(&effective),
         super_users: access.super_users.iter().cloned().collect(),
         listeners: Listeners::local(&view),
         has_registry: !view.broker_config.schema_registry.listeners.is_empty(),
@@ -279,12 +308,21 @@ fn obstacles(login: &LinkLogin, local: &Local, source: &Source, compares_entries
         );
     }
     if source.has_authorizer && local.has_authorizer {
-        let theirs = source.settings.value(ALLOW_EVERYONE_KEY);
-        if local.allows_everyone && !theirs.is_some_and(|it| it.eq_ignore_ascii_case("true")) {
-            let theirs = if source.settings.hides(ALLOW_EVERYONE_KEY) { "is hidden" } else { "is false" };
-            found.push(format!(
-                "{ALLOW_EVERYONE_KEY} is true here and {theirs} at the source; set it to false"
-            ));
+        let theirs = match source.settings.hides(ALLOW_EVERYONE_KEY) {
+            true => source.allows_everyone,
+            false => Some(
+                source.settings.value(ALLOW_EVERYONE_KEY).is_some_and(|it| it.eq_ignore_ascii_case("true")),
+            ),
+        };
+        if local.allows_everyone && !local.has_acls_everywhere && theirs != Some(true) {
+            let theirs = match theirs {
+                Some(_) => "is false at the source; set it to false",
+                None => {
+                    "is hidden at the source. `zoolog link forward` can find it out only if the link's principal may describe \
+                     ACLs and is no super user there; otherwise set it to false"
+                }
+            };
+            found.push(format!("{ALLOW_EVERYONE_KEY} is true here and {theirs}"));
         }
         let own: Vec<_> = local.grants.iter().map(acl_name).filter(|it| !source.acls.contains(it)).collect();
         if compares_entries && !own.is_empty() {
@@ -380,7 +418,7 @@ mod tests {
     #[test]
     fn every_permission_that_only_this_cluster_grants_is_an_obstacle() {
         type Change = fn(&mut Local, &mut Source);
-        let cases: [(Change, &str); 12] = [
+        let cases: [(Change, &str); 15] = [
             (|_, _| {}, ""),
             (|ours, _| ours.listeners = local(OPEN).listeners, ""),
             (|ours, _| ours.has_authorizer = false, "has none"),
@@ -398,6 +436,21 @@ mod tests {
                         (true, BrokerSettings::parse("allow.everyone.if.no.acl.found=true"))
                 },
                 "",
+            ),
+            (|ours, _| (ours.allows_everyone, ours.has_acls_everywhere) = (true, true), ""),
+            (
+                |ours, theirs| {
+                    (ours.allows_everyone, theirs.allows_everyone) = (true, Some(true));
+                    theirs.settings = BrokerSettings::parse(ALLOW_EVERYONE_KEY);
+                },
+                "",
+            ),
+            (
+                |ours, theirs| {
+                    (ours.allows_everyone, theirs.allows_everyone) = (true, Some(false));
+                    theirs.settings = BrokerSettings::parse(ALLOW_EVERYONE_KEY);
+                },
+                "is false at the source",
             ),
             (|ours, _| ours.grants.push(allow("bob", AclOperation::Write)), "User:bob"),
             (|ours, _| ours.scram_users.push("ann".to_owned()), "SCRAM users: ann"),

@@ -74,6 +74,21 @@ impl DataLink {
         let at = MirrorPosition { end_offset: copy.end, ..assigned.position() };
         let action = evidence.decide(release(assigned, link));
         self.note_source(assigned, link, evidence, &action)?;
+        let replaced_from = match action {
+            Action::SetAside { from } => Some(from),
+            // An empty log does not show whether groups have read records that the source lacks.
+            Action::Restart
+                if assigned.conditions.is_released && copy.is_empty() && source.start < copy.start =>
+            {
+                Some(source.start)
+            }
+            _ => None,
+        };
+        if let Some(offset) = replaced_from {
+            let lowered =
+                crate::local_groups::lower(&self.context, link, partition.topic(), partition.index(), offset);
+            lowered.await.map_err(Problem::Transient)?;
+        }
         match action {
             Action::Stop { from } => {
                 base::mark!("link.partition_diverged");

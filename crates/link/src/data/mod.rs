@@ -36,6 +36,7 @@ const TORN_MARGIN_MS: i64 = 300_000;
 
 /// The data path of one link on one node.
 pub struct DataLink {
+    context: LinkContext,
     broker: Arc<Broker>,
     coordinators: Arc<Coordinators>,
     controller: Controller,
@@ -61,6 +62,7 @@ impl DataLink {
     /// Creates the data path, which does nothing until it is run.
     pub fn new(context: &LinkContext, source: SourceCluster) -> Arc<DataLink> {
         Arc::new(DataLink {
+            context: context.clone(),
             broker: context.broker.clone(),
             coordinators: context.coordinators.clone(),
             controller: context.controller.clone(),

@@ -1,6 +1,6 @@
 //! Makes this cluster writable without the source.
 //!
-//! Invariants: no request goes to the source. The report lists a partition as complete only if the source has confirmed its end
+//! Invariants: no step depends on a response of the source, and none changes it. The report lists a partition as complete only if the source has confirmed its end
 //! after the failover was requested.
 use super::run::Run;
 use super::{Driver, DriverError, Result};
@@ -88,9 +88,11 @@ impl LinkRuntime {
             status = status::collect(&self.context, link).await;
         }
         let is_followed = |it: &&PartitionStatus| !status.held_topics.contains_key(&it.topic);
-        if status.partitions.iter().filter(is_followed).any(|it| it.source_end_offset.is_none()) {
+        let ends: Vec<_> =
+            status.partitions.iter().filter(is_followed).map(|it| it.source_end_offset).collect();
+        if ends.is_empty() || ends.contains(&None) {
             base::mark!("link.failover_without_source_end");
-            // A leader that has never reached the source does not know since when records are missing.
+            // Without a leader that has reached the source, only the stored time shows since when records are missing.
             let complete_ms = link.complete_ms.unwrap_or(link.started_ms);
             status.lag_ms = status.lag_ms.max(self.context.world.clock.wall_ms().saturating_sub(complete_ms));
         }
@@ -98,8 +100,7 @@ impl LinkRuntime {
         let end_offsets = end_offsets(&status.partitions);
         status.partitions.retain(|it| !is_confirmed(it) || it.stopped.is_some());
         status.partitions.iter_mut().for_each(|it| it.lag_records = it.lag_records.filter(|lag| *lag > 0));
-        let held =
-            status.held_topics.iter().map(|(topic, reason)| format!("the topic {topic} was held: {reason}"));
+        let held = status.held_topics.iter().map(|(topic, reason)| held_warning(topic, reason));
         let tree = status
             .tree
             .iter()
@@ -129,8 +130,12 @@ impl Run {
 
 impl Driver {
     /// Nothing is copied any more and no marker is written yet, so the logs end where the copy does.
-    pub(super) async fn plan_failover(&self, run: &mut Run) -> Result<()> {
-        let planned = self.resolve(&run.link, true).await?;
+    pub(super) async fn plan_failover(&mut self, run: &mut Run) -> Result<()> {
+        run.link = self.check_topics_finally(&run.link).await?;
+        let mut planned = self.resolve(&run.link, true).await?;
+        let holds =
+            run.link.topics.iter().filter_map(|(name, it)| Some(held_warning(name, it.hold.as_ref()?)));
+        planned.warnings.extend(holds);
         let deadline = Instant::now() + REPLICATION_TIMEOUT;
         let partitions = loop {
             let partitions = status::collect(&self.context, &run.link).await.partitions;
@@ -186,6 +191,10 @@ impl Driver {
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
+}
+
+fn held_warning(topic: &str, reason: &str) -> String {
+    format!("the topic {topic} was held: {reason}")
 }
 
 /// The high watermarks by topic. A later leader can lack the records above them.

@@ -25,22 +25,38 @@ const TOPIC: i8 = 2;
 
 /// The best fence that the source allows and that does not block the write-back.
 pub(super) async fn choose(source: &Kafka, writes_back: bool) -> Result<Option<SourceFence>> {
-    Ok(match is_super_user(source).await? {
+    Ok(match probe(source).await? == Probe::SuperUser {
         true => Some(SourceFence::Acls),
         false => (!writes_back).then_some(SourceFence::MessageSize),
     })
 }
 
-async fn is_super_user(source: &Kafka) -> Result<bool> {
+/// What a temporary DENY ACL shows about the link's principal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Probe {
+    SuperUser,
+    /// The source has denied a request, so the principal is no super user.
+    Denied,
+    /// The source has no authorizer, or has failed.
+    Unknown,
+}
+
+pub(super) async fn probe(source: &Kafka) -> Result<Probe> {
     let probe = [deny(ResourceType::Topic, PROBE_TOPIC, AclOperation::All)];
     match set_acls(source, &probe, true).await {
-        // There is no authorizer, or the link may not change ACLs.
-        Err(DriverError::Source(error)) if !error.is_retriable() => return Ok(false),
+        Err(DriverError::Source(error)) if error.is_cluster_authorization_error() => {
+            return Ok(Probe::Denied);
+        }
+        Err(DriverError::Source(error)) if !error.is_retriable() => return Ok(Probe::Unknown),
         outcome => outcome?,
     }
     let described = source.cluster_with(&[PROBE_TOPIC]).await;
     set_acls(source, &probe, false).await?;
-    Ok(described.is_err_and(|error| error.is_missing()))
+    Ok(match described {
+        Err(error) if error.is_missing() => Probe::SuperUser,
+        Err(Error::Kafka { code: ErrorCode::TOPIC_AUTHORIZATION_FAILED, .. }) => Probe::Denied,
+        _ => Probe::Unknown,
+    })
 }
 
 /// Adds or removes the fence that the record names.

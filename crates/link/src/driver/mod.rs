@@ -3,6 +3,7 @@
 //! `run` performs the actions that [`crate::transition`] decides. They are in `promote`, `demote` and `failover`, and in these files:
 //! `verification` compares the clusters, `cut` their offsets, `fence` stops the source's clients, `transaction_checks` prepares it
 //! for the write-back, and `hand_back` returns the groups to it. `start` creates the record, and `update` changes its settings.
+//! `topic_check` relates committed offsets to topic IDs.
 //!
 //! Invariants: the driver can be cancelled at any point. Only a transition changes the state, the fallback state or the fence.
 mod cut;
@@ -14,6 +15,7 @@ mod hand_back;
 mod promote;
 mod run;
 mod start;
+mod topic_check;
 mod transaction_checks;
 mod update;
 mod verification;
@@ -23,7 +25,7 @@ pub(super) use failover::leader_epoch_sum;
 
 use super::sync::MetadataSync;
 use super::transition::{Event, require_ready};
-use super::{LinkContext, LinkRuntime};
+use super::{LinkContext, LinkRuntime, check};
 use client::kafka::Kafka;
 use controller::link::{
     FailoverReport, LinkRecord, LinkRequest, LinkState, LinkView, LinkedTopic, NodeRequest, PromoteOptions,
@@ -130,6 +132,7 @@ impl Driver {
             self.end_releases(&link).await?;
             // One topic that cannot be copied must not keep the link from learning the source's brokers.
             let copied = self.copy_metadata(&link).await;
+            let link = self.check_topics(&link).await?;
             let remembered = self.remember_source(&link).await;
             copied?;
             self.keep_epochs_ahead(&*remembered?).await?;
@@ -216,8 +219,20 @@ impl Driver {
 
     async fn require_forwardable(&self, link: &LinkView) -> Result<()> {
         update::require_selected(link)?;
-        let obstacles = super::check::forwarding_obstacles(&self.context, link).await;
+        let obstacles = self.forwarding_obstacles(link).await?;
         if obstacles.is_empty() { Ok(()) } else { Err(obstacles.join("; ").into()) }
+    }
+
+    /// Unlike `zoolog link check`, this may create a temporary ACL at the source, which shows whether ACLs apply to the link.
+    async fn forwarding_obstacles(&self, link: &LinkView) -> Result<Vec<String>> {
+        let obstacles = check::forwarding_obstacles(&self.context, link, false).await;
+        let allows_everyone =
+            self.context.controller.view().broker_config.access.allow_everyone_if_no_acl_found;
+        let source = self.context.source(link).kafka().with_timeout(SOURCE_TIMEOUT);
+        if !obstacles.is_empty() && allows_everyone && fence::probe(&source).await? == fence::Probe::Denied {
+            return Ok(check::forwarding_obstacles(&self.context, link, true).await);
+        }
+        Ok(obstacles)
     }
 
     fn source(&mut self, link: &LinkView) -> Kafka {

@@ -177,7 +177,11 @@ impl Driver {
             }
             Action::CommitOffsets => hand_back::commit_offsets(&self.context.local, &source, &link).await?,
             Action::ReleaseCoordinatorTopics => self.release_coordinator_topics(&link).await?,
-            Action::ReportMissingData => run.set_report(self.runtime.missing_data(&link).await),
+            Action::ReportMissingData => {
+                run.link = self.store_topic_check(link).await?;
+                let report = self.runtime.missing_data(&run.link).await;
+                run.set_report(report);
+            }
             Action::PlanFailover => self.plan_failover(run).await?,
             Action::ResolveFailover => self.resolve_failover(run).await?,
             Action::BeginTree => tree.begin(&link.source_cluster_id).await?,

@@ -237,7 +237,11 @@ impl Driver {
             self.command(&mut Run::new(link, PromoteOptions::default()), Event::Finalize).await?;
         }
         let link = self.context.controller.create_link(&record).await?;
-        let started = self.recover(link).await.map(|_| warnings);
+        let started = async {
+            let link = self.recover(link).await?;
+            self.check_topics(&link).await
+        };
+        let started = started.await.map(|_| warnings);
         Ok(started.map_err(|error| {
             format!(
                 "the link was created and keeps trying to start; `zoolog link finalize` cancels it: {error}"

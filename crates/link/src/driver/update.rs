@@ -91,7 +91,7 @@ impl Driver {
             );
         }
         if planned.state.forwards() {
-            obstacles.extend(check::forwarding_obstacles(&self.context, planned).await);
+            obstacles.extend(self.forwarding_obstacles(planned).await?);
         }
         if obstacles.is_empty() { Ok(()) } else { Err(obstacles.join("; ").into()) }
     }
@@ -118,7 +118,11 @@ impl Driver {
         if (&brokers, complete_ms) == (&link.source_brokers, link.complete_ms) {
             return Ok(link.clone());
         }
-        self.change(link, |it| (it.source_brokers, it.complete_ms) = (brokers, complete_ms)).await
+        let check = self.sync.last_topic_check(link);
+        self.change(link, |it| {
+            (it.source_brokers, it.complete_ms, it.topic_check) = (brokers, complete_ms, check)
+        })
+        .await
     }
 }
 

@@ -34,6 +34,11 @@ impl Driver {
         }
         let accepted = self.refuse_losses(source, &link, step, run.options.accept_data_loss).await?;
         run.warnings.extend(accepted);
+        if step == Step::Promote {
+            // The status no longer compares these after the switch.
+            let copied = self.runtime.driver_status.lock().warnings.clone();
+            run.warnings.extend(copied.into_iter().filter(|it| crate::sync::is_weaker_guarantee(it)));
+        }
         Ok(())
     }
 

@@ -2,7 +2,8 @@
 //!
 //! Invariants: a copy keeps its records at least as long as its source, whatever the defaults of the two clusters. On a standby, a
 //! change that would remove records takes effect only after a delay, because it may be an accident.
-use super::translation::{MIN_ISR_KEY, RETENTION_KEYS, SIZE_KEY, keep};
+use super::replicas::{LOWER_MIN_ISR, lowest_factor};
+use super::translation::{RETENTION_KEYS, SIZE_KEY, keep};
 pub(super) use super::translation::{SourceConfig, translate, unlimited_retention};
 use super::{Report, Result, Round, TIMEOUT_MS};
 use crate::check::optional;
@@ -15,6 +16,7 @@ use controller::config::{ConfigMap, TopicConfig};
 use controller::link::LinkState;
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
+use kafka_wire::messages::MetadataResponse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -91,7 +93,14 @@ impl TopicConfigs {
         }
     }
 
-    pub(super) async fn copy(&mut self, round: &Round<'_>, report: &mut Report) -> Result<()> {
+    pub(super) async fn copy(
+        &mut self,
+        round: &Round<'_>,
+        metadata: &MetadataResponse,
+        report: &mut Report,
+    ) -> Result<()> {
+        let factors: BTreeMap<&str, usize> =
+            metadata.topics.iter().filter_map(|it| Some((it.name.as_deref()?, lowest_factor(it)))).collect();
         let (link, view) = (round.link, round.context.controller.view());
         self.warnings.retain(|name, _| link.links(name));
         self.delayed.retain(|name, _| link.links(name));
@@ -110,7 +119,9 @@ impl TopicConfigs {
             let names: Vec<&str> = chunk.iter().map(|topic| &*topic.name).collect();
             for (topic, config) in chunk.iter().zip(describe(round.source, OF_TOPIC, &names).await?) {
                 let outcome = match config {
-                    Ok(config) => self.apply(round, topic, &config).await,
+                    Ok(config) => {
+                        self.apply(round, topic, &config, factors.get(&*topic.name).map_or(1, |it| *it)).await
+                    }
                     Err(error) if error.is_limitation() => {
                         Ok(vec![format!("cannot read the topic configuration ({error})")])
                     }
@@ -133,6 +144,7 @@ impl TopicConfigs {
         round: &Round<'_>,
         topic: &TopicView,
         config: &SourceConfig,
+        their_replicas: usize,
     ) -> Result<Vec<String>> {
         let (controller, now_ms) = (&round.context.controller, round.context.world.clock.monotonic_ms());
         let broker = controller.view().broker_config.clone();
@@ -140,13 +152,8 @@ impl TopicConfigs {
         let (mut wanted, rejected) = translate(&broker, config, &topic.overrides, replicas);
         let mut warnings: Vec<String> =
             rejected.keys().map(|key| format!("this cluster does not accept the source's {key}")).collect();
-        if config
-            .value(MIN_ISR_KEY)
-            .is_some_and(|it| it.parse().is_ok_and(|minimum: usize| minimum > replicas))
-        {
-            warnings.push(format!(
-                "{MIN_ISR_KEY} is lower than at the source, because these topics have too few replicas here"
-            ));
+        if config.min_isr(their_replicas) > replicas {
+            warnings.push(LOWER_MIN_ISR.to_owned());
         }
         if config.value(SIZE_KEY).is_some_and(|it| it == "0") {
             warnings.push(format!("the source rejects all records with {SIZE_KEY}=0, which is not copied"));
@@ -174,6 +181,25 @@ impl TopicConfigs {
 }
 
 impl Round<'_> {
+    /// In a fail-back, removes the fence of the earlier promotion from all selected topics, including those that are not copied.
+    pub(super) async fn remove_size_fence(&self) -> Result<()> {
+        if !self.link.is_failback {
+            return Ok(());
+        }
+        let view = self.context.controller.view();
+        let is_fenced = |it: &&Arc<TopicView>| it.overrides.get(SIZE_KEY).is_some_and(|limit| limit == "0");
+        let fenced: Vec<_> = view.topics.values().filter(is_fenced).collect();
+        for topic in fenced {
+            if self.selects_name(&topic.name) {
+                base::mark!("link.size_fence_removed");
+                let mut config = ConfigMap::clone(&topic.overrides);
+                config.remove(SIZE_KEY);
+                self.replace_config(ConfigResource::Topic(topic.name.to_string()), &config).await?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn replace_config(&self, resource: ConfigResource, config: &ConfigMap) -> Result<()> {
         let pairs: Vec<_> = config.iter().map(|(key, value)| (key.as_str(), Some(value.as_str()))).collect();
         Ok(self

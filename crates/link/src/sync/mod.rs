@@ -1,6 +1,7 @@
 //! Copies the source's metadata in rounds: `topics` and their `configs`, the ACLs, quotas and group configuration in `resources`,
-//! and polled group `offsets`. Schemas are the records of a linked topic. After a promotion, `reverse`, `recreated` and
-//! `reverse_resources` copy in the other direction. `translation` allows for different defaults, `fence_record` distinguishes the
+//! and polled group `offsets`. `replicas` follows the replication factors. Schemas are the records of a linked topic.
+//! After a promotion, `reverse`, `recreated`, `reverse_access` and `reverse_resources` copy in the other direction.
+//! `translation` allows for different defaults, `fence_record` distinguishes the
 //! fence from the source's own entries, and `uncopied` and `differences` report what differs.
 //!
 //! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`], `recreated` and `log_starts` delete
@@ -11,8 +12,10 @@ pub(crate) mod fence_record;
 mod log_starts;
 mod offsets;
 mod recreated;
+mod replicas;
 mod resources;
 mod reverse;
+mod reverse_access;
 mod reverse_resources;
 mod topics;
 pub(crate) mod translation;
@@ -20,6 +23,8 @@ pub(crate) mod uncopied;
 
 pub(crate) use configs::readable as readable_configs;
 pub use differences::{MetadataComparison, MetadataDifference, MetadataKind, compare_metadata};
+pub(crate) use offsets::unchanged_topics;
+pub(crate) use replicas::{is_weaker_guarantee, lowest_factor};
 pub(crate) use resources::{ACLS, PROBE_TOPIC, acl_name, local_acls};
 pub(crate) use reverse::defaults_of;
 pub(super) use topics::is_deselected;
@@ -28,7 +33,7 @@ pub(crate) use topics::selects_name;
 use super::LinkContext;
 use client::kafka::Kafka;
 use controller::admin::AdminError;
-use controller::link::{LinkState, LinkView};
+use controller::link::{LinkState, LinkView, TopicCheck};
 use futures_util::{StreamExt as _, stream};
 use kafka_wire::messages::MetadataRequest;
 use std::collections::BTreeMap;
@@ -66,6 +71,8 @@ pub struct MetadataSync {
     delays: recreated::Delays,
     /// The users and groups in which the source differed before the last demotion paused writes.
     before_pause: Vec<String>,
+    /// The driver's last check, which can be newer than the stored one.
+    pub(crate) topic_check: Option<TopicCheck>,
 }
 
 /// The inputs of one round.
@@ -104,7 +111,12 @@ impl MetadataSync {
     /// The state before the first round.
     pub fn new(context: LinkContext) -> MetadataSync {
         let (configs, uncopied, delays, before_pause) = Default::default();
-        MetadataSync { context, configs, uncopied, delays, before_pause }
+        MetadataSync { context, configs, uncopied, delays, before_pause, topic_check: None }
+    }
+
+    /// The newest check of the topics that are not held.
+    pub(crate) fn last_topic_check(&self, link: &LinkView) -> Option<TopicCheck> {
+        self.topic_check.clone().or_else(|| link.topic_check.clone())
     }
 
     /// Runs one round and returns its warnings. A failure of one resource does not keep the others from being copied.
@@ -115,10 +127,15 @@ impl MetadataSync {
         let (round, mut report) = (Round { context: &self.context, source, link: &link }, Report::default());
         // ACLs come first, so that a new topic is protected from the start.
         round.copy_resources(&metadata, &mut report).await;
-        round.copy_topics(&metadata, &mut report).await.map_err(|error| error.to_string())?;
+        round
+            .copy_topics(&metadata, self.last_topic_check(&link), &mut report)
+            .await
+            .map_err(|error| error.to_string())?;
         let link = self.with_current_topics(&link)?;
         let round = Round { link: &link, ..round };
-        let outcome = self.configs.copy(&round, &mut report).await;
+        report.add("topic configuration", round.remove_size_fence().await);
+        round.copy_replication_factors(&metadata, &mut report).await;
+        let outcome = self.configs.copy(&round, &metadata, &mut report).await;
         report.add("topic configuration", outcome);
         round.copy_offsets(&metadata, &mut report).await;
         if report.errors.is_empty() {
@@ -146,13 +163,15 @@ impl MetadataSync {
             let (cluster, mut report) = (source.cluster().await?, Report::default());
             let turn = (!is_complete).then_some(self.configs.rounds);
             round.write_back_topics(&cluster, turn, &mut self.delays, &mut report).await?;
-            round.report_acls(&mut report).await?;
+            round.report_acls(is_complete, &mut report).await?;
             let Some(broker) = cluster.brokers.first().filter(|_| is_complete) else {
                 return Ok(report.warnings());
             };
             let broker = source.at(broker.address.clone());
+            round.write_back_restrictions(&broker, &mut report).await?;
             round.write_back_resources(&broker, &mut report).await?;
             if link.state == LinkState::Promoted {
+                round.require_deleted_users(&broker).await?;
                 let mut report = Report::default();
                 round.report_users_and_groups(&broker, &mut report).await?;
                 self.before_pause = report.warnings();

@@ -6,7 +6,8 @@
 //! Invariant: an offset is stored only if the source had the same topic before and after it was read.
 use super::{Report, Result, Round, SyncError, broker_address, concurrently};
 use client::Error;
-use client::kafka::{BrokerClient, Committed};
+use client::kafka::{BrokerClient, Committed, Kafka};
+use controller::link::LinkView;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::metadata::MetadataRequestTopic;
 use kafka_wire::messages::{
@@ -42,9 +43,9 @@ impl Round<'_> {
         let committed = polled.committed.iter().flat_map(|(_, offsets)| offsets.keys());
         let shared = polled.shared.iter().flat_map(|(_, offsets)| offsets.keys());
         let names = committed.chain(shared).map(|(topic, _)| topic.clone()).collect();
-        let same = match self.unchanged_topics(names).await {
+        let same = match unchanged_topics(self.source, self.link, names).await {
             Ok(same) => same,
-            Err(error) => return report.add("group offsets", Err(error)),
+            Err(error) => return report.add("group offsets", Err(error.into())),
         };
         let commits: Vec<_> =
             polled.committed.into_iter().map(|(group, offsets)| self.commit(group, offsets, &same)).collect();
@@ -112,25 +113,6 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Those of the topics that are linked, are not held, and still have the same ID at the source.
-    async fn unchanged_topics(&self, mut names: BTreeSet<String>) -> Result<BTreeSet<String>> {
-        names.retain(|name| self.link.links(name) && !self.link.holds(name));
-        if names.is_empty() {
-            return Ok(names);
-        }
-        let topic = |name: &String| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
-        let topics = Some(names.iter().map(topic).collect());
-        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
-        let same = self.source.call_any(&request).await?.topics.into_iter().filter_map(|topic| {
-            let name = topic.name?.to_string();
-            let expected =
-                self.link.topics.get(name.as_str())?.source_id.as_deref().and_then(log::id::parse_id);
-            let is_same = !topic.partitions.is_empty() && expected.is_none_or(|id| id == topic.topic_id);
-            (is_same && names.contains(&name)).then_some(name)
-        });
-        Ok(same.collect())
-    }
-
     async fn commit(
         &self,
         group: String,
@@ -153,6 +135,28 @@ impl Round<'_> {
             error => SyncError::Refused(error.to_string()),
         })
     }
+}
+
+/// Those of the topics that are linked, are not held, and still have the same ID at the source.
+pub(crate) async fn unchanged_topics(
+    source: &Kafka,
+    link: &LinkView,
+    mut names: BTreeSet<String>,
+) -> Result<BTreeSet<String>, Error> {
+    names.retain(|name| link.links(name) && !link.holds(name));
+    if names.is_empty() {
+        return Ok(names);
+    }
+    let topic = |name: &String| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+    let topics = Some(names.iter().map(topic).collect());
+    let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+    let same = source.call_any(&request).await?.topics.into_iter().filter_map(|topic| {
+        let name = topic.name?.to_string();
+        let expected = link.topics.get(name.as_str())?.source_id.as_deref().and_then(log::id::parse_id);
+        let is_same = !topic.partitions.is_empty() && expected.is_none_or(|id| id == topic.topic_id);
+        (is_same && names.contains(&name)).then_some(name)
+    });
+    Ok(same.collect())
 }
 
 fn empty_if_missing<T: Default>(error: Error) -> Result<T, Error> {

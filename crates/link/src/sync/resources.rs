@@ -57,6 +57,7 @@ impl Round<'_> {
         let broker = self.source.at(broker_address(broker));
         let outcome = self.copy_acls(&broker, report).await;
         report.add("ACLs", outcome);
+        report.add("the names of users", self.record_users().await);
         let outcome = self.copy_quotas(&broker, report).await;
         report.add("quotas", outcome);
         let outcome = self.copy_group_configs(report).await;
@@ -85,7 +86,7 @@ impl Round<'_> {
         let is_old_fence = |acl: &AclBinding| {
             let name = &acl.pattern.name;
             wildcard_fence().contains(acl)
-                || (self.link.links(name) && *acl == deny(ResourceType::Topic, name, AclOperation::Write))
+                || (self.selects_name(name) && *acl == deny(ResourceType::Topic, name, AclOperation::Write))
         };
         let mut obsolete = Vec::new();
         for acl in present.difference(&wanted) {

@@ -1,6 +1,6 @@
 //! For a demotion: repeats this cluster's changes of ACLs, quotas and group configuration at the source.
 //!
-//! Invariants: no ACL is added at the source, and only what was copied is removed there. A change is written back or reported.
+//! Invariants: only what was copied is removed at the source. `reverse_access` adds ACLs there. A change is written back or reported.
 use super::configs::describe;
 use super::resources::{
     ACLS, GROUPS, QUOTAS, acl_name, local_acls, local_groups, source_acls, source_quotas,
@@ -10,6 +10,7 @@ use crate::check::optional;
 use client::kafka::{BrokerClient, Resource};
 use controller::link::SourceFence;
 use controller::quotas::QuotaEntity;
+use security::authorizer::AclPermissionType;
 use security::quota::Entity;
 use std::collections::BTreeSet;
 use takeover::kafka::OF_GROUP;
@@ -32,12 +33,18 @@ impl Round<'_> {
         Ok(self.context.controller.record_copied(self.link, kind, &BTreeSet::new()).await?)
     }
 
-    /// Reports the ACLs that the source will not have after a demotion. It sends no request to the source.
-    pub(super) async fn report_acls(&self, report: &mut Report) -> Result<()> {
+    /// Reports the ACLs that the source lacks. It sends no request to the source.
+    pub(super) async fn report_acls(&self, is_demotion: bool, report: &mut Report) -> Result<()> {
         let copied = self.recorded(ACLS).await?;
-        for name in local_acls(&self.context.controller.view()).iter().map(acl_name) {
-            if !copied.contains(&name) {
-                report.warn("new ACLs are not written back, so these exist only in this cluster", name);
+        for acl in local_acls(&self.context.controller.view()) {
+            match (acl_name(&acl), acl.entry.permission_type) {
+                (name, _) if copied.contains(&name) => {}
+                (name, AclPermissionType::Allow) => report
+                    .warn("new ALLOW ACLs are not written back, so these exist only in this cluster", name),
+                (_, AclPermissionType::Deny) if is_demotion => {}
+                (name, AclPermissionType::Deny) => {
+                    report.warn("only a demotion writes these DENY ACLs back", name)
+                }
             }
         }
         if self.link.topic_filter.is_none() && fence_record::read(self.context, self.link).await?.is_none() {

@@ -8,7 +8,9 @@ use crate::error_code::check;
 use client::kafka::{Isolation, OffsetSpec};
 use controller::admin::NewTopic;
 use controller::config::ConfigMap;
-use controller::link::{HOLD_CONFLICT as CONFLICT, HOLD_RECREATED as RECREATED, LinkView, LinkedTopic};
+use controller::link::{
+    HOLD_CONFLICT as CONFLICT, HOLD_RECREATED as RECREATED, LinkView, LinkedTopic, TopicCheck,
+};
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicView, is_internal_topic};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
@@ -24,8 +26,6 @@ const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
 const LINKED_PARTITIONS_MAX: usize = 100_000;
 
 const DELETED: &str = "the source has deleted the topic, or hides it from the link's principal";
-const FEWER_REPLICAS: &str =
-    "these topics have fewer replicas than at the source; `zoolog topic set TOPIC --replicas N` adds some";
 const DESELECTED: &str = "--topics no longer selects the topic";
 
 /// Whether a linked topic is outside the link's filter, which `zoolog link update` has changed.
@@ -34,7 +34,13 @@ pub(crate) fn is_deselected(link: &controller::link::LinkView, name: &str) -> bo
 }
 
 impl Round<'_> {
-    pub(super) async fn copy_topics(&self, metadata: &MetadataResponse, report: &mut Report) -> Result<()> {
+    /// A topic that is held from now on keeps `last_check`.
+    pub(super) async fn copy_topics(
+        &self,
+        metadata: &MetadataResponse,
+        last_check: Option<TopicCheck>,
+        report: &mut Report,
+    ) -> Result<()> {
         let (controller, view) = (&self.context.controller, self.context.controller.view());
         let selected: BTreeMap<&str, &MetadataResponseTopic> = metadata
             .topics
@@ -71,10 +77,6 @@ impl Round<'_> {
                 if self.link.is_failback && !self.link.links(name) && entry.hold.is_none() {
                     (entry.is_released, entry.is_failback) = (true, true);
                 }
-                let replicas = topic.partitions.iter().map(|it| it.replica_nodes.len()).min();
-                if entry.hold.is_none() && replicas > Some(configs::replication_factor(local)) {
-                    report.warn(FEWER_REPLICAS, name);
-                }
                 existing.push((local, topic, entry.hold.clone()));
                 entries.push((name.into(), Some(entry)));
             } else {
@@ -84,6 +86,7 @@ impl Round<'_> {
         for (name, entry) in &mut entries {
             if let Some(entry) = entry.as_mut().filter(|it| it.hold.is_some() != self.link.holds(name)) {
                 entry.held_ms = entry.hold.is_some().then(|| self.context.world.clock.wall_ms());
+                entry.topic_check = entry.hold.as_ref().and(last_check.clone());
             }
         }
         entries.retain(|(name, entry)| self.link.topics.get(name).map(|it| &**it) != entry.as_ref());
@@ -131,8 +134,7 @@ impl Round<'_> {
         config: Result<SourceConfig>,
     ) -> Result<()> {
         let (controller, view) = (&self.context.controller, self.context.controller.view());
-        // A reassignment adds replicas temporarily, so the smallest list counts.
-        let at_source = topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(1);
+        let at_source = super::lowest_factor(topic);
         let default = usize::try_from(view.broker_config.topics.replication_factor).unwrap_or(1);
         let wanted = i16::try_from(at_source.max(default)).unwrap_or(i16::MAX);
         let replication_factor = controller.factor_of_internal_topic(&view, name, wanted)?;

@@ -61,6 +61,11 @@ impl SourceConfig {
     pub(crate) fn value(&self, key: &str) -> Option<&String> {
         self.overrides.get(key).or(self.inherited.get(key))
     }
+
+    /// On how many replicas the source guarantees an acknowledged record of a topic that has `replicas`.
+    pub(crate) fn min_isr(&self, replicas: usize) -> usize {
+        self.value(MIN_ISR_KEY).and_then(|it| it.parse::<usize>().ok()).unwrap_or(1).min(replicas)
+    }
 }
 
 /// The effective configuration of a local topic with these overrides.

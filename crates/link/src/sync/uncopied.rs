@@ -60,8 +60,9 @@ impl Uncopied {
             let login = LinkLogin::read(context, link).await.unwrap_or_default();
             if let Ok(credentials) = Credentials::read(source, &login).await {
                 let forwards = link.state.forwards();
+                // Forwarding was permitted, so a hidden setting was either verified or accepted.
                 self.obstacles =
-                    if forwards { forwarding_obstacles(context, link).await } else { Vec::new() };
+                    if forwards { forwarding_obstacles(context, link, true).await } else { Vec::new() };
                 (self.credentials, self.due_ms) = (credentials, now_ms + INTERVAL_MS);
             }
         }

@@ -131,7 +131,7 @@ fn decide(record: &LinkRecord, event: Event, observed: &Observation) -> Result<T
         Event::DemotionCut => Transition::write(record, |it| {
             (it.state, it.fallback_state) = (Forwarding, Some(Forwarding));
             (it.demotions, it.leader_epoch_floor) = (it.demotions.saturating_add(1), observed.epoch_floor);
-            it.complete_ms = it.complete_ms.and(Some(observed.now_ms));
+            (it.complete_ms, it.topic_check) = (it.complete_ms.and(Some(observed.now_ms)), None);
         })
         .and([ClearCaches, Confirm])
         .then(Event::Found),

@@ -1,0 +1,110 @@
+//! Maintains the link's [`TopicCheck`], by which a failover decides to which topic a committed offset belongs.
+//!
+//! Invariants: a check covers further topics only once it is stored, because that write ends their generation. A check that fails
+//! leaves the earlier one, with which a failover only returns groups to earlier offsets.
+use super::{Driver, Result};
+use crate::sync::unchanged_topics;
+use client::kafka::{Isolation, Kafka, OffsetSpec};
+use controller::ClusterLevel;
+use controller::link::{LinkView, LinkedTopic, TopicCheck};
+use controller::view::OFFSETS_TOPIC;
+use kafka_wire::messages::ApiVersionsRequest;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// How long a check may take, and how long in a failover.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
+const GONE: &str = "the source has deleted or recreated the topic";
+
+impl Driver {
+    /// Repeats the check after a round of copying metadata. The next round holds the topics that fail it.
+    pub(super) async fn check_topics(&mut self, link: &LinkView) -> Result<Arc<LinkView>> {
+        let mut link = self.current(link)?;
+        let Some((check, _)) = self.read_check(&link, TIMEOUT).await.filter(|(_, gone)| gone.is_empty())
+        else {
+            return Ok(link);
+        };
+        let coverage = |it: &TopicCheck| (it.generation, it.copied_generation);
+        if link.topic_check.as_ref().map(coverage) != Some(coverage(&check)) {
+            link = self.change(&link, |it| it.topic_check = Some(check.clone())).await?;
+        }
+        self.sync.topic_check = Some(check);
+        Ok(link)
+    }
+
+    /// Stores the last check, which is otherwise done only at intervals.
+    pub(super) async fn store_topic_check(&self, link: Arc<LinkView>) -> Result<Arc<LinkView>> {
+        match self.sync.last_topic_check(&link) {
+            check if check == link.topic_check => Ok(link),
+            check => self.change(&link, |it| it.topic_check = check).await,
+        }
+    }
+
+    /// In a failover, once nothing is copied any more: a source that still responds decides about all remaining commits.
+    pub(super) async fn check_topics_finally(&mut self, link: &LinkView) -> Result<Arc<LinkView>> {
+        let link = self.current(link)?;
+        let Some((check, gone)) = self.read_check(&link, FAILOVER_TIMEOUT).await else { return Ok(link) };
+        let (hold, held_ms) = (Some(GONE.to_owned()), Some(self.context.world.clock.wall_ms()));
+        let mut entries = Vec::new();
+        for (name, entry) in link.topics.iter().filter(|(name, _)| gone.contains(&***name)) {
+            base::mark!("link.topic_held_by_failover");
+            let (hold, topic_check) = (hold.clone(), link.topic_check.clone());
+            entries.push((
+                name.clone(),
+                Some(LinkedTopic { hold, held_ms, topic_check, ..LinkedTopic::clone(entry) }),
+            ));
+        }
+        self.context.controller.update_linked_topics(&link, &entries).await?;
+        self.change(&link, |it| it.topic_check = Some(check)).await
+    }
+
+    /// A new check, and the topics that fail it. `None` if the link needs none, or the source does not respond in time.
+    async fn read_check(
+        &mut self,
+        link: &LinkView,
+        limit: Duration,
+    ) -> Option<(TopicCheck, BTreeSet<String>)> {
+        let view = self.context.controller.view();
+        if !link.copies_coordinators || view.level < ClusterLevel::VERIFIED_LINKS {
+            return None;
+        }
+        let is_copied = link.links(OFFSETS_TOPIC) && !link.holds(OFFSETS_TOPIC);
+        let partitions = view.topic(OFFSETS_TOPIC).filter(|_| is_copied).map_or(0, |it| it.partitions.len());
+        let followed = || link.topics.iter().filter(|(_, entry)| entry.hold.is_none());
+        let names: BTreeSet<String> = followed().map(|(name, _)| name.to_string()).collect();
+        let newest = Some(followed().map(|(_, entry)| entry.linked_generation).max().unwrap_or(0));
+        let (source, local) = (self.source(link), self.context.local.clone());
+        let read = async {
+            // Unlike the next request, this one is not retried if the source is down.
+            source.call_any(&ApiVersionsRequest::default()).await.ok()?;
+            let end_offsets = end_offsets(&source, partitions).await?;
+            let same = unchanged_topics(&source, link, names.clone()).await.ok()?;
+            let mut check = TopicCheck { end_offsets, ..link.topic_check.clone().unwrap_or_default() };
+            if newest > check.generation {
+                check.generation = Some(link.generation);
+            }
+            if newest > check.copied_generation && has_reached(&local, &check.end_offsets).await {
+                check.copied_generation = check.generation;
+            }
+            Some((check, &names - &same))
+        };
+        timeout(limit, read).await.ok().flatten()
+    }
+}
+
+async fn end_offsets(kafka: &Kafka, partitions: usize) -> Option<Vec<i64>> {
+    let indexes: Vec<i32> = (0..).take(partitions).collect();
+    if indexes.is_empty() {
+        return Some(Vec::new());
+    }
+    let ends = kafka.offsets(OFFSETS_TOPIC, &indexes, OffsetSpec::End, Isolation::Uncommitted).await.ok()?;
+    indexes.iter().map(|index| ends.get(index).copied()).collect()
+}
+
+async fn has_reached(local: &Kafka, ends: &[i64]) -> bool {
+    let ours = end_offsets(local, ends.len()).await;
+    ours.is_some_and(|ours| ours.iter().zip(ends).all(|(ours, theirs)| ours >= theirs))
+}
