@@ -5,7 +5,7 @@
 use super::model::{Check, Finding, Incarnation, Model, NO_OFFSET, Outcome, Partition, Topic, WriteId};
 use super::observation::{Observation, ObservedPartition, ObservedTopic, Visibility};
 use super::steps::{Group, TopicName};
-use controller::link::FailoverReport;
+use controller::link::{FailoverReport, OffsetReason};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the operator knew at a failover.
@@ -45,6 +45,14 @@ impl Failover {
         let report = serde_json::to_value(&self.report).unwrap_or_default();
         let mut offsets = report["group_offsets"].as_array().into_iter().flatten();
         offsets.any(|it| it["group"] == group.as_str() && it["is_applied"] == false)
+    }
+
+    /// Whether the operator is told that a group's offset may belong to another topic with this name.
+    fn doubts_topic(&self, group: Group, name: TopicName, index: usize) -> bool {
+        self.report.group_offsets.iter().any(|it| {
+            (it.reason, it.is_applied) == (OffsetReason::UnconfirmedTopic, false)
+                && (&*it.group, &*it.topic, it.partition as usize) == (group.as_str(), name.as_str(), index)
+        })
     }
 
     fn covers(&self, sent_ms: u64) -> bool {
@@ -424,8 +432,10 @@ fn judge_groups(topic: &Topic, observed: &ObservedTopic, occasion: &Occasion, fi
         for (group, &found) in &observed.committed {
             let position = partition.groups.get(group).cloned().unwrap_or_default();
             let (reached, is_lost) = match occasion {
+                Occasion::Failover(failover) if failover.doubts_topic(*group, name, index) => continue,
                 Occasion::Failover(failover) => (
-                    position.reached.min(observed.end),
+                    // There is no record to skip below the log start offset.
+                    position.reached.min(observed.end).max(observed.start),
                     found == NO_OFFSET && position.since_ms.is_some_and(|ms| ms < failover.offsets_copied_ms),
                 ),
                 Occasion::RevertedTree(_) => continue,
