@@ -145,6 +145,42 @@ def test_a_link_switches_at_each_step_of_a_rolling_upgrade_and_of_its_rollback(c
         assert_records(target, records)
 
 
+@pytest.mark.long
+@pytest.mark.parametrize("state", ["following", "paused", "promoted-with-znodes", "failed-over"])
+@pytest.mark.parametrize("commit", COMMITS)
+def test_a_standby_with_znodes_keeps_its_state_through_a_rolling_upgrade(commit, state):
+    old, records = release(commit), []
+    with closing(ZoologCluster(binary=old)) as source, closing(ZoologCluster(3, binary=old)) as target:
+        source.start().cli("topic", "create", links.TOPIC, "--partitions", 1)
+        source.cli("create", links.ZNODE, "blue")
+        write(source, "first", records)
+        steps.commit(source, links.GROUP, links.TOPIC, 1)
+        target.start().link("start", "--from", source.kafka)
+        target.link("status", "--wait")
+        entering = {
+            "paused": ("link", "pause"), "promoted-with-znodes": links.PROMOTE, "failed-over": ("link", "failover", "--yes")}
+        if state in entering:
+            target.cli(*entering[state])
+        settled = links.STATES[state]
+        for number in target.ids:
+            target.terminate(number)
+            target.nodes[number].binary = None
+            target.start_node(number)
+            target.wait_in_sync()
+            status = target.status()
+            assert (status["state"], status["is_paused"]) == (settled, state == "paused")
+            write(source if settled == "following" else target, f"record {len(records)}", records)
+            assert_records(target, records[:1] if state == "paused" else records)
+        if state == "paused":
+            target.link("resume")
+        if settled == "following":
+            assert_records(target, records)
+            assert target.cli.json("link", "failover", "--yes")["group_offsets"] == []
+        target.link("finalize", "--yes")
+        assert (steps.committed(target, links.GROUP, links.TOPIC), target.cli("get", links.ZNODE)) == (1, "blue\n")
+        assert_records(target, records)
+
+
 def ensemble_on(archive, state, directory):
     """An ensemble on new ports with the directories of a state, and the state's listing. Nothing runs yet."""
     expected = states.unpack(archive, state, directory)
