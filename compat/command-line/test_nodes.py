@@ -61,7 +61,7 @@ def test_nothing_is_lost_or_doubled_when_a_node_is_and_votes_are_given_and_taken
         version = zoolog("--version").split()[1]
         assert [(node["version"], node["registered"]) for node in status["nodes"]] == [(version, n < 3) for n in (1, 2, 3)]
         assert {node["level"] for node in status["nodes"]} == {status["cluster_level"]}
-        wait_until(lambda: "voter 3 is missing" in zoolog.fails(1, "status"), what="a missing voter", every=0.2)
+        wait_until(lambda: "do not stop another voter" in zoolog.fails(1, "status"), what="a missing voter", every=0.2)
         leader = cluster.address(cluster.wait_leader(), "zk")
         assert "only 2 of 3" in Zoolog().fails(1, "status", "--zk", leader)
 

@@ -28,7 +28,8 @@ def test_every_help_fits_into_80_columns():
         # clap never breaks the line of usage.
         lines = [line for line in (text + zoolog(*words, "-h")).splitlines() if not line.startswith("Usage:")]
         assert [line for line in lines if len(line) > 80] == [], words
-        listed = text.partition("Commands:\n")[2].partition("\n\n")[0]
+        first, last = ("Commands:\n", "\n\n") if words else ("Run:\n", "Options:\n")
+        listed = text.partition(first)[2].partition(last)[0]
         waiting += [[*words, name] for name in re.findall(r"^  ([\w-]+)", listed, re.MULTILINE) if name != "help"]
         seen += 1
     assert seen > 30

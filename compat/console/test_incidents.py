@@ -53,6 +53,31 @@ def test_dead_nodes_are_named_and_each_count_matches_its_list(visit):
         expect(page.locator("tbody .struck")).to_have_text(["3"])
 
 
+def test_maintenance_is_listed_and_a_lost_quorum_is_on_every_page_without_stale_counts(visit):
+    with Cluster(settings={**HTTP, "broker.session.timeout.ms": "4000"}) as cluster:
+        node = cluster.nodes[1]
+        topics.create(cluster.kafka, "orders", 3, copies=3)
+        assert api(node, "balancer/alter", balancer_action="maintain", node=3) == {}
+        expect(visit(node, "nodes").locator(".node h2").last).to_contain_text("upmaintenance")
+        page = visit(node, "overview")
+        expect(page.get_by_role("row", name="Node 3")).to_contain_text("upmaintenance")
+        expect(problem(page, "Node 3 is in maintenance")).to_be_visible()
+        expect(page.get_by_text("Healthy", exact=True)).to_be_visible()
+
+        cluster.kill(2)
+        cluster.kill(3)
+        expect(problem(page, "No quorum")).to_be_visible()
+        expect(page.get_by_role("row", name="Node 1").get_by_role("cell").nth(4)).to_have_text("–")
+        expect(page.get_by_text("out of sync")).to_have_count(0)
+        banner = page.get_by_role("list", name="Cluster health")
+        for name in "nodes", "znodes", "topics":
+            visit(node, name)
+            expect(banner).to_contain_text("No quorum")
+        expect(page.get_by_role("row", name="orders")).to_contain_text("unknown")
+        expect(visit(node, "groups").get_by_text("Groups may be missing: this node has no quorum")).to_be_visible()
+        expect(page.get_by_text("No matching groups")).to_have_count(0)
+
+
 @pytest.mark.long
 def test_missing_groups_a_frozen_node_and_a_lost_quorum_are_reported(visit):
     with Cluster(settings={**HTTP, "offsets.topic.num.partitions": "3", "offsets.topic.replication.factor": "1"}) as cluster:
