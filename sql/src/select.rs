@@ -77,7 +77,7 @@ impl Inputs {
                 continue;
             }
             let table = catalog.table(&name).await?;
-            extents.insert(name.clone(), topic::extent(&catalog.kafka, &table.topic).await?);
+            extents.insert(name.clone(), topic::extent_of_query(&catalog.kafka, &table.topic).await?);
             tables.insert(name, table);
         }
         Ok(Inputs { planner, tables, extents })

@@ -26,6 +26,24 @@ pub(crate) async fn extent(kafka: &Kafka, topic: &str) -> Result<Spans> {
         .collect())
 }
 
+/// Like [`extent`], with a warning if an open transaction keeps later records out of the result.
+pub(crate) async fn extent_of_query(kafka: &Kafka, topic: &str) -> Result<Spans> {
+    // The high watermarks come first, so that records which are appended in between do not count as unread.
+    let partitions = partitions(kafka, topic).await?;
+    let written = kafka.offsets(topic, &partitions, OffsetSpec::End, Isolation::Uncommitted).await?;
+    let spans = extent(kafka, topic).await?;
+    let unread: i64 =
+        spans.iter().filter_map(|(partition, span)| Some((written.get(partition)? - span.end).max(0))).sum();
+    if unread > 0 {
+        rows::warnings::warn("open", topic, || {
+            format!(
+                "an open transaction keeps {unread} offset(s) of {topic} out of the result; see `zoolog transaction list`"
+            )
+        });
+    }
+    Ok(spans)
+}
+
 /// The last `count` offsets of each span.
 pub(crate) fn tails(spans: &Spans, count: i64) -> Spans {
     spans.iter().map(|(partition, span)| (*partition, span.start.max(span.end - count)..span.end)).collect()

@@ -46,6 +46,16 @@ def test_a_partition_with_an_open_transaction_is_not_idle(jobs):
     assert wait_until(lambda: counts(jobs, name), TIMEOUT) == [2] and jobs.job(name)["late"] == 0
 
 
+def test_a_query_warns_that_it_stopped_at_an_open_transaction(sql):
+    topic, producer = sql.topic([at(1)]), sql.producer(transactional_id=fresh())
+    producer.init_transactions(TIMEOUT)
+    producer.begin_transaction()
+    sql.write(topic, [at(2)], producer)
+    result = sql.query(f"SELECT ts FROM {topic}", "--max-seconds", "5m", "--max-read", "1G")
+    producer.abort_transaction(TIMEOUT)
+    assert len(result.rows) == 1 and "an open transaction keeps 1 offset" in str(result.end), result
+
+
 def test_rejected_rows_and_future_times_do_not_advance_the_watermark(jobs):
     topic = jobs.topic([at(1, ok=True), at(3600, ok=False), at(50 * YEAR, ok=True)])
     name = count_per_minute(jobs, topic, "on_late = 'topic'", "ok")
