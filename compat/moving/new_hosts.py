@@ -1,5 +1,9 @@
 """Nodes that start while Apache ZooKeeper still runs: beside a server with `--prepare`, or on new hosts with `--follow`."""
 
+import contextlib
+import os
+import shlex
+import signal
 import socket
 import subprocess
 from collections.abc import Mapping, Sequence
@@ -45,13 +49,15 @@ class NewHosts(Ensemble):
         self.old = old
         self.fences: list[subprocess.Popen[bytes]] = []
 
+    def fence_line(self, number: int, binary: Path | None = None) -> list[str]:
+        """The command line of `zoolog fence` for an old server."""
+        overrides = [f"--override={key}={value}" for key, value in self.old.overrides.items() if value is not None]
+        return [str(binary or server_binary()), "fence", str(self.old.places[number].file), *overrides]
+
     def fence(self, *numbers: int, binary: Path | None = None, flags: Sequence[str] = ()) -> "NewHosts":
         """Starts `zoolog fence` for these old servers, or all of them, and waits until each waits or has fenced."""
-        overrides = [f"--override={key}={value}" for key, value in self.old.overrides.items() if value is not None]
         for number in numbers or self.old.places:
-            place = self.old.places[number]
-            log = place.folder / "fence.txt"
-            line = [str(binary or server_binary()), "fence", str(place.file), *overrides, *flags]
+            log, line = self.old.places[number].folder / "fence.txt", [*self.fence_line(number, binary), *flags]
             with open(log, "wb") as output:
                 self.fences.append(subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=output, stderr=output))
             wait_until(lambda it=log: "next_step" in it.read_text() or self.fences[-1].poll(), WAIT_SECONDS, "zoolog fence")
@@ -60,6 +66,12 @@ class NewHosts(Ensemble):
 
     def kill_fences(self) -> None:
         """Kills the processes of `zoolog fence`."""
+        for place in self.old.places.values():
+            with contextlib.suppress(OSError):
+                pid = int((place.folder / "fence.pid").read_text())
+                # A failed promotion has already killed it, and its ID may have been reused.
+                if str(place.file) in Path(f"/proc/{pid}/cmdline").read_text():
+                    os.kill(pid, signal.SIGKILL)
         while self.fences:
             with self.fences.pop() as process:
                 process.kill()
@@ -112,6 +124,14 @@ class NewHosts(Ensemble):
         """A shell command that kills these old servers, or all of them."""
         processes = [self.old.places[number].process for number in numbers or self.old.places]
         return " ".join(["kill", "-9", *(str(process.pid) for process in processes if process)])
+
+    def stop_and_fence_command(self, *numbers: int) -> str:
+        """A shell command that kills all old servers, and then starts `zoolog fence` for these."""
+        command = self.stop_command()
+        for number in numbers:
+            directory = self.old.places[number].folder
+            command += f"\n{shlex.join(self.fence_line(number))} >{directory}/fence.txt 2>&1 & echo $! >{directory}/fence.pid"
+        return command
 
     def promote(self, *options: object) -> subprocess.CompletedProcess[str]:
         """Runs `zoolog migration promote`."""

@@ -89,6 +89,8 @@ class Move:
     def fence(self) -> None:
         """Step 3."""
         old, new, slip = self.old, self.new, self.slip
+        if slip == "fence-in-stop-command":
+            return
         first, *others = self.run.random.sample(sorted(old.places), 3)
         if slip == "no-fence":
             self.assert_refused("`zoolog fence` has not responded")
@@ -130,6 +132,8 @@ class Move:
                 results = list(pool.map(lambda _: self.promote(), new.places))
             # The commands can also abort each other.
             done = next((it for it in results if it.returncode == 0), None) or self.promote()
+        elif slip == "fence-in-stop-command":
+            done = new.promote("--stop-command", new.stop_and_fence_command(*old.places), *LONG_PAUSE)
         elif slip == "leader-not-stopped":
             done = self.promote(*old.leader_last()[:2])
         else:
@@ -240,7 +244,7 @@ def copy(run: Run) -> None:
 MOVE_SLIPS = (
     "none", "first-start-without-flag", "no-follow-flag", "clients-not-moved", "election", "early-finalize", "no-fence",
     "one-fence", "two-fences", "no-log-volume", "fence-on-every-host", "stopped-before-promotion", "repeated", "as-root",
-    "promote-on-every-host", "leader-not-stopped", "late-unfence", "old-service-restarts",
+    "promote-on-every-host", "leader-not-stopped", "fence-in-stop-command", "late-unfence", "old-service-restarts",
 )
 PROCEDURES = [
     Procedure("new-hosts", move, MOVE_SLIPS),

@@ -86,7 +86,7 @@ def test_a_direct_write_that_no_node_has_received_is_not_lost(owned, kazoo):
     old = owned(Ensemble(1, settings={"standaloneEnabled": "false"}).start())
     new = owned(NewHosts(old)).follow()
     new.wait_state("relaying")
-    with start_promotion(new, "--force", "--max-pause", 100) as command:
+    with start_promotion(new, "--max-pause", 100) as command:
         command.kill()
     # The nodes miss a whole term of the old leader.
     for place in new.places.values():
@@ -117,10 +117,10 @@ def test_an_ensemble_with_quorum_tls_and_sasl_moves_once_a_majority_is_fenced(ow
     new = owned(NewHosts(old))
     secure_quorum(tmp_path, old, new)
     old.start()
-    new.follow().fence(1).wait_state("relaying")
+    new.follow().wait_state("relaying")
     client = kazoo(new.hosts)
     client.create("/alive", bytes(200_000), ephemeral=True)
-    failed = new.promote("--stop-command", new.stop_command(), "--force", "--max-pause", 8)
+    failed = new.promote("--stop-command", new.stop_and_fence_command(1), "--max-pause", 8)
     assert failed.returncode == 1 and "run `zoolog fence` on each stopped old server" in failed.stderr
     new.wait_state("ready")
     new.kill_fences()
@@ -419,7 +419,8 @@ def test_an_ensemble_that_never_followed_is_not_taken_for_a_promoted_one(owned):
 
 
 @long
-def test_a_fence_announces_itself_to_a_server_that_requires_sasl(owned, tmp_path):
+@pytest.mark.parametrize("has_credentials", [False, True])
+def test_a_fence_announces_itself_although_its_server_requires_sasl(owned, tmp_path, has_credentials):
     jaas, properties = tmp_path / "jaas.conf", tmp_path / "client.properties"
     module = "org.apache.zookeeper.server.auth.DigestLoginModule required"
     jaas.write_text(f'Server {{ {module} user_zk="secret"; }};\nClient {{ {module} username="zk" password="secret"; }};\n')
@@ -428,11 +429,9 @@ def test_a_fence_announces_itself_to_a_server_that_requires_sasl(owned, tmp_path
     old = owned(Ensemble(1, settings=sasl | {"standaloneEnabled": "false", "sessionRequireClientSASLAuth": "true"}))
     old.java_options = [f"-Djava.security.auth.login.config={jaas}", "-Dzookeeper.fips-mode=false"]
     old.overrides["java.security.auth.login.config"] = jaas
-    new = owned(NewHosts(old.start(), 1)).follow().fence()
+    new = owned(NewHosts(old.start(), 1)).follow()
     new.wait_state("relaying")
     options = ("--command-config", properties, "--stop-command", new.stop_command(), *LONG_PAUSE)
     assert "has not responded" in new.promote(*options).stderr
-    assert "pass --command-config" in (old.places[1].folder / "fence.txt").read_text()
-    new.kill_fences()
-    promoted = new.fence(flags=["--command-config", str(properties)]).promote(*options)
+    promoted = new.fence(flags=["--command-config", str(properties)] if has_credentials else []).promote(*options)
     assert promoted.returncode == 0, promoted.stderr

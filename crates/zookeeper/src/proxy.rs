@@ -1,7 +1,8 @@
 //! Relays the client ports to Apache ZooKeeper servers, during a migration to new hosts.
 //!
 //! Bytes are copied unchanged, so the old servers terminate TLS, authenticate clients and own their sessions. Four-letter
-//! commands on the plaintext port are served locally.
+//! commands on the plaintext port are served locally. That port also passes on the announcements of `zoolog fence`, for hosts
+//! whose server admits no client without credentials.
 //!
 //! Invariant: once [`Proxy::connections`] returns 0 on a closed relay, no byte reaches a client until it is opened again.
 use crate::config::ZooKeeperConfig;
@@ -10,13 +11,13 @@ use crate::frontend::ACCEPT_PAUSE;
 use crate::ports::{BoundPort, Listeners};
 use base::{Disk, Mutex, World};
 use net::{Address, TlsMode};
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, copy, sink};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -27,6 +28,11 @@ const CONNECTIONS_MAX_DEFAULT: usize = 30_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a half-closed connection is kept.
 const LINGER: Duration = Duration::from_secs(2);
+/// Precedes one line, which is stored unless it is empty. The response has the stored lines. They are signed, and `zoolog migration
+/// promote` verifies them (`client::zookeeper::fencing`).
+const ANNOUNCE_COMMAND: [u8; FourLetterCommand::BYTES] = *b"zlfa";
+const ANNOUNCEMENTS_MAX: usize = 64;
+const ANNOUNCEMENT_BYTES_MAX: u64 = 1 << 10;
 
 /// The client ports of the old servers.
 #[derive(Clone, Debug, Default)]
@@ -49,6 +55,7 @@ struct Shared {
     /// Each relayed connection holds one receiver.
     is_open: watch::Sender<bool>,
     srvr_response: Mutex<String>,
+    announcements: Mutex<VecDeque<String>>,
     allowed: Whitelist,
     disk: Arc<dyn Disk>,
     first_bytes_timeout: Duration,
@@ -74,6 +81,7 @@ impl Proxy {
             next_target: AtomicUsize::new(0),
             is_open: watch::Sender::new(false),
             srvr_response: Mutex::default(),
+            announcements: Mutex::default(),
             allowed: config.four_letter_commands.clone(),
             disk: world.disk.clone(),
             first_bytes_timeout: Duration::from_millis(config.sessionless_timeout_ms.into()),
@@ -154,8 +162,16 @@ impl Shared {
     async fn serve(&self, mut client: TcpStream, is_secure: bool) -> io::Result<()> {
         let mut first = [0; FourLetterCommand::BYTES];
         timeout(self.first_bytes_timeout, client.read_exact(&mut first)).await??;
+        if first == ANNOUNCE_COMMAND && !is_secure {
+            let announcements = timeout(LINGER, self.exchange_announcements(&mut client)).await??;
+            return timeout(LINGER, respond(client, announcements)).await?;
+        }
         if let Some(word) = FourLetterCommand::of_bytes(first).filter(|_| !is_secure) {
-            return timeout(LINGER, self.respond(client, word)).await?;
+            let response = match word {
+                FourLetterCommand::Srvr => self.srvr_response.lock().clone(),
+                _ => four_letter::respond_without_server(&self.allowed, &*self.disk, word),
+            };
+            return timeout(LINGER, respond(client, response)).await?;
         }
         let targets = if is_secure { &self.targets.secure } else { &self.targets.plaintext };
         let mut is_open = self.is_open.subscribe();
@@ -166,15 +182,17 @@ impl Shared {
         }
     }
 
-    async fn respond(&self, mut client: TcpStream, word: FourLetterCommand) -> io::Result<()> {
-        let response = match word {
-            FourLetterCommand::Srvr => self.srvr_response.lock().clone(),
-            _ => four_letter::respond_without_server(&self.allowed, &*self.disk, word),
-        };
-        client.write_all(response.as_bytes()).await?;
-        client.shutdown().await?;
-        // Closing with unread input would reset the connection and could discard the response.
-        copy(&mut client, &mut sink()).await.map(drop)
+    async fn exchange_announcements(&self, client: &mut TcpStream) -> io::Result<String> {
+        let mut line = String::new();
+        BufReader::new(client.take(ANNOUNCEMENT_BYTES_MAX)).read_line(&mut line).await?;
+        let mut announcements = self.announcements.lock();
+        if line.len() > 1 && line.ends_with('\n') {
+            if announcements.len() == ANNOUNCEMENTS_MAX {
+                announcements.pop_front();
+            }
+            announcements.push_back(line);
+        }
+        Ok(announcements.iter().map(String::as_str).collect())
     }
 
     /// Connects to the next server that accepts, in round-robin order.
@@ -188,6 +206,13 @@ impl Shared {
         }
         Err(io::Error::other("no Apache ZooKeeper server accepts connections"))
     }
+}
+
+async fn respond(mut client: TcpStream, response: String) -> io::Result<()> {
+    client.write_all(response.as_bytes()).await?;
+    client.shutdown().await?;
+    // Closing with unread input would reset the connection and could discard the response.
+    copy(&mut client, &mut sink()).await.map(drop)
 }
 
 async fn forward(

@@ -20,7 +20,7 @@ const HELP: &str = "\
 Stops an old Apache ZooKeeper server from starting again, during a move to new hosts.
 
 Start it on each old host before `zoolog migration promote`, as the user that owns the directories. It \
-announces itself to the promotion through the server's client port. When the \
+announces itself to the promotion through the server's client port, or else through the new nodes. When the \
 promotion stops the server, it writes the fence and reports the server's last zxid to the new nodes. A server \
 that is already stopped is fenced immediately. Press Ctrl-C after the promotion.
 
@@ -40,7 +40,7 @@ pub(crate) struct FenceArgs {
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     overrides: Vec<(String, String)>,
 
-    /// A ZooKeeper client properties file, if the server requires TLS or SASL from its clients
+    /// A ZooKeeper client properties file, if the server requires TLS or SASL and this host cannot reach the new nodes
     #[arg(long, value_name = "FILE", conflicts_with = "remove")]
     command_config: Option<PathBuf>,
 

@@ -5,6 +5,7 @@
 //! after the server has stopped, a [`FenceReport`].
 //!
 //! Invariant: a signature is valid for one promotion, and that of a report only for one request.
+use crate::{Access, Error};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hmac::{Hmac, KeyInit, Mac};
@@ -12,11 +13,17 @@ use net::{Address, parse_address};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 /// The ephemeral znode with the key. It has the same owner as [`super::promotion::ZNODE`], and is created before it.
 pub const KEY_ZNODE: &str = "/zoolog-promotion-key";
-/// The ephemeral znode to which each `zoolog fence` appends its announcement. It is created before the key.
+/// The ephemeral znode to which each `zoolog fence` appends its announcement. It is created before the key, with a [`node_list`].
 pub const ANNOUNCEMENTS_ZNODE: &str = "/zoolog-promotion-fences";
+const NODES_PREFIX: &str = "Nodes: ";
+const NODES_MAX: usize = 16;
+/// The four-letter command with which a following node stores and returns announcements (`zookeeper::Proxy`).
+const ANNOUNCE_COMMAND: &str = "zlfa";
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
 const REQUEST_PREFIX: &[u8; 4] = b"ZLFR";
 const SIGNATURE_FIELD: &str = " signature=";
 
@@ -34,6 +41,24 @@ pub fn report_request(nonce: u64) -> ReportRequest {
 /// Whether these first bytes of a connection are a request. Nodes of 0.3.0 send none.
 pub fn is_report_request(bytes: &ReportRequest) -> bool {
     bytes.starts_with(REQUEST_PREFIX)
+}
+
+/// Lists the client ports of the nodes that accept announcements.
+pub fn node_list(nodes: &[Address]) -> String {
+    format!("{NODES_PREFIX}{}\n", nodes.iter().map(Address::to_string).collect::<Vec<_>>().join(" "))
+}
+
+/// Reads a [`node_list`].
+pub fn listed_nodes(data: &[u8]) -> Vec<Address> {
+    let text = String::from_utf8_lossy(data);
+    let list = text.strip_prefix(NODES_PREFIX).unwrap_or_default();
+    list.split_whitespace().filter_map(parse_address).take(NODES_MAX).collect()
+}
+
+/// Gives a following node a signed announcement, unless `line` is empty. Returns the announcements that it has received.
+pub async fn exchange_announcements(node: &Address, line: &str) -> Result<String, Error> {
+    let access = Access { tls: None, login: None, timeout: ANNOUNCE_TIMEOUT };
+    super::four_letter_command(node, &access, &format!("{ANNOUNCE_COMMAND}{}\n", line.trim_end())).await
 }
 
 /// The key of one promotion.

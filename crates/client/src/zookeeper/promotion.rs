@@ -12,6 +12,8 @@ use std::fmt;
 
 /// The znode in the old ensemble. Its creation zxid identifies one attempt.
 pub const ZNODE: &str = "/zoolog-promotion";
+/// A node's own entry in [`Prerequisites::voter_ports`], if it does not know the port at which the others reach it.
+pub const ANY_PORT: u16 = 0;
 const REPORT_PREFIX: &str = "Relay: ";
 
 /// The data of [`ZNODE`].

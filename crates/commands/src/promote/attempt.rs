@@ -8,7 +8,9 @@ use crate::acl;
 use crate::failure::Failure;
 use crate::output::{listed, note, warn};
 use base::{Random as _, SystemRandom};
-use client::zookeeper::fencing::{ANNOUNCEMENTS_ZNODE, Announcement, KEY_ZNODE, Key};
+use client::zookeeper::fencing::{
+    ANNOUNCEMENTS_ZNODE, Announcement, KEY_ZNODE, Key, exchange_announcements, node_list,
+};
 use client::zookeeper::promotion::{RelayReport, RelayState, Request, ZNODE};
 use client::zookeeper::{Ensemble, Kind, NewZnode, ZooKeeper};
 use client::{Access, Error};
@@ -30,6 +32,15 @@ const USED: &str = "used\n";
 /// ZooKeeper's permission bits.
 const CREATE: i32 = 4;
 const READ_WRITE: i32 = 3;
+
+/// What happens if too few hosts run `zoolog fence` before the pause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum FenceCheck {
+    Require,
+    /// The operator can still start it after stopping a server.
+    Warn,
+    Skip,
+}
 
 /// The command's session before the pause.
 pub(super) struct Session<'a> {
@@ -84,9 +95,9 @@ impl<'a> Session<'a> {
     pub(super) async fn begin(
         mut self,
         reports: &[RelayReport],
-        force: bool,
+        fence_check: FenceCheck,
     ) -> Result<Attempt<'a>, Failure> {
-        match self.prepare_and_pause(reports, force).await {
+        match self.prepare_and_pause(reports, fence_check).await {
             Ok((id, started)) => {
                 let Session { servers, session, server, max_pause, timeout } = self;
                 Ok(Attempt {
@@ -109,12 +120,12 @@ impl<'a> Session<'a> {
     async fn prepare_and_pause(
         &mut self,
         reports: &[RelayReport],
-        force: bool,
+        fence_check: FenceCheck,
     ) -> Result<(i64, Instant), Failure> {
         self.delete_leftovers().await.map_err(cannot_start)?;
         let key = self.write_key(reports).await.map_err(cannot_start)?;
-        if !force {
-            self.until_announced(reports, &key).await?;
+        if fence_check != FenceCheck::Skip {
+            self.until_announced(reports, &key, fence_check).await?;
         }
         let started = Instant::now();
         let id = create_znode(&mut self.session, self.servers.access.login.is_some())
@@ -138,8 +149,9 @@ impl<'a> Session<'a> {
     async fn write_key(&mut self, reports: &[RelayReport]) -> Result<Key, Error> {
         let instances = reports.iter().filter_map(|it| Some(it.prerequisites.as_ref()?.instance));
         let secret = Key::data(SystemRandom.bytes16(), instances);
+        let nodes = node_list(&self.announcement_nodes(reports));
         for (path, data, acl) in
-            [(ANNOUNCEMENTS_ZNODE, "", "world:anyone:rw"), (KEY_ZNODE, &*secret, "world:anyone:")]
+            [(ANNOUNCEMENTS_ZNODE, &*nodes, "world:anyone:rw"), (KEY_ZNODE, &*secret, "world:anyone:")]
         {
             let (data, acl) = (Some(data.to_owned().into()), vec![acl::parse(acl).map_err(Error::Settings)?]);
             self.session
@@ -149,12 +161,29 @@ impl<'a> Session<'a> {
         Ok(Key::of_data(secret.as_bytes()))
     }
 
-    async fn until_announced(&mut self, reports: &[RelayReport], key: &Key) -> Result<(), Failure> {
-        let begun = Instant::now();
+    /// The nodes that pass on announcements. One of 0.3.0 would relay them to an old server.
+    fn announcement_nodes(&self, reports: &[RelayReport]) -> Vec<Address> {
+        let nodes =
+            self.servers.nodes.iter().zip(reports).filter(|(_, report)| report.prerequisites.is_some());
+        nodes.map(|(node, _)| node.clone()).collect()
+    }
+
+    async fn until_announced(
+        &mut self,
+        reports: &[RelayReport],
+        key: &Key,
+        check: FenceCheck,
+    ) -> Result<(), Failure> {
+        let (begun, nodes) = (Instant::now(), self.announcement_nodes(reports));
         loop {
             let waited = begun.elapsed();
             let (data, _) = self.session.get(ANNOUNCEMENTS_ZNODE).await.map_err(cannot_start)?;
-            let announcements = Announcement::all_in(data.as_deref().unwrap_or_default(), key);
+            let mut announcements = Announcement::all_in(data.as_deref().unwrap_or_default(), key);
+            for lines in
+                join_all(nodes.iter().map(|node| exchange_announcements(node, ""))).await.iter().flatten()
+            {
+                announcements.extend(Announcement::all_in(lines.as_bytes(), key));
+            }
             match checks::require_enough_fences(reports, &announcements) {
                 Ok(missing) if missing.is_empty() => return Ok(()),
                 Ok(missing) if waited >= ALL_ANNOUNCEMENTS_TIMEOUT => {
@@ -162,6 +191,13 @@ impl<'a> Session<'a> {
                         "`zoolog fence` has not responded for the old voters {}; the others are enough if all of them are stopped",
                         listed(&missing)
                     ));
+                    return Ok(());
+                }
+                Err(_) if check == FenceCheck::Warn && waited >= ALL_ANNOUNCEMENTS_TIMEOUT => {
+                    warn(
+                        "`zoolog fence` has not responded for enough old voters; once they are stopped, no server accepts clients \
+                         until it runs on their hosts",
+                    );
                     return Ok(());
                 }
                 Err(reason) if waited >= ENOUGH_ANNOUNCEMENTS_TIMEOUT => return Err(super::refusal(&reason)),

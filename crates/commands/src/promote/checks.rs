@@ -3,7 +3,7 @@ use super::servers::NodeState;
 use crate::failure::Failure;
 use crate::output::listed;
 use client::zookeeper::fencing::{Announcement, OldVoters};
-use client::zookeeper::promotion::{Prerequisites, RelayReport, RelayState};
+use client::zookeeper::promotion::{ANY_PORT, Prerequisites, RelayReport, RelayState};
 use client::zookeeper::srvr::Release;
 use net::Address;
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,9 +66,11 @@ pub(super) fn require_connected_voters(reports: &[RelayReport]) -> Result<(), St
     let nodes =
         || reports.iter().filter_map(|it| Some((it.node_id, &it.prerequisites.as_ref()?.voter_ports)));
     for (voter, own_port) in nodes().filter_map(|(id, ports)| Some((id, ports.get(&id)?))) {
-        if let Some((node, _)) = nodes().find(|(_, ports)| ports.get(&voter) != Some(own_port)) {
+        let is_right = |port: &u16| [*port, ANY_PORT].contains(own_port);
+        if let Some((node, _)) = nodes().find(|(_, ports)| !ports.get(&voter).is_some_and(is_right)) {
+            let number = if *own_port == ANY_PORT { String::new() } else { format!(" {own_port}") };
             return Err(format!(
-                "node {node} cannot reach the quorum port {own_port} of node {voter}; \
+                "node {node} cannot reach the quorum port{number} of node {voter}; \
                  check its server.{voter} entry and the firewall, or add --force"
             ));
         }
@@ -84,7 +86,8 @@ pub(super) fn require_enough_fences(
     let nodes = || reports.iter().filter_map(|it| Some((it.node_id, it.prerequisites.as_ref()?)));
     let in_trees = nodes().filter_map(|(_, node)| node.old_voters.as_ref());
     let sets: BTreeSet<&OldVoters> = in_trees.chain(announcements.iter().map(|it| &it.voters)).collect();
-    let advice = "Start it on each old host with the server's zoo.cfg; it must be version 0.4.0 or later. If it is running, see its log";
+    let advice = "Start it on each old host with the server's zoo.cfg; it must be version 0.4.0 or later. If it is running, see its log. \
+                  If the stop command starts it, add --force";
     if announcements.is_empty() {
         return Err(format!("`zoolog fence` has not responded on any old host. {advice}"));
     }
@@ -200,6 +203,7 @@ mod tests {
             ])
         };
         assert_eq!(check(&[(1, 10), (2, 20)]), Ok(()));
+        assert_eq!(check(&[(1, 10), (2, ANY_PORT)]), Ok(()), "node 2 is behind a port mapping");
         for wrong in [&[(1, 11), (2, 20)][..], &[(2, 20)]] {
             assert!(
                 check(wrong).unwrap_err().starts_with("node 2 cannot reach the quorum port 10 of node 1")

@@ -5,15 +5,17 @@
 //!
 //! `checks` decides whether a promotion can finish, `attempt` executes it, and `servers` queries the nodes and the old servers.
 //!
-//! Invariant: without `--force`, no client is disconnected and no server is stopped unless every node can receive enough fence reports.
+//! Invariant: without `--force`, the command stops no server unless every node can receive enough fence reports, or the stop command
+//! itself starts `zoolog fence`.
 mod attempt;
 mod checks;
 mod servers;
+mod stop_command;
 
 use crate::failure::Failure;
 use crate::output::{Output, note, warn};
 use crate::target::{Context, SECONDS_MAX};
-use attempt::Session;
+use attempt::{FenceCheck, Session};
 use client::zookeeper::Ensemble;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::json;
@@ -79,7 +81,14 @@ impl Promote {
             ));
         }
         let session = Session::open(&servers, max_pause).await?;
-        let mut attempt = session.begin(&reports, self.force).await?;
+        let fence_check = match &self.stop_command {
+            _ if self.force => FenceCheck::Skip,
+            Some(command) if stop_command::starts_fence(command) => FenceCheck::Skip,
+            // Nodes of 0.3.0 accept its `zoolog fence`, which does not announce itself.
+            Some(_) if reports.iter().any(|it| it.prerequisites.is_some()) => FenceCheck::Require,
+            _ => FenceCheck::Warn,
+        };
+        let mut attempt = session.begin(&reports, fence_check).await?;
         let mut stopping = None;
         let outcome = attempt.drive(self.stop_command.as_deref(), &mut stopping).await;
         if let Err(reason) = outcome {

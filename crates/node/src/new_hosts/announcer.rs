@@ -1,4 +1,5 @@
 //! The part of `zoolog fence` that runs while the server does: it follows the transaction log, and announces itself to a promotion.
+//! If the server does not admit it as a client, it gives the announcement to the new nodes instead.
 //!
 //! Invariants: an announcement is written only if the server could be fenced at that moment. The server has a connection from this
 //! process only for that write, and for `srvr`.
@@ -6,11 +7,14 @@ use crate::migration::directories_of;
 use crate::node::StartError;
 use crate::settings::Settings;
 use base::World;
-use client::zookeeper::fencing::{ANNOUNCEMENTS_ZNODE, Announcement, KEY_ZNODE, Key};
+use client::zookeeper::fencing::{
+    ANNOUNCEMENTS_ZNODE, Announcement, KEY_ZNODE, Key, exchange_announcements, listed_nodes,
+};
 use client::zookeeper::promotion::ZNODE;
 use client::zookeeper::srvr::{ApacheServer, Mode};
 use client::zookeeper::{Ensemble, ZooKeeper, four_letter_command};
 use client::{Access, ZooKeeperLogin};
+use futures_util::future::join_all;
 use net::Address;
 use std::convert::Infallible;
 use std::io::ErrorKind;
@@ -26,8 +30,6 @@ const LOG_INTERVAL: Duration = Duration::from_millis(50);
 const LOG_TIMEOUT: Duration = Duration::from_secs(5);
 /// Each failed attempt means that the command on another host has written its announcement.
 const WRITE_ATTEMPTS: usize = 32;
-const TLS_ONLY: &str =
-    "the server has no plaintext clientPort; pass a client's TLS settings with --command-config";
 
 pub(super) struct Announcer<'a> {
     world: &'a World,
@@ -54,11 +56,8 @@ impl<'a> Announcer<'a> {
             access,
             client_port: client_port(config, &announcement.address.host, access.tls.is_some()),
             announcement,
-            log: LogEnd::watching(&[KEY_ZNODE, ZNODE]),
+            log: LogEnd::watching(&[ANNOUNCEMENTS_ZNODE, KEY_ZNODE, ZNODE]),
         };
-        if announcer.client_port.is_none() {
-            tracing::warn!(reason = TLS_ONLY, "a promotion will not count this server");
-        }
         // An observer may write no log. The start of an epoch is no transaction.
         let server =
             announcer.server().await.filter(|it| it.mode != Mode::Observer && it.zxid & 0xffff_ffff > 0);
@@ -113,20 +112,32 @@ impl<'a> Announcer<'a> {
     async fn announce(&self, key: &Key) -> Result<(), String> {
         self.directories.require_writable_old_host(&*self.world.disk).map_err(|error| error.to_string())?;
         let address = &self.announcement.address;
-        if is_unavailable(address).await && self.server().await.is_none_or(|it| it.mode != Mode::Leader) {
+        if is_unavailable(address).await && self.server().await.is_some_and(|it| it.mode != Mode::Leader) {
             return Err(format!(
                 "the quorum port {address} is in use by another program, or needs privileges"
             ));
         }
-        let client_port = self.client_port.clone().ok_or(TLS_ONLY)?;
+        let line = self.announcement.signed(key);
+        let Err(reason) = self.write(&line).await else { return Ok(()) };
+        let nodes = self.log.znode(ANNOUNCEMENTS_ZNODE).map(|it| listed_nodes(&it.data)).unwrap_or_default();
+        let responses = join_all(nodes.iter().map(|node| exchange_announcements(node, &line))).await;
+        match responses.iter().flatten().any(|stored| stored.contains(&line)) {
+            true => Ok(()),
+            false => Err(format!(
+                "{reason}, and no node in --zk of the promotion is reachable. If the server requires TLS or SASL, pass --command-config"
+            )),
+        }
+    }
+
+    /// Writes the announcement as a client of the server.
+    async fn write(&self, line: &str) -> Result<(), String> {
+        let client_port = self.client_port.clone().ok_or("the server has no plaintext clientPort")?;
         let ensemble = Ensemble { servers: vec![client_port], chroot: String::new() };
-        let advice = |error: client::Error| {
-            format!("{error}. If the server requires TLS or SASL, pass --command-config")
-        };
-        let mut session = ZooKeeper::connect(&ensemble, self.access).await.map_err(advice)?;
-        let written = append(&mut session, &self.announcement.signed(key)).await;
+        let mut session =
+            ZooKeeper::connect(&ensemble, self.access).await.map_err(|error| error.to_string())?;
+        let written = append(&mut session, line).await;
         session.close().await;
-        written.map_err(advice)
+        written.map_err(|error| error.to_string())
     }
 }
 

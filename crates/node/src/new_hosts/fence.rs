@@ -70,7 +70,7 @@ pub fn fence_old_server<'a>(
                 never = announcer.run() => match never {},
                 () = until_stopped(world, settings) => {}
             }
-        } else {
+        } else if config.has_client_port {
             require_not_serving(&Address { host: own.host.clone(), port: config.client_port }).await?;
         }
         // A server that is already starting exits when it cannot bind this port.

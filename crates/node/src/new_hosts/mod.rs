@@ -19,7 +19,7 @@ use crate::ports::Ports;
 use crate::settings::Settings;
 use base::World;
 use client::zookeeper::fencing::OldVoters;
-use client::zookeeper::promotion::{Prerequisites, RelayReport, RelayState};
+use client::zookeeper::promotion::{ANY_PORT, Prerequisites, RelayReport, RelayState};
 use import::{Follower, QuorumSecurity, SourceStatus};
 use log::LogDir;
 use net::Address;
@@ -147,7 +147,7 @@ async fn follow(
                 (stage.relay_state(), source.attempt.as_ref().map_or(0, |attempt| attempt.id));
         }
         report.shortest_session_ms = source.shortest_session_ms.unwrap_or(0);
-        report.prerequisites = Some(prerequisites(instance, &source, &found));
+        report.prerequisites = Some(prerequisites(settings, instance, &source, &found));
         let status = stage.guidance(&source);
         proxy.set_srvr_response(srvr_response(&source, &report, stage.is_relaying()) + &status.lines());
         let is_due = |(state, last, at_ms): &(RelayState, String, u64)| {
@@ -191,13 +191,23 @@ async fn follow(
     Ok(())
 }
 
-fn prerequisites(instance: u64, source: &SourceStatus, found: &Findings) -> Prerequisites {
+fn prerequisites(
+    settings: &Settings,
+    instance: u64,
+    source: &SourceStatus,
+    found: &Findings,
+) -> Prerequisites {
+    let mut voter_ports = found.voter_ports.clone();
+    // An entry with a wildcard address is typical of a container, whose port the others may reach under another number.
+    if settings.own_server_entry.as_ref().is_some_and(|own| net::is_unspecified(&own.host)) {
+        voter_ports.insert(settings.ensemble.node_id, ANY_PORT);
+    }
     Prerequisites {
         instance,
         old_voters: OldVoters::of_config(&source.config),
         open_ports: found.addresses(|port| matches!(port, Port::Open | Port::Fenced { .. })),
         closed_ports: found.addresses(|port| *port == Port::Closed),
-        voter_ports: found.voter_ports.clone(),
+        voter_ports,
     }
 }
 
