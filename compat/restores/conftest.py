@@ -32,6 +32,12 @@ def site(tmp_path: Path) -> Iterator[Site]:
 
 
 @pytest.fixture
+def four(tmp_path: Path) -> Iterator[Site]:
+    """Four voters, which is enough for two timelines with several voters."""
+    yield from running(4, tmp_path)
+
+
+@pytest.fixture
 def single(tmp_path: Path) -> Iterator[Site]:
     """One node, whose `dataDir` is separate from its `log.dirs`."""
     yield from running(1, tmp_path)

@@ -1,13 +1,17 @@
 """The procedures under "Lost disks" in failures.md."""
 
 import shutil
+import signal
+import subprocess
 
 import pytest
 
 from harness.command import Zoolog
 from harness.node import Node
+from harness.paths import server_binary
 from harness.replicas import assert_replicas_equal
 from harness.waiting import wait_until
+from moving.rolling import srvr
 from restarts.nodes import TOPIC, kill_all
 from restores.steps import assert_advanced, majority, orders
 
@@ -88,6 +92,50 @@ def test_the_later_recovery_wins_if_two_timelines_have_served(site, last):
     site.converge()
     assert site.znodes() == {"first", "on-2", "last"}
     assert "on-1" in set_aside_znodes(site, 1)
+    site.acknowledge()
+
+
+@pytest.mark.long
+def test_no_node_serves_while_two_timelines_have_several_voters(four):
+    site, nodes = four, four.cluster.nodes
+
+    def srvr_of(number):
+        return srvr(int(nodes[number].zk.split(":")[1]))
+
+    def is_held(number):
+        return all(text in srvr_of(number) for text in ("not currently serving", "second_ensemble"))
+
+    def has_voters(number, count):
+        with site.session(number) as client:
+            return client.get("/zookeeper/config")[0].count(b"participant") == count
+
+    kill_all(site.cluster)
+    # Frozen processes stand in for a network partition.
+    for pair in ((1, 2), (3, 4)):
+        site.recover(pair[0])
+        for number in pair:
+            site.cluster.launch(number)
+            nodes[number].wait_ready(60)
+        wait_until(lambda first=pair[0]: has_voters(first, 2), 60, "the second voter", every=0.3)
+        site.write_znode(f"on-{pair[0]}", pair[0])
+        for number in (1, 2):
+            nodes[number].process.send_signal(signal.SIGSTOP if number in pair else signal.SIGCONT)
+    wait_until(lambda: all(map(is_held, nodes)), 90, "all nodes to stop serving", every=0.5)
+    line = [server_binary(), "status", "--kafka", nodes[1].kafka]
+    status = subprocess.run(line, capture_output=True, text=True, timeout=60, check=False)
+    assert status.returncode == 1 and "Choose the ensemble to discard" in status.stderr, status
+
+    # The conflict outlasts a restart, and the absence of the other side.
+    for number in (3, 4, 1):
+        site.cluster.kill(number)
+    site.cluster.launch(1)
+    wait_until(lambda: is_held(1) and is_held(2), 60, "the recorded conflict", every=0.5)
+    for number in (3, 4):
+        nodes[number].wipe()
+        site.cluster.launch(number)
+    wait_until(lambda: all("Mode: " in srvr_of(number) for number in nodes), 90, "one ensemble", every=0.5)
+    site.converge()
+    assert (site.znodes(), site.records()) == ({"first", "on-1", "last"}, ["first", "last"])
     site.acknowledge()
 
 

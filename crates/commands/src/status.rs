@@ -143,7 +143,10 @@ pub(crate) async fn check_kafka(
     fields: &mut Value,
 ) -> Result<(), client::Error> {
     facts.survey = kafka.survey().await?;
-    if facts.survey.as_ref().is_some_and(|survey| survey.readiness.lacks_broker) {
+    if let Some(survey) = facts.survey.as_ref().filter(|survey| survey.readiness.lacks_broker) {
+        if !survey.problems.is_empty() {
+            facts.reports.entry(survey.node).or_default().problems.clone_from(&survey.problems);
+        }
         fields["nodes"] = node_rows(facts, &[], None);
         return Ok(());
     }

@@ -52,6 +52,8 @@ pub(crate) struct Core {
     snapshotting: Mutex<()>,
     /// Set while a snapshot is being installed, which aborts any snapshot of the old tree.
     installing: AtomicBool,
+    /// Set if the node has failed in order to start again.
+    pub(crate) wants_restart: AtomicBool,
     stopping: watch::Sender<bool>,
     /// The fatal error that stops the node, if one has occurred.
     failure: watch::Sender<Option<String>>,
@@ -85,6 +87,7 @@ impl Core {
             node_queries: std::sync::OnceLock::new(),
             snapshotting: Mutex::new(()),
             installing: AtomicBool::new(false),
+            wants_restart: AtomicBool::new(false),
             stopping: watch::Sender::new(false),
             failure: watch::Sender::new(None),
         }

@@ -367,9 +367,16 @@ impl Ensemble {
         self.core.failure()
     }
 
-    /// Whether the node has failed because its log lost against the leader's. It recovers by itself if it is started again.
+    /// Whether the node has failed because its log lost against the leader's, or through [`Ensemble::restart`]. It recovers by itself
+    /// if it is started again.
     pub fn must_restart(&self) -> bool {
-        self.core.log.is_abandoned()
+        self.core.log.is_abandoned() || self.core.wants_restart.load(std::sync::atomic::Ordering::Acquire)
+    }
+
+    /// Stops serving, and fails with [`Ensemble::must_restart`].
+    pub fn restart(&self, reason: String) {
+        self.core.wants_restart.store(true, std::sync::atomic::Ordering::Release);
+        self.core.fail(reason);
     }
 
     /// The node's statistics.

@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 
 /// The most messages for one kind of problem on one node.
 const MESSAGES_MAX: usize = 5;
+/// The problem for which a node admits no clients although it has a leader.
+const SECOND_ENSEMBLE: &str = "second_ensemble";
 
 impl Facts {
     /// Everything that is wrong, the most likely cause first.
@@ -103,6 +105,9 @@ impl Facts {
     fn lost_quorum(&self) -> Option<Finding> {
         if let Some(survey) = &self.survey {
             return (!survey.has_quorum()).then(|| no_quorum(survey));
+        }
+        if self.reports.values().flat_map(|it| &it.problems).any(|it| it.kind == SECOND_ENSEMBLE) {
+            return None;
         }
         let running = || self.servers.iter().filter(|it| !matches!(it.state, ServerState::Failed(_)));
         running().next()?;
@@ -291,6 +296,9 @@ fn own_problems(id: i32, report: &NodeReport) -> Vec<Finding> {
         findings.extend(problems.iter().take(MESSAGES_MAX).map(|problem| {
             match &problem.message {
                 Some(message) => finding(format!("node {id}: {message}")),
+                None if kind == SECOND_ENSEMBLE => finding(format!("node {id} reports the problem {kind}")).advise(
+                    "its log names both ensembles; stop all nodes of the one to discard, and start them with empty data directories",
+                ),
                 None => finding(format!("node {id} reports the problem {kind}"))
                     .advise("its log and its console have the details"),
             }

@@ -32,6 +32,9 @@ pub struct Survey {
     pub members: Vec<Member>,
     /// The partitions under their minimum ISR, which a client cannot derive from Metadata.
     pub under_min_isr: usize,
+    /// The problems of that node, if its broker has not started and cannot report them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub problems: Vec<NodeProblem>,
     /// Whether no leader has been elected yet, and the first election must be unanimous.
     pub needs_all_voters: bool,
     /// Whether the voters have addresses on more than one host.
@@ -213,7 +216,7 @@ impl Disk {
 }
 
 /// A condition that a node has detected itself.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct NodeProblem {
     /// Its stable name.
     pub kind: String,

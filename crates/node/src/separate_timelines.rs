@@ -2,13 +2,14 @@
 //!
 //! An only voter contacts no other node for the quorum. It therefore queries its configured peers before it admits clients, and every
 //! few seconds afterwards. If a peer's timeline takes precedence, the node sets its own aside. The addresses in the log are not used,
-//! because a copy on other hosts must not find the original.
+//! because a copy on other hosts must not find the original. If both timelines have several voters, `timeline_conflict` stops the service.
 //!
 //! Invariants: both sides compute the same order, and a timeline's place in it does not fall. So two nodes never both give way. A
 //! timeline is reported as served, durably, before a client is admitted.
 use crate::data_dirs::ZNODES_DIR;
 use crate::node_query::{self, Reply};
 use crate::settings::Settings;
+use crate::timeline_conflict::Conflict;
 use base::{Disk, Mutex, World};
 use ensemble::{DataSummary, Ensemble};
 use kafka_wire::Str;
@@ -33,7 +34,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 /// The most peers that are known only from their own queries.
 const LEARNED_PEERS_MAX: usize = 16;
 /// The kind of the problem. Its subject is the other node.
-const PROBLEM: &str = "second_ensemble";
+pub(crate) const PROBLEM: &str = "second_ensemble";
 
 /// Records the extent of the data from which a timeline is about to begin. A repeated recovery keeps the first record, because
 /// its own epoch and offset have jumped.
@@ -94,14 +95,15 @@ impl SeparateTimelines {
                 self.peer_added.notify_one();
             }
         }
-        self.own_timeline(ensemble)
+        self.own_timeline(ensemble).filter(|own| own.voter_ids.contains(&ensemble.config().node_id))
     }
 
-    /// This node's timeline, if the node is one of its voters and the timeline has or can have a leader.
+    /// This node's timeline, if it has or can have a leader. An observer only needs it to find a conflict.
     fn own_timeline(&self, ensemble: &Ensemble) -> Option<TimelineReport> {
         let (voter_ids, timeline) = (ensemble.voter_ids(), ensemble.timeline());
         let is_about_to_lead = voter_ids.len() == 1 && timeline.is_some() && !ensemble.must_restart();
-        if !voter_ids.contains(&ensemble.config().node_id) || !(ensemble.is_serving() || is_about_to_lead) {
+        let is_relevant = voter_ids.contains(&ensemble.config().node_id) || voter_ids.len() > 1;
+        if !is_relevant || !(ensemble.is_serving() || is_about_to_lead) {
             return None;
         }
         let recovered = *self.recovered.lock();
@@ -125,11 +127,23 @@ impl SeparateTimelines {
         let is_recovered = self.recovered.lock().is_some();
         let deadline = Instant::now() + if is_recovered { PEER_TIMEOUT } else { Duration::ZERO };
         let mut reported = Vec::new();
-        while let Some(peers) = peers.as_ref().filter(|_| ensemble.voter_ids() == [ensemble.config().node_id])
+        if let Some((conflict, peers)) =
+            peers.as_ref().and_then(|peers| Some((Conflict::read(&ensemble)?, peers)))
         {
+            conflict.until_resolved(&ensemble, peers, true).await;
+        }
+        let may_be_separate =
+            || ensemble.voter_ids() == [ensemble.config().node_id] || ensemble.timeline().is_some();
+        while let Some(peers) = peers.as_ref().filter(|_| may_be_separate()) {
             match self.compare(&ensemble, peers, &mut reported).await {
                 Outcome::Abandoned => return,
-                Outcome::Incomplete if Instant::now() < deadline => tokio::time::sleep(FIRST_INTERVAL).await,
+                Outcome::Conflict(voters) => {
+                    let conflict = Conflict(voters);
+                    conflict.until_resolved(&ensemble, peers, conflict.record(&ensemble).await).await;
+                }
+                Outcome::Incomplete if Instant::now() < deadline && ensemble.voter_ids().len() == 1 => {
+                    tokio::time::sleep(FIRST_INTERVAL).await
+                }
                 Outcome::Incomplete | Outcome::Complete => break,
             }
         }
@@ -141,8 +155,18 @@ impl SeparateTimelines {
         if self.peers.lock().is_empty() {
             self.peer_added.notified().await;
         }
-        while self.compare(&ensemble, &peers, &mut reported).await != Outcome::Abandoned {
-            tokio::time::sleep(INTERVAL).await;
+        loop {
+            match self.compare(&ensemble, &peers, &mut reported).await {
+                Outcome::Abandoned => return,
+                Outcome::Conflict(voters) => {
+                    Conflict(voters).record(&ensemble).await;
+                    // Only a start disconnects all clients and waits with the broker.
+                    return ensemble.restart(
+                        "the cluster has a second ensemble that was recovered separately; this node restarts without clients".to_owned(),
+                    );
+                }
+                Outcome::Complete | Outcome::Incomplete => tokio::time::sleep(INTERVAL).await,
+            }
         }
     }
 
@@ -183,6 +207,11 @@ impl SeparateTimelines {
             {
                 return Outcome::Abandoned;
             }
+            let with_several = others.iter().filter(|(.., other)| other.voter_ids.len() > 1);
+            let voters: Vec<_> = with_several.map(|(id, address, _)| (*id, address.clone())).collect();
+            if own.voter_ids.len() > 1 && !voters.is_empty() {
+                return Outcome::Conflict(voters);
+            }
         }
         let problems = &ensemble.world().problems;
         let previous = std::mem::take(reported);
@@ -201,10 +230,7 @@ impl SeparateTimelines {
     }
 
     fn query_peers(&self, ensemble: &Ensemble, peers: &Peers, voters: &[i32]) -> JoinSet<(Address, Reply)> {
-        let sender =
-            ensemble.config().cluster.advertised.as_ref().map(ToString::to_string).unwrap_or_default();
-        let query =
-            NodeQuery { include_timeline: true, sender_address: Str::from(sender), ..NodeQuery::default() };
+        let query = timeline_query(ensemble);
         let (known, mut queries) = (self.peers.lock().clone(), JoinSet::new());
         for (_, address) in known.into_iter().filter(|(id, _)| id.is_none_or(|id| !voters.contains(&id))) {
             let reply = node_query::send(peers.clone(), address.clone(), query.clone());
@@ -214,8 +240,14 @@ impl SeparateTimelines {
     }
 }
 
+/// The query for another node's timeline, which also tells it this node's address.
+pub(crate) fn timeline_query(ensemble: &Ensemble) -> NodeQuery {
+    let sender = ensemble.config().cluster.advertised.as_ref().map(ToString::to_string).unwrap_or_default();
+    NodeQuery { include_timeline: true, sender_address: Str::from(sender), ..NodeQuery::default() }
+}
+
 /// The result of one comparison.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 enum Outcome {
     /// Every peer has responded.
     Complete,
@@ -223,6 +255,8 @@ enum Outcome {
     Incomplete,
     /// This node has left its timeline, and restarts.
     Abandoned,
+    /// This node's timeline has several voters, and so has that of these nodes.
+    Conflict(Vec<(i32, Address)>),
 }
 
 /// Whether two timelines of one cluster cannot meet in an election. With a common voter they do, and the higher epoch wins.
@@ -241,15 +275,9 @@ fn precedence(timeline: &TimelineReport) -> impl Ord + use<> {
 
 fn describe(id: i32, own: &TimelineReport, other: &TimelineReport) -> String {
     let (ours, theirs) = (&own.voter_ids, &other.voter_ids);
-    let next_step = match theirs.len() {
-        1 => format!("node {id} sets its timeline aside as soon as it reaches this node, so check the network if this lasts"),
-        _ => "choose the ensemble to discard, stop all its nodes, move their __znodes-0 directories out of the data \
-              directories, and start them again"
-            .to_owned(),
-    };
     format!(
-        "the voters {ours:?} and the voters {theirs:?} were recovered separately, and serve different znodes under one \
-         cluster ID; {next_step}"
+        "the voters {ours:?} and the voters {theirs:?} were recovered separately, and serve different znodes under one cluster ID; \
+         one of the two sets its timeline aside as soon as it reaches the other, so check the network to node {id} if this lasts"
     )
 }
 

@@ -5,6 +5,7 @@ use crate::exchange::Peer;
 use crate::survey;
 use controller::layout::{self, CLUSTER_ID, ClusterId};
 use ensemble::Ensemble;
+use health::{NodeProblem, Survey};
 use kafka_wire::messages::DescribeClusterResponse;
 use kafka_wire::messages::describe_cluster::DescribeClusterBroker;
 use kafka_wire::{ApiKey, ErrorCode, Request, Response, Str};
@@ -38,6 +39,17 @@ fn cluster_id(ensemble: &Ensemble) -> Option<String> {
     })
 }
 
+fn problems(ensemble: &Ensemble) -> Vec<NodeProblem> {
+    let problems = ensemble.world().problems.list().into_iter();
+    problems
+        .map(|it| NodeProblem {
+            kind: it.kind.to_owned(),
+            subject: Some(it.subject),
+            message: Some(it.message),
+        })
+        .collect()
+}
+
 /// Whether a request is handled although the broker is not running, instead of waiting for it.
 pub(crate) fn needs_no_broker(acceptor: &Acceptor, inbound: &Inbound) -> bool {
     acceptor.has_no_broker.load(Relaxed)
@@ -58,7 +70,10 @@ pub(crate) async fn respond_without_broker(
         }
         Request::DescribeCluster(request) if request.include_health => {
             let mut survey = match acceptor.refusal(peer, ApiKey::DescribeQuorum) {
-                None => survey::probe(&acceptor.ensemble, acceptor.peers.as_ref(), None).await,
+                None => Survey {
+                    problems: problems(&acceptor.ensemble),
+                    ..survey::probe(&acceptor.ensemble, acceptor.peers.as_ref(), None).await
+                },
                 Some(_) => survey::local(&acceptor.ensemble),
             };
             survey.readiness.lacks_broker = !acceptor.has_no_broker.load(Relaxed);

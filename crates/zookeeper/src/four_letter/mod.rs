@@ -156,7 +156,12 @@ pub(crate) async fn respond(frontend: &Arc<Frontend>, word: FourLetterCommand, m
     let is_read_only = frontend.read_only.is_on();
     if let Some(text) = without_service(word).filter(|_| !is_read_only && !frontend.is_serving()) {
         return if word == FourLetterCommand::Srvr {
-            text.to_owned() + &server::migration(frontend)
+            let mut text = text.to_owned() + &server::migration(frontend);
+            // A problem may be the reason why a node with a leader admits no clients.
+            if frontend.ensemble.is_serving() {
+                server::put_problems(&mut text, frontend);
+            }
+            text
         } else {
             text.to_owned()
         };

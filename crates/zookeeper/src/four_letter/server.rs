@@ -25,7 +25,7 @@ pub(super) fn migration(frontend: &Frontend) -> String {
 }
 
 /// Adds a last line for `zoolog status` if the node has problems. It omits their subjects, because `srvr` needs no authentication.
-fn put_problems(text: &mut String, frontend: &Frontend) {
+pub(super) fn put_problems(text: &mut String, frontend: &Frontend) {
     let kinds: Vec<&str> = frontend.world.problems.counts().into_iter().map(|(kind, _)| kind).collect();
     if !kinds.is_empty() {
         let node = frontend.ensemble.config().node_id;
