@@ -8,7 +8,8 @@ from collections.abc import Iterator, Sequence
 
 from harness.waiting import wait_until
 from moving.new_hosts import launch, log_of, prepare
-from moving.rolling import WAIT_SECONDS, srvr
+from moving.releases import is_at_least
+from moving.rolling import WAIT_SECONDS, Ensemble, connect, srvr
 from moving.servers import START_SECONDS, succeeded, zoolog
 from moving.slips import Clients, Procedure, Run
 
@@ -29,7 +30,8 @@ class Operator:
         self.run, self.slip = run, run.slip
         # With the default snapCount, a young 3.4 ensemble has no snapshot.
         is_young = run.slip == "young" or (run.slip not in ("none", *MISSING) and run.random.random() < 0.3)
-        self.ensemble = ensemble = run.ensemble(settings={"snapCount": 100_000 if is_young else 20})
+        settings = {"snapCount": 100_000 if is_young else 20, "4lw.commands.whitelist": "srvr,hash"}
+        self.ensemble = ensemble = run.ensemble(settings=settings)
         ensemble.overrides["listeners"] = ""
         has_log_directory = run.slip in MISSING or run.random.random() < 0.5
         for number, place in ensemble.places.items():
@@ -94,8 +96,12 @@ class Operator:
                 ensemble.stop(number)
                 ensemble.launch_zoolog(number)
             return self.reach("replaced")
-        if slip == "outdated-directories":
+        if slip in ("outdated-directories", "outdated-together"):
             return self.replace_outdated(order)
+        if slip == "no-server-entries":
+            self.start_without_entries(order[0])
+        if slip == "other-ensemble" and is_at_least(self.run.version, "3.6"):
+            self.start_on_other_history(order[0])
         for number, stage in zip(order, ["waiting", "switched", "replaced"], strict=True):
             if slip in MISSING and stage != "replaced":
                 with self.missing(number, slip) as text:
@@ -122,16 +128,49 @@ class Operator:
         ensemble = self.ensemble
         self.copy_directories(order[:2], "version-2", "backup")
         self.clients.progress(5)
+        if self.slip == "outdated-together":
+            for number in order[:2]:
+                ensemble.stop(number)
+            wait_until(lambda: "not currently serving" in srvr(ensemble.places[order[2]].port), WAIT_SECONDS, "no majority")
         for number in order[:2]:
             ensemble.stop(number)
             self.copy_directories([number], "backup", "version-2")
             ensemble.replace(number)
-            if number == order[0]:
+            if number == order[0] and self.slip == "outdated-directories":
                 self.reach("waiting")
         wait_until(lambda: "outdated directories" in srvr(ensemble.places[order[0]].port), WAIT_SECONDS, "the advice")
         assert "outdated directories" in ensemble.wait_stage("switched", is_safe=False)["next_step"]
         ensemble.replace(order[2])
         self.reach("replaced")
+
+    def start_without_entries(self, number: int) -> None:
+        """Starts a node whose configuration lacks the server.N entries."""
+        ensemble, place = self.ensemble, self.ensemble.places[number]
+        ensemble.stop(number)
+        place.write(place.file.name, {key: value for key, value in place.settings.items() if not key.startswith("server.")})
+        self.run.refused(ensemble.launch_zoolog(number), "lacks its server.N entries")
+        place.configure({})
+
+    def start_on_other_history(self, number: int) -> None:
+        """Checks and starts a node on the files of another ensemble, which has reached a higher zxid."""
+        ensemble, place = self.ensemble, self.ensemble.places[number]
+        other = self.run.own(Ensemble(1, settings={"standaloneEnabled": "false"}, version=self.run.version)).start()
+        with contextlib.closing(connect(other.hosts)) as client:
+            # A server keeps the digest of every 128th transaction.
+            for session, count in ((client, 5_000), (self.clients.sessions[0], 130)):
+                for result in [session.set_async("/", b"") for _ in range(count)]:
+                    result.get(WAIT_SECONDS)
+            client.stop()
+        assert "the running server's digest" in self.command("import --check", number).stdout
+        other.stop(1)
+        (other.places[1].data / "myid").write_text(f"{number}\n")
+        place.write(place.file.name, place.settings | dict.fromkeys(("dataDir", "dataLogDir"), other.places[1].data))
+        # In another epoch the two have no zxid in common, and these files would lose the election.
+        if "Zxid: 0x1" in srvr(place.port):
+            self.run.refused(self.command("import --check", number), "the digests differ")
+            ensemble.stop(number)
+            self.run.refused(ensemble.launch_zoolog(number), "the digests differ")
+        place.configure({})
 
     def revert_all(self) -> None:
         """The rolling rollback."""
@@ -240,6 +279,8 @@ def offline(run: Run) -> None:
         run.refused(ensemble.launch_zoolog(last), "in use")
         ensemble.stop(last)
     for number in ensemble.places:
+        if run.slip == "no-server-entries":
+            operator.start_without_entries(number)
         if run.slip in MISSING:
             with operator.missing(number, run.slip) as text:
                 run.refused(ensemble.launch_zoolog(number), text)
@@ -249,6 +290,8 @@ def offline(run: Run) -> None:
     operator.clients.progress()
     for number in ensemble.places:
         ensemble.stop(number)
+    if run.slip == "old-service-restarts":
+        operator.assert_apache_exits(last)
     for place in ensemble.places.values():
         export = ("export", place.file, "--override=listeners=", "--to-zookeeper", place.folder / "back")
         succeeded(*export)
@@ -261,10 +304,10 @@ def offline(run: Run) -> None:
 COMMON_SLIPS = ("none", "young", "skipped", "repeated", *MISSING)
 ROLLING_SLIPS = (
     "as-root", "every-host", "leader-first", "old-service-restarts", "early-finalize", "outdated-directories",
-    "apache-without-volumes", "second-attempt",
+    "apache-without-volumes", "second-attempt", "no-server-entries", "outdated-together", "other-ensemble",
 )
 PROCEDURES = [
     Procedure("rolling", rolling, COMMON_SLIPS + ROLLING_SLIPS),
     Procedure("prepare", prepared, COMMON_SLIPS),
-    Procedure("offline", offline, (*COMMON_SLIPS, "as-root")),
+    Procedure("offline", offline, (*COMMON_SLIPS, "as-root", "no-server-entries", "old-service-restarts")),
 ]

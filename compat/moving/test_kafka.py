@@ -14,7 +14,7 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
-from harness import ports
+from harness import ports, topics
 from harness.waiting import wait_until
 from moving.clients import QUICK, TIMEOUT, Member, Sender, create, dump, protect, records_of, results
 from moving.servers import AUTHORIZER, START_SECONDS, KafkaPlace, ZooKeeperPlace, kraft_places, succeeded, zoolog
@@ -23,9 +23,9 @@ pytestmark = pytest.mark.timeout(900)
 long = pytest.mark.long
 
 
-def assert_metadata(servers, topics, users):
+def assert_metadata(servers, names, users):
     admin = AdminClient({"bootstrap.servers": servers, **QUICK})
-    for config in results(admin.describe_configs([ConfigResource(ResourceType.TOPIC, topic) for topic in topics])):
+    for config in results(admin.describe_configs([ConfigResource(ResourceType.TOPIC, topic) for topic in names])):
         assert config["retention.ms"].value == "123456789"
     everywhere = (ResourceType.ANY, None, ResourcePatternType.ANY)
     anything = AclBindingFilter(*everywhere, None, None, AclOperation.ANY, AclPermissionType.ANY)
@@ -74,6 +74,7 @@ def test_there_and_back_again(owned, how):
     protect(place.address, "bob")
     assert node.stop() == 0
     assert (place.dirs[0] / "__cluster_metadata-0").is_dir()
+    assert all((directory / ".zoolog_replaced_kafka").is_dir() for directory in place.dirs)
 
     place.export()
     place.start_apache()
@@ -84,6 +85,21 @@ def test_there_and_back_again(owned, how):
     newcomer.progress(10)
     newcomer.end()
     assert records_of(place.address, "orders") == sorted(load.sender.acknowledged + newcomer.acknowledged)
+
+
+@long
+def test_kafka_cannot_start_on_the_directories_of_a_node(owned):
+    (place,) = map(owned, kraft_places(ports.block(2), 1))
+    place.start_apache()
+    place.end_apache()
+    node = place.zoolog().wait_ready(START_SECONDS)
+    topics.create(place.address, "later")
+    topics.produce(place.address, "later", [("k", "kept")])
+    assert node.stop() == 0
+    place.launch_apache()
+    assert place.process.wait(START_SECONDS) != 0
+    place.zoolog().wait_ready(START_SECONDS)
+    assert [value for *_, value in records_of(place.address, "later")] == [b"kept"]
 
 
 @long

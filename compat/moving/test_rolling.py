@@ -370,9 +370,8 @@ def test_finalizing_prevents_a_rollback(owned, kazoo, monkeypatch):
 
 
 @long
-def test_hierarchical_quorums_wait_for_all_voters(owned, kazoo):
+def test_hierarchical_quorums_wait_for_all_voters(owned):
     ensemble = owned(Ensemble(3, settings={"group.1": "1:2:3"})).start()
-    kazoo(ensemble.places[1].address).create("/written")
     ensemble.stop(1)
     ensemble.launch_zoolog(1)
     wait_until(lambda: "a rolling migration is not possible" in log_of(ensemble, 1), START_SECONDS, "the warning")
@@ -381,3 +380,21 @@ def test_hierarchical_quorums_wait_for_all_voters(owned, kazoo):
     assert "zoolog revert" in advice and "group.N" in advice and "zoolog recover" not in log_of(ensemble, 1)
     ensemble.revert(1)
     ensemble.wait_serving(1)
+
+
+@long
+@pytest.mark.parametrize("is_rolling", [True, False])
+def test_an_ensemble_that_never_had_a_client_is_replaced(owned, kazoo, is_rolling):
+    ensemble = owned(Ensemble(3)).start()
+    order = ensemble.leader_last()
+    assert not [log for place in ensemble.places.values() for log in place.data.glob("version-2/log.*")]
+    if is_rolling:
+        for number, stage in zip(order, ["waiting", "switched", "replaced"], strict=True):
+            ensemble.replace(number)
+            ensemble.wait_stage(stage)
+    else:
+        for step in (ensemble.stop, ensemble.launch_zoolog):
+            for number in order:
+                step(number)
+    ensemble.wait_serving(*order)
+    kazoo(ensemble.hosts).create("/first")

@@ -14,6 +14,7 @@ from moving.servers import START_SECONDS, ZooKeeperPlace, succeeded, zoolog
 
 pytestmark = pytest.mark.timeout(600)
 long = pytest.mark.long
+FENCE_NAME = "log.7fffffffffffffff"
 
 
 def furnish(client):
@@ -67,9 +68,11 @@ def test_there_and_back_again(owned, kazoo, how, compression, logs_apart):
     before = quiet_part(client)
     node.restart()
     creator.progress(10)
-    assert {file: file.read_bytes() for file in place.folder.glob("*/version-2/*")} == old_files
+    files = {file: file.read_bytes() for file in place.folder.glob("*/version-2/*")}
+    assert files.items() > old_files.items() and {file.name for file in files.keys() - old_files} == {FENCE_NAME}
 
     place.move_out()
+    assert (place.data / "version-2" / FENCE_NAME).exists(), "the old files lack the node's writes"
     place.start_apache()
     creator.progress(50)
     creator.end()
@@ -83,7 +86,9 @@ def test_what_the_old_server_writes_later_is_not_passed_over(owned, kazoo):
     place.start_apache()
     client = kazoo(place.address)
     place.end_apache()
-    assert place.zoolog().wait_ready(START_SECONDS).stop() == 0
+    node = place.zoolog().wait_ready(START_SECONDS)
+    assert (place.data / "version-2" / FENCE_NAME).exists()
+    assert node.stop() == 0
     client.stop()
     place.start_apache()
     kazoo(place.address).create("/later")

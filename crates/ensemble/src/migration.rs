@@ -4,7 +4,7 @@
 //! `reconfig` is rejected.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
-use crate::log::{DIR, Diverged};
+use crate::log::{ApplyQueue, Content, DIR, Diverged};
 use crate::replica::Replica;
 use crate::start::StartError;
 use crate::state::is_of_a_node;
@@ -12,7 +12,7 @@ use crate::{EnsembleConfig, offline};
 use base::World;
 use quorum::{LogOffset, LogView};
 use std::collections::BTreeSet;
-use tree::{Acl, AclList, AuthId, Create, CreateMode, Id, Op, Perms, Request, SessionId, Tree, Zxid};
+use tree::{Acl, AclList, AuthId, Create, CreateMode, Id, Op, Perms, Request, SessionId, Tree, Txn, Zxid};
 
 /// Records a rolling migration. Its data lists the IDs of the old ensemble's voters.
 pub const MIGRATION_ZNODE: &str = "/zookeeper/migration";
@@ -143,6 +143,29 @@ impl Ensemble {
             self.core.fail(error);
         }
         LogView::end(&self.core.log).offset >= end
+    }
+
+    /// Whether every transaction after the conversion, committed or not, satisfies a test. False if the log no longer starts with
+    /// the conversion, or cannot be read.
+    pub fn all_since_conversion(&self, test: impl Fn(&Txn) -> bool) -> bool {
+        let log = &self.core.log;
+        // Every snapshot that a running node writes has the voters.
+        let Some(conversion) = log.newest_snapshot_file().filter(|it| it.voters.is_none()) else {
+            return false;
+        };
+        let (mut upcoming, mut next, end) = (ApplyQueue::default(), conversion.end.offset, log.end());
+        while next < end {
+            if upcoming.is_applied() && upcoming.read(log, next, end).is_err() {
+                return false;
+            }
+            let Some(logged) = upcoming.at(next) else { return false };
+            if matches!(&logged.content, Content::Entry(entry) if !test(&entry.txn)) {
+                return false;
+            }
+            next = logged.end;
+            upcoming.advance();
+        }
+        true
     }
 
     /// Records the release of the old ensemble in an open migration. Returns whether this call did it.

@@ -190,6 +190,11 @@ impl RunningEnsemble {
 
     /// Stops the node: rejects new requests, flushes the queue, and finalizes the files.
     pub async fn stop(&self) -> Result<(), String> {
+        self.stop_and_inspect(|_| {}).await
+    }
+
+    /// Like [`RunningEnsemble::stop`]. Unless the node has failed, `inspect` runs when the log is final and can still be read.
+    pub async fn stop_and_inspect(&self, inspect: impl FnOnce(&Ensemble)) -> Result<(), String> {
         let core = &self.ensemble.core;
         self.hand_over().await;
         core.state.disconnect_clients(|_| false);
@@ -204,6 +209,7 @@ impl RunningEnsemble {
         }
         core.refuse_all();
         if healthy {
+            inspect(&self.ensemble);
             core.log.close().map_err(|error| error.to_string())?;
             // Everything is flushed, so any later loss is corruption.
             core.log.note_flushed().map_err(|error| error.to_string())?;

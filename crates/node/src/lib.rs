@@ -26,6 +26,7 @@ mod migration;
 mod new_hosts;
 mod node;
 mod node_query;
+mod old_servers;
 mod peer_transports;
 mod ports;
 mod prepare;
@@ -39,6 +40,7 @@ mod schema_registry;
 mod separate_timelines;
 mod settings;
 mod startup_warnings;
+mod timeline_conflict;
 
 pub use check::{check_authentication, check_directories};
 pub use controller::ClusterLevel;

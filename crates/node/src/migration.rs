@@ -48,6 +48,7 @@ pub(crate) async fn import_apache_data(
             return Ok(None);
         }
     }
+    crate::rolling::require_convertible(world, network, settings).await?;
     let (report, preloaded) = dirs.take_over_prepared(world, prepared)?;
     log_report(report);
     if preloaded.is_none() {

@@ -392,6 +392,7 @@ impl Node {
         self.clock.until_known().await;
         self.join_cluster(cluster_id(self.ensemble()).as_deref())?;
         self.remove_initialize_files();
+        crate::old_servers::fence(self.ensemble(), &self.settings);
         let own = self.dirs.identity.cluster_id().map(str::to_owned);
         if let Some(PeerTransports { to_quorum: peers, .. }) = &self.ways
             && let Some(theirs) =
@@ -675,7 +676,9 @@ impl Node {
             }
         };
         let ((closed, broker_epoch), ()) = tokio::join!(leave, zookeeper);
-        self.ensemble.stop().await?;
+        self.ensemble
+            .stop_and_inspect(|it| crate::old_servers::unfence_if_unchanged(it, &self.settings))
+            .await?;
         let left = self.kafka.stop().await;
         tokio::join!(self.broker_runtime.stop(), self.admin_runtime.stop());
         // A directory that has failed must not cost the others their mark.

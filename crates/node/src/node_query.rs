@@ -9,6 +9,7 @@ use log::MetaProperties;
 use net::{Address, CallError, Lane, Peers};
 use std::sync::Arc;
 use std::time::Duration;
+use takeover::zookeeper::KnownZxids;
 
 use crate::cluster_time::ClusterClock;
 use crate::rolling::ApacheGuard;
@@ -66,7 +67,13 @@ pub(crate) fn serve(
         // A node that has just replaced an Apache server names itself.
         guard.iter().for_each(|guard| guard.recheck(&query.node_ids));
         let (system_time_ms, cluster_time_ms) = clock.readings();
+        // Only the surveys of a migration need the files.
+        let is_survey = !query.node_ids.is_empty() && guard.as_ref().is_some_and(|guard| guard.is_active());
+        let known = is_survey.then(|| KnownZxids::read(&*ensemble.world().disk, &ensemble.config().dir));
+        let KnownZxids { converted, served } = known.unwrap_or_default();
         let report = NodeReport {
+            converted_apache_zxid: converted,
+            served_apache_zxid: served,
             node_id: ensemble.config().node_id,
             system_time_ms,
             cluster_time_ms: cluster_time_ms.unwrap_or(-1),

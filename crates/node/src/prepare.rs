@@ -40,13 +40,15 @@ pub fn prepare_beside_server<'a>(
         if let Some(error) = crate::check_authentication(&*world.disk, settings).into_iter().next() {
             return Err(error);
         }
-        if OwnServer::find(settings).await.is_some_and(|it| it.is_member())
-            && crate::rolling::members_of(settings).is_empty()
-        {
+        let server = OwnServer::find(settings).await;
+        if server.is_some_and(|it| it.is_member()) && crate::rolling::members_of(settings).is_empty() {
             return Err(StartError::Failed(
                 "the running server belongs to an ensemble, but the configuration lacks its server.N entries"
                     .to_owned(),
             ));
+        }
+        if let Some(server) = server {
+            server.verify_digests(world, settings).await.map_err(StartError::Failed)?;
         }
         let prepared = follow_files(world, settings).await?;
         tracing::info!("the Apache ZooKeeper server has stopped; replacing it");

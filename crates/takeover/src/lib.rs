@@ -2,7 +2,7 @@
 //! directions.
 //!
 //! - `source.rs` detects Apache's data and converts it, and `marker_file.rs` detects if the old server runs
-//!   again.
+//!   again. `old_servers.rs` keeps it from starting.
 //! - `znodes.rs` validates the tree and writes the first znode log. `kafka_chroot.rs` finds Kafka's metadata
 //!   in it.
 //! - `zookeeper/` has snapshots, transaction logs, and the steps of a rolling migration.
@@ -19,6 +19,7 @@ pub mod files;
 pub mod kafka;
 mod kafka_chroot;
 mod marker_file;
+mod old_servers;
 mod remote_topics;
 mod report;
 mod source;

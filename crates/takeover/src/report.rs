@@ -26,6 +26,8 @@ pub struct DryRun {
     pub end: i64,
     /// The settings that the znodes depend on.
     pub required_settings: RequiredSettings,
+    /// The data of `/zookeeper/config`; empty if the files have none.
+    pub ensemble_config: Box<[u8]>,
 }
 
 /// `1 znode`, `2 znodes`.

@@ -21,6 +21,8 @@ use std::path::{Path, PathBuf};
 
 /// The directory of a node's own znode log.
 pub const ZNODES_DIR: &str = "__znodes-0";
+/// Lists the members of an ensemble, from ZooKeeper 3.5 on.
+const CONFIG_ZNODE: &str = "/zookeeper/config";
 
 /// Where a history ends, in our terms and in Apache's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -218,19 +220,6 @@ impl Directories {
         Ok(dry_run)
     }
 
-    /// Rejects a server's snapshots if its `dataLogDir` lacks the `version-2` that the server creates at each start.
-    fn require_log_directory(&self, disk: &dyn Disk, directory: &Directory) -> Result<()> {
-        match directory.has_lost_logs() && !disk.exists(&self.znodes.join(zookeeper::DIR)) {
-            true => Err(refused(
-                &self.znodes,
-                format!("it lacks the transaction logs for the snapshots in {}", directory.path.display()),
-                "Mount the dataLogDir of the Apache server. To restore a snapshot without the later transactions, \
-                 remove all other files from version-2.",
-            )),
-            false => Ok(()),
-        }
-    }
-
     /// Verifies that Apache's server has not written to its files since the migration.
     ///
     /// # Errors
@@ -316,12 +305,15 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
     let partitions = Partitions::read(disk, &dirs)?;
     let (mut is_zookeeper, mut shortest_session_ms) = (false, None);
     let (mut end, mut required_settings) = (0, RequiredSettings::default());
+    let mut ensemble_config = Box::default();
     let mut report = match Source::find(disk, &dirs)? {
         Some(source) => {
             let converted = source.survey(disk, &partitions, chroot)?;
             is_zookeeper = matches!(source, Source::ZooKeeper(_));
             shortest_session_ms = converted.znodes.sessions.values().min().map(|ms| ms.unsigned_abs());
             (end, required_settings) = (converted.position.end, RequiredSettings::of(&converted.znodes));
+            let config = converted.znodes.nodes.get(CONFIG_ZNODE);
+            ensemble_config = config.and_then(|znode| znode.data.clone()).unwrap_or_default();
             converted.report
         }
         None if partitions.is_empty() => {
@@ -344,7 +336,7 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
             fence.display()
         ));
     }
-    Ok(DryRun { report, is_zookeeper, shortest_session_ms, end, required_settings })
+    Ok(DryRun { report, is_zookeeper, shortest_session_ms, end, required_settings, ensemble_config })
 }
 
 /// The subdirectories of a data directory that belong to Apache's servers and are not partitions, despite their names.

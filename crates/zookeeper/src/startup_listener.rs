@@ -12,9 +12,11 @@ use crate::frontend::ACCEPT_PAUSE;
 use crate::ports::{Addresses, BoundPort, Listeners};
 use base::{Disk, World};
 use bytes::BytesMut;
+use jute::{ConnectRequest, Wire};
 use net::TlsMode;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -27,6 +29,9 @@ const STARTUP_CONNECTIONS_MAX: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The read limit, which is enough for a command and its line ending.
 const FIRST_BYTES_MAX: usize = 64;
+/// The size of a frame's length, and that of a connect request up to the end of a password.
+const LENGTH_BYTES: usize = 4;
+const CONNECT_BYTES: usize = 44;
 
 /// An open port without a server. Dropping it closes the port.
 pub struct StartupListener {
@@ -46,6 +51,7 @@ pub fn listen(port: BoundPort, config: &ZooKeeperConfig, world: &World) -> io::R
         allowed: config.four_letter_commands.clone(),
         disk: world.disk.clone(),
         migration: OnceLock::new(),
+        zxid_seen: AtomicI64::new(0),
     });
     let mut receiving = JoinSet::new();
     receiving.spawn(receive(listener, words.clone(), leave.clone()));
@@ -61,6 +67,12 @@ impl StartupListener {
     /// Adds guidance to `srvr`, so that a starting node is not mistaken for an Apache server without a quorum.
     pub fn report_migration(&self, status: &ensemble::MigrationStatus) {
         self.words.migration.get_or_init(|| status.lines());
+    }
+
+    /// The highest zxid in the requests of clients that have tried to resume a session of Apache ZooKeeper. They are read only after
+    /// [`StartupListener::report_migration`].
+    pub fn highest_zxid_seen(&self) -> i64 {
+        self.words.zxid_seen.load(Relaxed)
     }
 
     pub(crate) fn addresses(&self) -> Addresses {
@@ -86,6 +98,8 @@ struct CommandContext {
     disk: Arc<dyn Disk>,
     /// The lines that `srvr` ends with during a migration.
     migration: OnceLock<String>,
+    /// See [`StartupListener::highest_zxid_seen`].
+    zxid_seen: AtomicI64,
 }
 
 async fn receive(listener: Listeners, words: Arc<CommandContext>, leave: Arc<Notify>) -> Listeners {
@@ -113,6 +127,15 @@ async fn receive(listener: Listeners, words: Arc<CommandContext>, leave: Arc<Not
     }
 }
 
+/// The last zxid in a connect request that has the password of its session.
+fn zxid_seen_in(frame: &[u8]) -> Option<i64> {
+    let mut body = bytes::Bytes::copy_from_slice(frame.get(LENGTH_BYTES..LENGTH_BYTES + CONNECT_BYTES)?);
+    let request = ConnectRequest::decode(&mut body).ok()?;
+    let is_authentic =
+        request.password.as_deref() == Some(&ensemble::apache_password(request.session_id)[..]);
+    (request.session_id != 0 && is_authentic).then_some(request.last_zxid_seen)
+}
+
 async fn respond(socket: TcpStream, tls_mode: &TlsMode, words: &CommandContext) -> io::Result<()> {
     let stream = tls_mode.greet(socket).await?;
     let mut first = BytesMut::with_capacity(FIRST_BYTES_MAX);
@@ -123,6 +146,12 @@ async fn respond(socket: TcpStream, tls_mode: &TlsMode, words: &CommandContext) 
     }
     // Anything else is a ZooKeeper client, which will try another server.
     let Some(word) = first.first_chunk().and_then(|bytes| FourLetterCommand::of_bytes(*bytes)) else {
+        while words.migration.get().is_some() && first.len() < LENGTH_BYTES + CONNECT_BYTES {
+            if stream.read_buf(&mut first).await? == 0 {
+                return Ok(());
+            }
+        }
+        words.zxid_seen.fetch_max(zxid_seen_in(&first).unwrap_or(0), Relaxed);
         return Ok(());
     };
     let mut text = four_letter::respond_without_server(&words.allowed, &*words.disk, word);

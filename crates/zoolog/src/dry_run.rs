@@ -49,7 +49,10 @@ impl Check<'_> {
             }
             _ => None,
         };
-        let (dry_run, read_ms) = self.read(world, settings.as_ref(), server).await?;
+        let (mut dry_run, read_ms) = self.read(world, settings.as_ref(), server).await?;
+        if let Some((server, settings)) = server.zip(settings.as_ref()) {
+            dry_run.report.taken.extend(server.verify_digests(world, settings).await?);
+        }
         let (mut obstacles, mut warnings) = (Vec::new(), Vec::new());
         if let Some(settings) = &settings {
             if self.is_rolling {

@@ -27,6 +27,8 @@ messages! {
         is_migrating: bool [0+] tag 0 [0+];
         is_serving: bool [0+] tag 1 [0+];
         timelines: Vec<TimelineReport> [0+] tag 20 [0+];
+        converted_apache_zxid: i64 [0+] tag 21 [0+];
+        served_apache_zxid: i64 [0+] tag 22 [0+];
     }
 
     TimelineReport {

@@ -1,14 +1,16 @@
 //! What the commands that run beside Apache ZooKeeper ask its servers: the dry run, `serve --prepare` and `revert`.
 //!
 //! Invariant: nothing is written, and no quorum port is contacted.
+use super::digests;
 use super::guard::ApacheGuard;
 use super::survey::{ClientPorts, Service, ask, srvr};
 use crate::node::Step;
 use crate::settings::Settings;
+use base::World;
 use client::zookeeper::srvr::{ApacheServer, Mode, Release};
 use futures_util::future::join_all;
 use net::Address;
-use takeover::zookeeper::converted_end;
+use takeover::zookeeper::{DigestComparison, converted_end};
 use tree::Zxid;
 
 /// The Apache ZooKeeper server that runs with a node's configuration.
@@ -19,13 +21,7 @@ impl OwnServer {
     /// Asks the node's plaintext client port. Returns `None` unless Apache ZooKeeper serves clients there.
     pub fn find(settings: &Settings) -> Step<'_, Option<OwnServer>> {
         Box::pin(async move {
-            let config =
-                settings.zookeeper.as_ref().filter(|it| it.has_client_port && it.client_port != 0)?;
-            let bound = config.client_port_address.as_deref().filter(|host| !net::is_unspecified(host));
-            let host =
-                bound.or(settings.own_server_entry.as_ref().map(|own| &*own.host)).unwrap_or(net::LOCAL_HOST);
-            let address = Address { host: host.to_owned(), port: config.client_port };
-            match ask(Some(address).filter(|_| !settings.zookeeper_port_is_default)).await {
+            match ask(own_client_port(settings)).await {
                 Service::Serving(server) => Some(OwnServer(server)),
                 Service::NotServing | Service::Unknown => None,
             }
@@ -53,6 +49,27 @@ impl OwnServer {
         }
     }
 
+    /// Compares the digests in the logs with those of this server's tree. Returns what this proves, if anything.
+    pub fn verify_digests<'a>(
+        self,
+        world: &'a World,
+        settings: &'a Settings,
+    ) -> Step<'a, Result<Option<String>, String>> {
+        Box::pin(async move {
+            let Some(address) = own_client_port(settings) else { return Ok(None) };
+            match digests::compare(&*world.disk, settings, self.0, &address)
+                .await
+                .map_err(|error| error.to_string())?
+            {
+                DigestComparison::Equal(zxid) => {
+                    Ok(Some(format!("the files had the running server's digest at zxid {zxid}")))
+                }
+                DigestComparison::Different(zxid) => Err(digests::difference(zxid)),
+                DigestComparison::Unknown => Ok(None),
+            }
+        })
+    }
+
     /// Whether it belongs to an ensemble.
     pub fn is_member(&self) -> bool {
         self.0.mode != Mode::Standalone
@@ -68,6 +85,14 @@ impl OwnServer {
             _ => obstacle(settings, self.0.release),
         }
     }
+}
+
+/// The configured plaintext client port, as seen from this host.
+fn own_client_port(settings: &Settings) -> Option<Address> {
+    let config = settings.zookeeper.as_ref().filter(|it| it.has_client_port && it.client_port != 0)?;
+    let bound = config.client_port_address.as_deref().filter(|host| !net::is_unspecified(host));
+    let host = bound.or(settings.own_server_entry.as_ref().map(|own| &*own.host)).unwrap_or(net::LOCAL_HOST);
+    (!settings.zookeeper_port_is_default).then(|| Address { host: host.to_owned(), port: config.client_port })
 }
 
 /// Why the configuration or an Apache server's release rules out a rolling migration.

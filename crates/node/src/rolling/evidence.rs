@@ -139,7 +139,10 @@ mod tests {
     use super::*;
 
     fn servers(states: [State; 3]) -> Vec<Server> {
-        (1..).zip(states).map(|(id, state)| Server { id, is_voter: true, state }).collect()
+        (1..)
+            .zip(states)
+            .map(|(id, state)| Server { id, is_voter: true, state, known: Default::default() })
+            .collect()
     }
 
     fn apache(mode: Mode, zxid: i64) -> State {

@@ -79,7 +79,7 @@ impl ApacheGuard {
         self.is_active.store(is_active, Relaxed);
     }
 
-    pub(super) fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.is_active.load(Relaxed)
     }
 

@@ -189,7 +189,7 @@ mod tests {
                 'D' => State::Down,
                 other => State::Zoolog { is_serving: other == 'S', is_migrating: other != 'U' },
             };
-            Server { id, is_voter: letter.is_uppercase(), state }
+            Server { id, is_voter: letter.is_uppercase(), state, known: Default::default() }
         };
         (1..).zip(letters.chars()).map(server).collect()
     }

@@ -2,15 +2,19 @@
 //!
 //! `survey` finds out what runs on each server, `evidence` compares the data of both sides, and `guidance` turns that into advice. `guard`
 //! keeps connections away from Apache's servers. `check` serves the commands that run without a node. The files are in `takeover`.
+//! `admission` refuses files that the rest of the ensemble contradicts, and `digests` compares their tree with a running server's.
 //!
 //! Invariant: a node enrolls only if another server still runs Apache ZooKeeper or is already migrating. After all servers were stopped, the
-//! first election needs all voters and Apache's files stay unchanged. Every node of an open migration keeps a fence, enrolled or not.
+//! first election needs all voters and `old_servers` writes the fence. Every node of an open migration keeps a fence, enrolled or not.
+mod admission;
 pub(crate) mod check;
+mod digests;
 mod evidence;
 mod guard;
 mod guidance;
 mod survey;
 
+pub(crate) use admission::require_convertible;
 pub(crate) use guard::ApacheGuard;
 pub(crate) use guidance::starting;
 
@@ -41,7 +45,8 @@ pub(crate) fn require_data_behind_fence(world: &World, settings: &mut Settings) 
     settings.ensemble.begins_empty = false;
     if !world.disk.exists(&settings.ensemble.dir.join(ZNODES_DIR)) {
         tracing::warn!(
-            "this node has lost its znode log, and the files in version-2 are outdated; it must fetch the tree from a leader"
+            "this node has lost its znode log, and the files in version-2 are outdated; it must fetch the tree from a leader. To discard \
+             all later writes and convert those files again, delete log.7fffffffffffffff and __znodes-0 on every node"
         );
     }
 }
@@ -76,7 +81,9 @@ pub(crate) async fn conversion(
     if let (None, Some(transports), Some(membership)) =
         (&enrollment, transports, &settings.ensemble.membership)
         && directories.can_enroll(disk)
-        && let Some(server) = surveyor(settings, transports).find_migration().await
+        && let surveyor = surveyor(settings, transports)
+        && let servers = surveyor.find_migration().await
+        && let Some(server) = servers.last()
     {
         match check::obstacle(settings, server.served().and_then(|it| it.release)) {
             Some(obstacle) => tracing::warn!(
@@ -84,9 +91,11 @@ pub(crate) async fn conversion(
                  To cancel, stop it and run `zoolog revert`"
             ),
             None => {
-                enrollment = Some(directories.enroll(disk, node_id, membership.named.voters())?);
+                admission::require_same_history(world, settings, &surveyor, server).await?;
                 let mut evidence = Evidence::default();
-                evidence.observe(&[server]);
+                evidence.observed.zxid = admission::seen_by_clients(world, settings, &servers).await;
+                evidence.observe(&servers);
+                enrollment = Some(directories.enroll(disk, node_id, membership.named.voters())?);
                 directories.record_observed(disk, &evidence.observed)?;
                 tracing::info!(
                     "rolling migration: Apache ZooKeeper cannot start on this directory until you run `zoolog revert`"
@@ -226,7 +235,12 @@ impl Monitor {
                 let fenced = directories.fence(disk);
                 let mut servers = surveyor.others().await;
                 let state = State::Zoolog { is_serving: ensemble.is_serving(), is_migrating: true };
-                servers.push(Server { id: surveyor.ports.node_id, is_voter: self.is_voter(), state });
+                servers.push(Server {
+                    id: surveyor.ports.node_id,
+                    is_voter: self.is_voter(),
+                    state,
+                    known: Default::default(),
+                });
                 servers.sort_by_key(|server| server.id);
                 let objection = evidence.objection(ensemble, &surveyor.ports, &servers).await;
                 let written = fenced.and(directories.record_observed(disk, &evidence.observed));

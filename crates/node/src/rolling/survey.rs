@@ -13,6 +13,7 @@ use ensemble::{Member, Members, Role};
 use net::{Address, Peers};
 use std::sync::Arc;
 use std::time::Duration;
+use takeover::zookeeper::KnownZxids;
 use tokio::task::JoinSet;
 
 /// How long a client port may take to respond.
@@ -41,9 +42,23 @@ pub(super) struct Server {
     pub(super) id: i32,
     pub(super) is_voter: bool,
     pub(super) state: State,
+    /// What its node knows about Apache ZooKeeper's history, if it runs one.
+    pub(super) known: KnownZxids,
 }
 
 impl Server {
+    /// Whether it makes this a rolling migration.
+    pub(super) fn is_migrating(&self) -> bool {
+        matches!(self.state, State::Apache(_) | State::Zoolog { is_migrating: true, .. })
+    }
+
+    /// Whether it serves clients, or has seen Apache ZooKeeper serve them.
+    pub(super) fn knows_served_zxid(&self) -> bool {
+        self.served().is_some()
+            || self.known.served > 0
+            || matches!(self.state, State::Zoolog { is_serving: true, .. })
+    }
+
     pub(super) fn is_apache(&self) -> bool {
         matches!(self.state, State::Apache(_))
     }
@@ -136,18 +151,16 @@ impl Surveyor {
         self.probes().join_all().await
     }
 
-    /// A server that runs Apache ZooKeeper or is migrating. It returns the first one, because clients may be waiting.
-    pub(super) async fn find_migration(&self) -> Option<Server> {
-        let mut probes = self.probes();
-        while let Some(server) = probes.join_next().await {
-            if let Ok(
-                server @ Server { state: State::Apache(_) | State::Zoolog { is_migrating: true, .. }, .. },
-            ) = server
-            {
-                return Some(server);
-            }
+    /// The servers that run Apache ZooKeeper or are migrating. Clients may be waiting, so it returns as soon as the last of them
+    /// knows what was served.
+    pub(super) async fn find_migration(&self) -> Vec<Server> {
+        let (mut probes, mut found) = (self.probes(), Vec::new());
+        while !found.last().is_some_and(Server::knows_served_zxid)
+            && let Some(server) = probes.join_next().await
+        {
+            found.extend(server.ok().filter(Server::is_migrating));
         }
-        None
+        found
     }
 
     /// The replies of the other members' quorum ports.
@@ -170,17 +183,22 @@ impl Surveyor {
     }
 
     async fn probe(self, id: i32, member: Member) -> Server {
+        let mut known = KnownZxids::default();
         let state = match self.ports.apache(id, &self.guard).await {
             Some(service) => State::Apache(service),
             None => match self.query(&member).await {
                 Reply::Report(report) => {
+                    known = KnownZxids {
+                        converted: report.converted_apache_zxid,
+                        served: report.served_apache_zxid,
+                    };
                     State::Zoolog { is_serving: report.is_serving, is_migrating: report.is_migrating }
                 }
                 Reply::Unsupported => State::Zoolog { is_serving: false, is_migrating: false },
                 Reply::Refused | Reply::Silent => State::Down,
             },
         };
-        Server { id, is_voter: member.role == Role::Participant, state }
+        Server { id, is_voter: member.role == Role::Participant, state, known }
     }
 }
 

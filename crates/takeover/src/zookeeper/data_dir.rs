@@ -47,11 +47,6 @@ const INCOMPLETE: &str = "Check that dataDir and dataLogDir match the Apache ser
                           directories. Otherwise start and stop Apache ZooKeeper to write a new \
                           snapshot of the readable data.";
 
-const NO_LOGS: &str = "Check that dataLogDir matches the Apache server's configuration, and that its volume is \
-                       mounted. If the server has never logged a transaction, connect a client to its \
-                       ensemble once. To restore a snapshot without the later transactions, remove all \
-                       other files from version-2.";
-
 /// The least offset at which the conversion of a server ends that has this zxid. 0 if no server with it can be converted.
 pub fn converted_end(zxid: Zxid) -> i64 {
     match (zxid.0 >> 32, count_of(zxid)) {
@@ -162,6 +157,10 @@ impl Directory {
         files::newest_change_ms(disk, self.files())
     }
 
+    pub(crate) fn has_logs(&self) -> bool {
+        !self.logs.is_empty()
+    }
+
     /// Whether it has snapshots, but nothing else that a server writes.
     pub(crate) fn has_only_snapshots(&self) -> bool {
         self.logs.is_empty() && self.epoch_file.is_none()
@@ -171,16 +170,6 @@ impl Directory {
     pub(crate) fn has_lost_logs(&self) -> bool {
         let is_restored = matches!(self.snapshots[..], [(zxid, _)] if zxid.0 > 0) && !self.has_accepted_epoch;
         self.logs.is_empty() && !self.has_replaced_logs && !is_restored
-    }
-
-    /// Rejects the snapshots of an ensemble member without its logs. It would vote although it lacks transactions that it has acknowledged.
-    fn require_logs_of_member(&self) -> Result<()> {
-        match self.has_lost_logs() && self.epoch_file.is_some() {
-            true => {
-                Err(refused(&self.path, "it contains snapshots, but no transaction log was found", NO_LOGS))
-            }
-            false => Ok(()),
-        }
     }
 
     /// Rejects a directory whose server is running. Apache takes no lock, but its script writes a PID file.
@@ -210,7 +199,6 @@ impl Directory {
             let advice = "Snapshots are snapshot.<zxid>, also with .gz or .snappy, and logs are log.<zxid>. Move other files away.";
             return Err(refused(path, "it is not a recognized Apache ZooKeeper file", advice));
         }
-        self.require_logs_of_member()?;
         let mut damage = None;
         let converted =
             self.newest_snapshot(disk, &mut damage).and_then(|history| self.replay(disk, history));

@@ -20,10 +20,11 @@ pub(super) const EXPORTED_EPOCH: &str = "exportedEpoch";
 pub(super) const REPLACED_DIR: &str = "replaced";
 
 const FENCE_TEXT: &str = "Zoolog has replaced this server. This file stops Apache ZooKeeper from starting on outdated data.\n\
-                          Do not delete it. To return to Apache ZooKeeper, stop the node and run `zoolog revert`.\n";
+                          Do not delete it. To return to Apache ZooKeeper, stop the node and run `zoolog revert` during a\n\
+                          rolling migration, and otherwise `zoolog export --to-zookeeper`.\n";
 
 /// The `version-2` directories of one server.
-pub(super) struct ServerFiles<'a> {
+pub(crate) struct ServerFiles<'a> {
     pub(super) disk: &'a dyn Disk,
     /// The one in `dataDir`, with the snapshots and epochs.
     pub(super) snapshots: PathBuf,
@@ -32,7 +33,7 @@ pub(super) struct ServerFiles<'a> {
 }
 
 impl<'a> ServerFiles<'a> {
-    pub(super) fn of(disk: &'a dyn Disk, directories: &Directories) -> ServerFiles<'a> {
+    pub(crate) fn of(disk: &'a dyn Disk, directories: &Directories) -> ServerFiles<'a> {
         let data_dir = directories.data_dir.as_ref().unwrap_or(&directories.znodes);
         ServerFiles { disk, snapshots: data_dir.join(DIR), logs: directories.znodes.join(DIR) }
     }
@@ -48,7 +49,7 @@ impl<'a> ServerFiles<'a> {
 
     /// Durably writes the fence into both directories, because the server may start with only one of them. Newer releases also exit
     /// if they find a log among their snapshots.
-    pub(super) fn fence(&self) -> Result<()> {
+    pub(crate) fn fence(&self) -> Result<()> {
         let disk = self.disk;
         for dir in [&self.snapshots, &self.logs].into_iter().filter(|dir| !disk.exists(dir)) {
             let created = disk.create_dir_all(dir).and_then(|()| disk.sync_ancestors(dir));
@@ -66,7 +67,7 @@ impl<'a> ServerFiles<'a> {
     }
 
     /// Lets Apache's server start, after it has been given access to all files.
-    pub(super) fn remove_fence(&self) -> Result<()> {
+    pub(crate) fn remove_fence(&self) -> Result<()> {
         self.existing().try_for_each(|dir| copy_ownership(dir, dir))?;
         for dir in self.existing().filter(|dir| self.disk.exists(&dir.join(FENCE))) {
             let removed = self.disk.remove_file(&dir.join(FENCE)).and_then(|()| self.disk.sync_dir(dir));
@@ -115,7 +116,7 @@ impl<'a> ServerFiles<'a> {
     }
 
     /// Whether the server has been synchronized with a leader of an ensemble.
-    pub(super) fn is_of_member(&self) -> bool {
+    pub(crate) fn is_of_member(&self) -> bool {
         (1..=self.epoch(ACCEPTED_EPOCH)).contains(&self.epoch(CURRENT_EPOCH))
     }
 

@@ -5,9 +5,10 @@
 //!
 //! In a rolling migration, `rolling` records the node's stage, `fence` stops Apache's server from starting, and `revert` is the way back.
 //! `ownership` makes files readable for Apache's server. `patcher` keeps a prepared conversion current.
-//! `new_host` and `old_host` are the two sides of a move to new hosts.
+//! `evidence` has what is compared with the other servers. `new_host` and `old_host` are the two sides of a move to new hosts.
 pub(crate) mod data_dir;
 pub mod digest;
+mod evidence;
 pub(crate) mod export;
 pub(crate) mod fence;
 mod input;
@@ -26,6 +27,7 @@ mod txn_log;
 
 pub use data_dir::prepared::Prepared;
 pub use data_dir::{CURRENT_EPOCH, DIR, converted_end};
+pub use evidence::{DigestComparison, KnownZxids};
 pub use input::{FormatError, Input, Parsed, damaged};
 pub use new_host::{Following, check_convertible};
 pub use old_host::{LogEnd, LoggedZnode};

@@ -53,7 +53,7 @@ pub struct Observed {
 /// The content of the state file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     /// The directories belong to the node.
     Enrolled(Enrollment),
     /// The log is being exported, or has been, with these epochs.
@@ -288,15 +288,8 @@ impl Directories {
         Ok(source)
     }
 
-    pub(super) fn stage(&self, disk: &dyn Disk) -> Result<Option<Stage>> {
-        let path = self.znodes.join(DIR).join(STATE_FILE);
-        if !disk.exists(&path) {
-            return Ok(None);
-        }
-        let content = disk.read_file(&path, STATE_BYTES_MAX).map_err(failed("reading", &path))?;
-        let advice = "If the other nodes have a leader, start this one with empty directories.";
-        serde_json::from_slice(&content)
-            .map_err(|error| refused(&path, format!("it is corrupt ({error})"), advice))
+    pub(crate) fn stage(&self, disk: &dyn Disk) -> Result<Option<Stage>> {
+        read_stage(disk, &self.znodes)
     }
 
     pub(super) fn set_stage(&self, disk: &dyn Disk, stage: &Stage) -> Result<()> {
@@ -339,6 +332,18 @@ impl Directories {
         }
         remove_part()
     }
+}
+
+/// The state file in the directory that contains `__znodes-0`.
+pub(super) fn read_stage(disk: &dyn Disk, znodes: &Path) -> Result<Option<Stage>> {
+    let path = znodes.join(DIR).join(STATE_FILE);
+    if !disk.exists(&path) {
+        return Ok(None);
+    }
+    let content = disk.read_file(&path, STATE_BYTES_MAX).map_err(failed("reading", &path))?;
+    let advice = "If the other nodes have a leader, start this one with empty directories.";
+    serde_json::from_slice(&content)
+        .map_err(|error| refused(&path, format!("it is corrupt ({error})"), advice))
 }
 
 /// Whether the last segment of a converted log is empty. An earlier one can contain patches.

@@ -29,11 +29,16 @@ impl Home {
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.0.path().join(name)
+        self.root().join(name)
+    }
+
+    /// A conversion looks for logs beside `dataDir`, where it must not find those of other tests.
+    fn root(&self) -> PathBuf {
+        self.0.path().join("data")
     }
 
     pub(crate) fn directories(&self) -> Directories {
-        let dir = self.0.path().to_owned();
+        let dir = self.root();
         Directories {
             znodes: dir.clone(),
             data_dir: Some(dir.clone()),
@@ -53,7 +58,7 @@ impl Home {
     }
 
     pub(crate) fn tree(&self) -> Tree {
-        let config = EnsembleConfig::new(self.0.path().to_owned(), 1, uuid::Uuid::nil());
+        let config = EnsembleConfig::new(self.root(), 1, uuid::Uuid::nil());
         ensemble::stored_tree(World::system(), &config).expect("a node can read it")
     }
 

@@ -71,10 +71,7 @@ fn apache_state(home: &Home) -> Option<State> {
         |path: std::path::PathBuf| Some((path.file_name()?.to_str()?.to_owned(), fs::read(&path).ok()?));
     let is_fenced = directories(home).is_fenced(&SystemDisk);
     let files = paths.filter_map(file).filter(|(name, _)| name != "exportedEpoch");
-    // The copy lacks the directory `replaced`, which explains why an export has no log.
-    let mut files: Files = files.collect();
-    files.entry("log.1".to_owned()).or_default();
-    (!is_fenced).then(|| Home::with(&files).take_over().unwrap())
+    (!is_fenced).then(|| Home::with(&files.collect()).take_over().unwrap())
 }
 
 #[test]
@@ -269,12 +266,16 @@ async fn the_way_back_to_3_4_has_no_containers() {
 }
 
 #[test]
-fn a_member_without_its_logs_is_refused_and_the_fence_is_in_both_directories() {
+fn a_member_whose_logs_are_elsewhere_is_refused_and_the_fence_is_in_both_directories() {
     let mut server = Server::new(true);
     server.elect();
     server.serve(&[(3, 0, 1); 4]);
     let (home, world) = (member(&server), World::system());
-    fs::remove_file(home.path("version-2").join(server.log_name())).unwrap();
+    assert_eq!(directories(&home).member_without_logs(&SystemDisk).unwrap(), None);
+    fs::create_dir_all(home.path("moved/version-2")).unwrap();
+    let log = |dir: &str| home.path(dir).join(server.log_name());
+    fs::rename(log("version-2"), log("moved/version-2")).unwrap();
+    assert_eq!(directories(&home).member_without_logs(&SystemDisk).unwrap(), Some(tree::Zxid(0)));
     let separate = Directories { znodes: home.path("logs"), ..directories(&home) };
     for (directories, text) in
         [(&directories(&home), "no transaction log was found"), (&separate, "Mount the dataLogDir")]
@@ -287,6 +288,49 @@ fn a_member_without_its_logs_is_refused_and_the_fence_is_in_both_directories() {
     }
     separate.fence(&SystemDisk).unwrap();
     assert!(home.path("logs/version-2/log.7fffffffffffffff").exists());
+}
+
+#[test]
+fn a_member_that_never_logged_a_transaction_is_converted() {
+    let mut server = Server::new(true);
+    server.elect();
+    let mut files = server.files();
+    files.retain(|name, _| !name.starts_with("log."));
+    files.extend(epochs(1, 1));
+    assert_eq!(Home::with(&files).take_over(), Ok(server.state));
+}
+
+#[test]
+fn the_logs_are_compared_with_the_digests_of_a_running_server() {
+    use takeover::zookeeper::DigestComparison::{Different, Equal, Unknown};
+    let mut server = Server::new(true);
+    server.serve(&[(3, 0, 1); 4]);
+    let home = Home::with(&server.files());
+    let log = fs::read(home.path("version-2/log.1")).unwrap();
+    // The digest is the last field of the third entry, before its end mark.
+    let end = server.history[2].0 - 1;
+    let digest = u64::from_be_bytes(log[end - 8..end].try_into().unwrap());
+    let compare = |served: &[(i64, u64)]| {
+        home.directories().compare_digests(&SystemDisk, &served.iter().copied().collect()).unwrap()
+    };
+    assert_eq!(compare(&[(3, digest), (128, 1)]), Equal(tree::Zxid(3)));
+    assert_eq!(compare(&[(3, digest + 1)]), Different(tree::Zxid(3)));
+    assert_eq!([compare(&[(128, digest)]), compare(&[])], [Unknown; 2]);
+}
+
+#[test]
+fn the_fence_of_an_offline_conversion_can_be_repeated_after_a_failed_write() {
+    for steps in 0.. {
+        let home = Home::with(&Server::used().files());
+        home.take_over().unwrap();
+        let is_done = home.directories().fence_converted_files(&*dying_after(steps).disk).is_ok();
+        home.directories().require_one_history(&SystemDisk).unwrap();
+        home.directories().fence_converted_files(&SystemDisk).unwrap();
+        assert!(home.directories().has_fenced_conversion(&SystemDisk), "after {steps} steps");
+        if is_done {
+            return;
+        }
+    }
 }
 
 #[test]

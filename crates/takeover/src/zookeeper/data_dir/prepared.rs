@@ -87,7 +87,7 @@ impl Prepared {
     pub fn load(world: &World, directories: &Directories) -> Result<Prepared> {
         let (disk, dir) = (&*world.disk, directories.znodes.join(DIR));
         let directory = find(disk, directories)?;
-        directory.require_logs_of_member()?;
+        directories.require_log_directory(disk, &directory)?;
         let epoch = directory.stored_epoch(disk);
         let mut history = directory.newest_snapshot(disk, &mut None)?;
         // The server may have begun another log meanwhile.
