@@ -1,8 +1,9 @@
-//! Abstractions of the operating system: clock, disk, random numbers, threads, locks and counters.
+//! Abstractions of the operating system: clock, disk, random numbers, threads, locks, counters and backoff.
 //!
 //! Invariants: this crate has no domain concepts. The other server crates read clocks, open files and draw
 //! random numbers only through [`World`], so a simulator that replaces it controls everything that could
 //! differ between runs.
+mod backoff;
 pub mod clock;
 mod contention;
 mod descriptors;
@@ -28,6 +29,7 @@ pub mod worker;
 
 use std::sync::Arc;
 
+pub use backoff::Backoff;
 pub use clock::{Clock, SystemClock};
 pub use contention::BlockingBudget;
 pub use descriptors::Descriptors;

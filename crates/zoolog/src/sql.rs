@@ -4,6 +4,7 @@
 //! Invariants: if the binary is missing, a node silently runs without a worker. A worker has no permission that any client of the
 //! node lacks, because any client that writes a job's znode acts through it. The worker exits with the node, however that exits.
 use admin::{SQL_IS_MISSING, sql_program};
+use base::Backoff;
 use controller::config::SecurityProtocol;
 use node::{NodeEndpoints, Settings};
 use std::ffi::OsString;
@@ -17,7 +18,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The initial and maximum backoff before an exited worker is restarted.
+/// The pause before a worker that ran for a long time is restarted. It doubles with each early exit, up to the maximum.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How often a node without the program checks for it.
@@ -123,7 +124,7 @@ fn local_address(address: SocketAddr) -> String {
 }
 
 async fn supervise(mut command: Command, mut stopped: oneshot::Receiver<()>) {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = Backoff::new(2 * PAUSE_MIN, PAUSE_MAX);
     loop {
         let begun = Instant::now();
         let end = match command.spawn() {
@@ -140,7 +141,12 @@ async fn supervise(mut command: Command, mut stopped: oneshot::Receiver<()>) {
             }
             Err(error) => error.to_string(),
         };
-        pause = if begun.elapsed() > PAUSE_MAX { PAUSE_MIN } else { PAUSE_MAX.min(pause * 2) };
+        let pause = if begun.elapsed() > PAUSE_MAX {
+            backoff.reset();
+            PAUSE_MIN
+        } else {
+            backoff.next_pause()
+        };
         tracing::warn!(end, ?pause, "the SQL worker exited; restarting it");
         tokio::select! {
             () = sleep(pause) => {}

@@ -17,22 +17,33 @@ mod transaction;
 mod work;
 pub(crate) mod worker;
 
+use base::Backoff;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The initial and maximum backoff before a retry.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Exponential backoff, which resets after a period without failures.
-#[derive(Default)]
-struct Backoff(Option<(Duration, tokio::time::Instant)>);
+/// A backoff that resets after a period without failures.
+struct RestartBackoff {
+    backoff: Backoff,
+    failed_at: Instant,
+}
 
-impl Backoff {
+impl Default for RestartBackoff {
+    fn default() -> RestartBackoff {
+        RestartBackoff { backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX), failed_at: Instant::now() }
+    }
+}
+
+impl RestartBackoff {
     fn next(&mut self) -> Duration {
-        let recent = self.0.filter(|(pause, since)| since.elapsed() < *pause + PAUSE_MAX / 3);
-        let pause = recent.map_or(PAUSE_MIN, |(pause, _)| PAUSE_MAX.min(pause * 2));
-        self.0 = Some((pause, tokio::time::Instant::now()));
-        pause
+        if self.backoff.last_pause().is_some_and(|pause| self.failed_at.elapsed() >= pause + PAUSE_MAX / 3) {
+            self.backoff.reset();
+        }
+        self.failed_at = Instant::now();
+        self.backoff.next_pause()
     }
 }
 

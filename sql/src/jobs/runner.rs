@@ -5,7 +5,7 @@ use super::job::{Job, Plan};
 use super::membership::{Membership, Share};
 use super::status::{State, StatusCell};
 use super::transaction::Producer;
-use super::{Backoff, end_of_input, resources, work};
+use super::{RestartBackoff, end_of_input, resources, work};
 use crate::catalog::{self, Catalog};
 use crate::flow::feed::Grown;
 use crate::registry::Registry;
@@ -113,7 +113,7 @@ async fn check_closed(session: &mut ZooKeeper, job: &str) -> Result<()> {
 
 /// Participates in the group, one generation after another.
 async fn run_generations(kafka: &Kafka, plan: &Plan, membership: &mut Membership, status_cell: &StatusCell) {
-    let mut backoff = Backoff::default();
+    let mut backoff = RestartBackoff::default();
     loop {
         let share = match status_cell.during("the other workers of its group", membership.join(plan)).await {
             Ok(share) => share,
@@ -135,7 +135,7 @@ async fn run_generations(kafka: &Kafka, plan: &Plan, membership: &mut Membership
 
 /// Processes an assignment, resuming from the last commit after each failure. Returns when a rebalance is needed.
 async fn run_with_retries(kafka: &Kafka, plan: &Plan, share: &Share, status_cell: &StatusCell) {
-    let mut backoff = Backoff::default();
+    let mut backoff = RestartBackoff::default();
     loop {
         let Err(error) = work::run(kafka, plan, share, status_cell).await;
         if error.is::<Grown>() {

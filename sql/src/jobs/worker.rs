@@ -5,7 +5,7 @@
 use super::job::{Job, Wanted};
 use super::runner::SHUTDOWN_TIMEOUT;
 use super::status::{State, Status};
-use super::{Backoff, end_of_input};
+use super::{RestartBackoff, end_of_input};
 use crate::output::note;
 use crate::tree::{self, Tree};
 use crate::{catalog, sentence};
@@ -37,7 +37,7 @@ struct SupervisedJob {
     wanted: Option<String>,
     process: Option<Process>,
     status: Arc<Mutex<Status>>,
-    pauses: Backoff,
+    pauses: RestartBackoff,
     due: Instant,
 }
 
@@ -85,7 +85,7 @@ pub(crate) async fn run(name: &str, connections: ClusterConnections, is_attached
 impl Worker<'_> {
     /// Runs one ZooKeeper session after another.
     async fn serve(&mut self) {
-        let (mut backoff, mut reported) = (Backoff::default(), String::new());
+        let (mut backoff, mut reported) = (RestartBackoff::default(), String::new());
         loop {
             let Err(error) = self.session().await;
             if sentence(&error) != reported {
@@ -161,7 +161,7 @@ impl Worker<'_> {
                     wanted: Some(text),
                     process: None,
                     status,
-                    pauses: Backoff::default(),
+                    pauses: RestartBackoff::default(),
                     due: Instant::now(),
                 },
             );
@@ -215,7 +215,7 @@ impl SupervisedJob {
     /// Sets the desired job definition. A changed one is tried without backoff.
     fn want(&mut self, wanted: Option<String>) {
         if self.wanted != wanted {
-            (self.wanted, self.pauses, self.due) = (wanted, Backoff::default(), Instant::now());
+            (self.wanted, self.pauses, self.due) = (wanted, RestartBackoff::default(), Instant::now());
         }
     }
 

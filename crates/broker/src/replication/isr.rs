@@ -3,6 +3,7 @@
 //! Concurrent proposals are batched. Each partition receives its own outcome, and a change with an unknown outcome is retried.
 //! Invariant: one request is in flight at a time, so that a partition's attempts are never reordered.
 use crate::partitions::Partitions;
+use base::Backoff;
 use controller::layout::OfflineReplicas;
 use controller::{IsrChange, IsrError, ReplicaLog};
 use std::future::Future;
@@ -43,7 +44,7 @@ const LAG_CHECK_MS_MIN: u64 = 10;
 /// Sends proposals until the future is dropped.
 pub(crate) async fn send_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn InSyncReplicas>) {
     let peer_brokers = partitions.peer_brokers().clone();
-    let mut pause = RETRY_MIN;
+    let mut backoff = Backoff::new(RETRY_MIN, RETRY_MAX);
     let mut offline = OfflineReplicas::new();
     loop {
         let names = peer_brokers.proposing().await;
@@ -82,10 +83,9 @@ pub(crate) async fn send_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn 
             proposals = later;
         }
         if uncertain {
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            backoff.wait().await;
         } else {
-            pause = RETRY_MIN;
+            backoff.reset();
         }
     }
 }

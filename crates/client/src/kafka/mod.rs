@@ -63,7 +63,7 @@ pub use writer::{Record, Writer, partition_of};
 
 use crate::framed::CONNECT_TIMEOUT;
 use crate::{Access, Error, KafkaLogin, failover};
-use base::Mutex;
+use base::{Backoff, Mutex};
 use connection::Connection;
 use kafka_wire::{ErrorCode, Str};
 use net::Address;
@@ -245,14 +245,13 @@ impl Kafka {
         F: Future<Output = Result<T, Error>>,
     {
         let deadline = Instant::now() + self.access.timeout;
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         loop {
             match attempt().await {
                 Err(error) if self.should_retry(&error) && Instant::now() < deadline => {}
                 ended => return ended,
             }
-            tokio::time::sleep(pause).await;
-            pause = PAUSE_MAX.min(pause * 2);
+            backoff.wait().await;
         }
     }
 

@@ -12,7 +12,7 @@ use crate::Brokers;
 use crate::internal_topics::InternalTopics;
 use crate::shard::{Sweep, TaskRunner};
 use crate::shards::Shards;
-use base::{Counter, Mutex, World};
+use base::{Backoff, Counter, Mutex, World};
 use broker::Isolation;
 use broker::Partition;
 use broker::Partitions;
@@ -28,8 +28,7 @@ use tokio::sync::oneshot;
 
 /// How long an operation is retried while its coordinator moves or loads. Clients wait 30 s for the enclosing request.
 const TIMEOUT_MS: u64 = 10_000;
-/// The initial and maximum retry backoff.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(320));
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(320));
 /// ListOffsets' timestamp for the end of a log.
 const LATEST: i64 = -1;
 
@@ -134,7 +133,7 @@ impl Persister {
         mut orders: Vec<(PartitionId, StateOperation)>,
     ) -> BTreeMap<PartitionId, Outcome> {
         let until_ms = self.world.clock.monotonic_ms() + TIMEOUT_MS;
-        let (mut outcomes, mut pause) = (BTreeMap::new(), PAUSES.0);
+        let (mut outcomes, mut backoff) = (BTreeMap::new(), BACKOFF);
         loop {
             let mut by_node: BTreeMap<i32, Vec<_>> = BTreeMap::new();
             for (partition, order) in &orders {
@@ -155,8 +154,7 @@ impl Persister {
             if orders.is_empty() || self.world.clock.monotonic_ms() >= until_ms {
                 return outcomes;
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSES.1);
+            backoff.wait().await;
         }
     }
 

@@ -9,7 +9,7 @@ use super::transaction::{COMMIT_TIMEOUT, Decision, Transaction};
 use crate::brokers::Brokers;
 use crate::groups::{Groups, OFFSETS_TOPIC};
 use crate::shard::Shard;
-use base::Workers;
+use base::{Backoff, Workers};
 use broker::Partitions;
 use broker::Source;
 use broker::TopicKey;
@@ -62,7 +62,8 @@ impl Markers {
         };
         let named = topics.iter().flat_map(|(topic, all)| all.iter().map(|index| (topic.clone(), *index)));
         let mut left: Vec<PartitionName> = named.collect();
-        let (mut pause, mut warn_at) = (PAUSE_MIN, Instant::now() + WARNING_INTERVAL);
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut warn_at = Instant::now() + WARNING_INTERVAL;
         loop {
             let mut failed = self.send(marker, left, shard.partition().index()).await;
             // A partition that knows a later epoch of the producer has seen the end of this transaction.
@@ -86,8 +87,7 @@ impl Markers {
                 warn_at = Instant::now() + WARNING_INTERVAL;
             }
             left = failed.into_iter().map(|(name, _)| name).collect();
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(PAUSE_MAX);
+            backoff.wait().await;
         }
     }
 

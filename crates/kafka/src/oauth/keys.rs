@@ -4,7 +4,7 @@
 //! logged and keeps the current keys. An unavailable provider does not delay startup, because the node serves more than this
 //! listener.
 use super::{ListenerOptions, PREFIX};
-use base::{Disk, World};
+use base::{Backoff, Disk, World};
 use client::http::WebAddress;
 use net::{Password, Store, StoreSource, TlsClient, TlsOptions};
 use security::jaas::LoginModule;
@@ -107,7 +107,7 @@ impl Keys {
 
     /// Loads the keys, retrying until it succeeds.
     async fn renew(&self, world: &World) {
-        let (mut pause, mut last_warning) = (self.backoff, None);
+        let (mut backoff, mut last_warning) = (Backoff::new(self.backoff, self.backoff_max), None);
         loop {
             let reason = match self.source.read(world).await {
                 Ok(keys) => {
@@ -124,8 +124,7 @@ impl Keys {
                 tracing::error!(source = %self.source, reason, "cannot refresh the OAuth signing keys (JWKS); keeping the previous keys");
                 last_warning = Some(reason);
             }
-            tokio::time::sleep(pause).await;
-            pause = pause.saturating_mul(2).min(self.backoff_max);
+            backoff.wait().await;
         }
     }
 }

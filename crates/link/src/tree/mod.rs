@@ -9,7 +9,7 @@ mod full_copy;
 mod source;
 pub(crate) mod verification;
 
-use base::Mutex;
+use base::{Backoff, Mutex};
 use client::kafka::Kafka;
 use controller::layout;
 use controller::link::{LinkRecord, LinkState, TreeStatus};
@@ -83,15 +83,17 @@ impl TreeLink {
 
     /// Copies until the future is dropped.
     pub async fn follow(&self, source: &Kafka) {
-        let (mut source, mut backoff) = (Source::new(source), BACKOFF.0);
+        let (mut source, mut backoff) = (Source::new(source), Backoff::new(BACKOFF.0, BACKOFF.1));
         loop {
             let Err(error) = self.follow_until_error(&mut source).await;
             let previous = self.last_step.lock().error.replace(error.clone());
             if previous.as_ref() != Some(&error) {
                 tracing::warn!(%error, "cannot copy the source's znodes");
             }
-            backoff = if previous.is_some() { BACKOFF.1.min(backoff * 2) } else { BACKOFF.0 };
-            tokio::time::sleep(backoff).await;
+            if previous.is_none() {
+                backoff.reset();
+            }
+            backoff.wait().await;
         }
     }
 

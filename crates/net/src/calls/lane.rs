@@ -8,7 +8,7 @@ use super::rejection::Rejections;
 use super::tcp::{BYTES_MAX, CALLS_MAX};
 use super::{CallError, ConnectGuard, Lane, dial};
 use crate::{Address, Stream, TlsClient};
-use base::Mutex;
+use base::{Backoff, Mutex};
 use bytes::Bytes;
 use kafka_wire::{ApiKey, Response};
 use std::collections::{HashMap, VecDeque};
@@ -207,8 +207,9 @@ enum Interrupted {
 
 impl LaneTask {
     async fn run(mut self, idle_max: Duration) {
-        let mut pause = Duration::ZERO;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         while self.has_calls(idle_max).await {
+            let pause = backoff.last_pause().unwrap_or_default();
             let attempt = async {
                 tokio::time::sleep(pause).await;
                 if let Some(guard) = &self.guard
@@ -234,7 +235,7 @@ impl LaneTask {
             let (stream, renew_at) = match waiting_for(&mut self.calls, &mut self.queue, attempt).await {
                 Ok(Ok(connected)) => connected,
                 Ok(Err(error)) => {
-                    pause = next_backoff(pause);
+                    backoff.next_pause();
                     self.not_connected(&error);
                     continue;
                 }
@@ -260,10 +261,14 @@ impl LaneTask {
                 End::Broken(reason) if responses == 0 => self.rejections.on_no_response(reason),
                 _ => {}
             }
-            pause = if responses > 0 { Duration::ZERO } else { next_backoff(pause) };
+            if responses > 0 {
+                backoff.reset();
+            } else {
+                backoff.next_pause();
+            }
             match end {
                 End::Idle if self.retire() => return,
-                End::Idle | End::Expiring => pause = Duration::ZERO,
+                End::Idle | End::Expiring => backoff.reset(),
                 End::Dropped => return,
                 End::Overdue => self.lost("the request timed out"),
                 End::Closed if self.calls.is_empty() => {}
@@ -326,11 +331,6 @@ impl LaneTask {
         tracing::debug!(to = %self.to, lane = ?self.lane, %error, "closing a peer connection");
         self.calls.fail(error);
     }
-}
-
-/// The backoff after one more failure.
-fn next_backoff(pause: Duration) -> Duration {
-    (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
 /// Keeps dequeuing calls while it awaits a future, until a call is overdue.

@@ -5,6 +5,7 @@
 use super::bandwidth::Bandwidth;
 use super::errors::{describe, is_transient};
 use crate::runner::Reporter;
+use base::Backoff;
 use object_store::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,7 +32,7 @@ impl Retry {
         mut attempts: u32,
         request: impl Fn() -> F,
     ) -> Result<T, Error> {
-        let (mut backoff, mut first_failure) = (BACKOFF_FIRST, None);
+        let (mut backoff, mut first_failure) = (Backoff::new(BACKOFF_FIRST, BACKOFF_MAX), None);
         loop {
             let error = match request().await {
                 Err(error) if is_transient(&error, self.bandwidth.has_responded.load(Ordering::Relaxed)) => {
@@ -52,8 +53,7 @@ impl Retry {
             }
             // Requests that wait for a permit wait as long as this one is retried.
             self.bandwidth.progress.add(0);
-            tokio::time::sleep(backoff).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
+            backoff.wait().await;
         }
     }
 }

@@ -9,7 +9,7 @@ use super::admission::Admission;
 use super::connection::QuorumSecurity;
 use super::followed::Followed;
 use super::learner::{self, Learner, Sent};
-use base::{Mutex, World};
+use base::{Backoff, Mutex, World};
 use client::zookeeper::fencing::{KEY_ZNODE, Key};
 use client::zookeeper::promotion::{self, Request};
 use history::znodes::{Znode, Znodes};
@@ -104,7 +104,8 @@ impl Follower {
             shared: shared.clone(),
             admission: Admission::new(client_ports),
             followed: Followed::empty(),
-            failed_transfers: 0,
+            transfer_backoff: Backoff::new(2 * RETRY_DELAY, TRANSFER_DELAY_MAX),
+            transfer_delay: None,
             attempt: None,
             security,
             verified: None,
@@ -167,8 +168,10 @@ struct Worker {
     security: QuorumSecurity,
     admission: Admission,
     followed: Followed,
-    /// How many transfers of the whole tree have begun since the node last joined a leader.
-    failed_transfers: u32,
+    /// Grows with each transfer of the whole tree since the node last joined a leader.
+    transfer_backoff: Backoff,
+    /// The pause before the next attempt, if a transfer has failed in this one.
+    transfer_delay: Option<Duration>,
     /// The zxid at which the copy was found to match the leader's digest.
     verified: Option<Zxid>,
     attempt: Option<Attempt>,
@@ -177,16 +180,12 @@ struct Worker {
 impl Worker {
     fn run(mut self, servers: &[Address]) -> Worker {
         while !self.shared.lock().is_stopping {
-            let failed_before = self.failed_transfers;
             let error = self.follow_any(servers);
             self.shared.lock().status.error = Some(error);
-            let has_transfer_failed = self.failed_transfers > failed_before;
+            let transfer_delay = self.transfer_delay.take();
             let mut delay = match self.attempt {
                 Some(_) => RETRY_DELAY / 10,
-                None if has_transfer_failed => {
-                    TRANSFER_DELAY_MAX.min(RETRY_DELAY * (1 << self.failed_transfers.min(16)))
-                }
-                None => RETRY_DELAY,
+                None => transfer_delay.unwrap_or(RETRY_DELAY),
             };
             // `Follower::finish` waits for this thread.
             while !delay.is_zero() && !self.shared.lock().is_stopping {
@@ -238,9 +237,12 @@ impl Worker {
             let status = &mut shared.lock().status;
             (status.znodes, status.error, is_transfer) = (count, None, true);
         });
-        self.failed_transfers += u32::from(is_transfer);
+        if is_transfer {
+            self.transfer_delay = Some(self.transfer_backoff.next_pause());
+        }
         let (mut learner, sent) = joined?;
-        self.failed_transfers = 0;
+        self.transfer_backoff.reset();
+        self.transfer_delay = None;
         // A leader compares only zxids, which a restored ensemble can have too. A promotion compares the digest itself.
         let is_resumed = matches!(sent, Sent::Transactions(from) if from.0 > 0);
         if is_resumed && self.attempt.is_none() && !self.followed.matches_leader() {
