@@ -27,7 +27,7 @@ mod tests;
 mod transactional_offsets;
 
 pub use classic::Protocol;
-pub use consumer::matching_topics;
+pub use consumer::{Pattern, matching_topics};
 pub use coordinator::{Groups, OFFSETS_TOPIC};
 pub use copied::CopiedGroups;
 pub use modern::{Client, Refusal};

@@ -17,7 +17,7 @@ mod steps;
 pub(crate) use group::ConsumerGroup;
 pub(super) use heartbeat::{Heartbeat, HeartbeatResult, validate};
 pub(super) use pattern::Matched;
-pub use pattern::matching_topics;
+pub use pattern::{Pattern, matching_topics};
 pub(crate) use record::ConsumerRecord;
 
 /// The assignments of a consumer group are partitions under the ids of their topics.

@@ -1,4 +1,5 @@
-//! The topics that a regular expression of a subscription matches. Clients write RE2's syntax, and the whole name has to match.
+//! Clients' regular expressions, for the topics of a subscription and for transactional IDs. Clients write RE2's syntax, and the
+//! whole name has to match.
 //!
 //! Invariant: matching happens outside of the coordinator's lock, and takes time in proportion to the names.
 use super::group::assignable;
@@ -11,6 +12,9 @@ use regex::bytes::{Regex, RegexBuilder};
 /// The most memory that one compiled expression takes.
 const COMPILED_BYTES_MAX: usize = 1024 * 1024;
 
+/// The longest expression for transactional IDs, in bytes: the longest string of the protocol.
+const EXPRESSION_BYTES_MAX: usize = i16::MAX as usize;
+
 /// The number of names matched before yielding to other tasks.
 const NAMES_AT_ONCE: usize = 64;
 
@@ -22,6 +26,41 @@ const POSIX_CLASSES: [&str; 14] = [
     "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct", "space",
     "upper", "word", "xdigit",
 ];
+
+/// A compiled expression.
+#[derive(Clone, Debug)]
+pub struct Pattern(Regex);
+
+impl Pattern {
+    /// An expression for transactional IDs. They can contain any character, so it is not translated to ASCII.
+    ///
+    /// # Errors
+    /// `INVALID_REGULAR_EXPRESSION` if the expression is invalid or too large.
+    pub fn new(expression: &str) -> Result<Pattern, ErrorCode> {
+        if expression.len() > EXPRESSION_BYTES_MAX {
+            return Err(ErrorCode::INVALID_REGULAR_EXPRESSION);
+        }
+        Pattern::compile(expression, true).map_err(|_| ErrorCode::INVALID_REGULAR_EXPRESSION)
+    }
+
+    fn for_topics(expression: &str) -> Result<Pattern, regex::Error> {
+        let translated = translate(expression).map_err(|reason| regex::Error::Syntax(reason.to_owned()))?;
+        Pattern::compile(&translated, false)
+    }
+
+    fn compile(expression: &str, is_unicode: bool) -> Result<Pattern, regex::Error> {
+        let build =
+            |text: &str| RegexBuilder::new(text).unicode(is_unicode).size_limit(COMPILED_BYTES_MAX).build();
+        // Compile it without the enclosing group first, or `a)|(b` would escape the anchors.
+        build(expression)?;
+        build(&format!(r"\A(?:{expression})\z")).map(Pattern)
+    }
+
+    /// Whether all of the name matches.
+    pub fn matches(&self, name: &str) -> bool {
+        self.0.is_match(name.as_bytes())
+    }
+}
 
 /// The topics of a regular expression at one moment.
 #[derive(Debug)]
@@ -40,7 +79,7 @@ impl Matched {
         view: &ClusterView,
         may_describe: impl Fn(&str) -> bool,
     ) -> Result<Matched, Refusal> {
-        let regex = compile(&pattern).map_err(|error| {
+        let compiled = Pattern::for_topics(&pattern).map_err(|error| {
             let reason = error.to_string();
             let reason = reason.lines().last().unwrap_or_default().trim_start_matches("error: ");
             let message =
@@ -50,7 +89,7 @@ impl Matched {
         let mut topics = Vec::new();
         for (count, name) in (1..).zip(view.topics.keys()) {
             let is_offered = &**name != ensemble::ZNODES_TOPIC && assignable(view, name).is_some();
-            if is_offered && regex.is_match(name.as_bytes()) && may_describe(name) {
+            if is_offered && compiled.matches(name) && may_describe(name) {
                 topics.push(Str::from(&**name));
             }
             if count % NAMES_AT_ONCE == 0 {
@@ -64,14 +103,6 @@ impl Matched {
 /// The topics that the regular expression of a subscription matches, sorted and regardless of permissions.
 pub async fn matching_topics(pattern: Str, view: &ClusterView) -> Result<Vec<Str>, Refusal> {
     Ok(Matched::find(pattern, view, |_| true).await?.topics)
-}
-
-fn compile(pattern: &str) -> Result<Regex, regex::Error> {
-    let build = |text: &str| RegexBuilder::new(text).unicode(false).size_limit(COMPILED_BYTES_MAX).build();
-    let translated = translate(pattern).map_err(|reason| regex::Error::Syntax(reason.to_owned()))?;
-    // Compile it without the enclosing group first, or `a)(b` would be accepted.
-    build(&translated)?;
-    build(&format!(r"\A(?:{translated})\z"))
 }
 
 /// Translates RE2 syntax to that of the crate `regex`, for ASCII names.
@@ -272,6 +303,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn whole_transactional_ids_match_and_invalid_expressions_are_rejected() {
+        let pattern = Pattern::new(r"pay-\d+|x|ü.").expect("an expression");
+        assert_eq!(
+            ["pay-12", "x", "üö", "pay-12a", "ax", "öö"].map(|name| pattern.matches(name)),
+            [true, true, true, false, false, false]
+        );
+        for invalid in ["(", "a)|(b", "(a{1000}){1000}"] {
+            assert_eq!(Pattern::new(invalid).err(), Some(ErrorCode::INVALID_REGULAR_EXPRESSION), "{invalid}");
+        }
+    }
+
+    #[test]
     fn expressions_mean_what_they_do_in_re2() {
         for (pattern, yes, no) in [
             ("orders", "orders", "orders-eu"),
@@ -296,8 +339,8 @@ mod tests {
             ("[aü]x|ö", "ax", "ux"),
             (r"a\_\x{62}\-", "a_b-", "ab"),
         ] {
-            let regex = compile(pattern).unwrap_or_else(|error| panic!("{pattern}: {error}"));
-            assert!(regex.is_match(yes.as_bytes()) && !regex.is_match(no.as_bytes()), "{pattern}");
+            let compiled = Pattern::for_topics(pattern).unwrap_or_else(|error| panic!("{pattern}: {error}"));
+            assert!(compiled.matches(yes) && !compiled.matches(no), "{pattern}");
         }
         for bad in [
             "[",
@@ -314,7 +357,7 @@ mod tests {
             "a\\",
             "((a{1000}){1000}){1000}",
         ] {
-            assert!(compile(bad).is_err(), "{bad}");
+            assert!(Pattern::for_topics(bad).is_err(), "{bad}");
         }
     }
 }
