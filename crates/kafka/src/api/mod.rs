@@ -1,4 +1,4 @@
-//! The list of served APIs, and the dispatch of requests to handlers. There is one file per API, and it only translates between
+//! The list of served APIs, and the dispatch of requests to handlers. There is one module per API, and it only translates between
 //! wire and domain types.
 //!
 //! Invariants: an API that is not listed in [`served!`] is neither advertised nor served. An unknown API or version closes the
@@ -19,7 +19,6 @@ mod balancer;
 mod broker_loggers;
 mod bucket;
 mod config_resources;
-mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod controlled_shutdown;
 mod create_acls;
@@ -49,6 +48,7 @@ mod expire_delegation_token;
 mod fetch;
 mod find_coordinator;
 mod get_telemetry_subscriptions;
+mod group_describe;
 mod heartbeat;
 mod incremental_alter_configs;
 mod init_producer_id;
@@ -79,10 +79,8 @@ mod sasl_handshake;
 mod share;
 mod share_acknowledge;
 mod share_fetch;
-mod share_group_describe;
 mod share_group_heartbeat;
 mod share_group_state;
-mod streams_group_describe;
 mod streams_group_heartbeat;
 mod sync_group;
 pub(crate) mod topics;
@@ -103,6 +101,7 @@ use crate::quorum;
 use crate::quotas::{Client, Mutations};
 use bytes::Bytes;
 use controller::ClusterView;
+use group_describe::{consumer_group_describe, share_group_describe, streams_group_describe};
 use kafka_wire::messages::ApiVersionsRequest;
 use kafka_wire::{
     ApiKey, DecodeError, EncodeError, ErrorCode, Message, Request, RequestHeader, Response, Str, Uuid,
