@@ -10,6 +10,7 @@
 //! 40 ns to validate 100 bytes and 70 ns for 1 KiB. Compressed records are validated through a fixed-size
 //! window. The tail cache copies batches of up to 2 KiB and keeps only the position of larger ones.
 mod aborted;
+mod append;
 pub mod batch;
 pub mod builder;
 mod checked;
@@ -49,6 +50,7 @@ pub mod records;
 mod repetition;
 mod replay;
 mod retention;
+mod roll;
 mod scan;
 mod segment;
 mod segment_ends;

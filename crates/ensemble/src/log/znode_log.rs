@@ -1,45 +1,32 @@
-//! The log of znode transactions: a partition log plus its snapshots.
+//! The log of znode transactions: a partition log plus its snapshots. `opening` recovers it at startup, and `snapshots` adds and
+//! archives snapshots.
 //!
 //! Invariants: the log never starts after the newest snapshot's end, so that head and tail are always contiguous; only whole
 //! segments below the oldest retained snapshot are archived; reads below the log start offset are served from that snapshot; a
 //! node that needs a snapshot gets one that is followed by `snapCount` offsets of log, so that every replica holds that much of
 //! the change feed.
+mod opening;
+mod snapshots;
+
 use crate::log::abandoned::{self, Diverged};
-use crate::log::archive::{self, Base, Catalog};
 use crate::log::committed;
 use crate::log::control;
-use crate::log::corruption::{self, IsOnlyVoter, Known, RecoveryAction};
 use crate::log::epoch_history::EpochHistory;
 use crate::log::fetched::Fetched;
-use crate::log::lineage::NEW_TIMELINE_MARK;
-use crate::log::snapshot::{self, Preloaded, SnapshotFile, SnapshotWriter, Summary};
-use base::{Disk, Mutex, RwLock, World};
+use crate::log::snapshot::SnapshotFile;
+use base::{Mutex, RwLock, World};
 use bytes::Bytes;
-use log::{
-    Batch, CleanupPolicy, Log, LogConfig, LogError, LogOptions, ReadLimits, TailBudget, TopicPartition, Trust,
-};
+use log::{Batch, Log, LogConfig, LogError, ReadLimits};
 use quorum::{ControlRecord, LogOffset, LogView, VoterSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use tree::TreeBuilder;
 
-/// How much of the tail is cached for readers: a few thousand transactions. Readers that are further behind use the page cache.
-const TAIL_CACHE_BYTES: u64 = 1 << 20;
-/// How much of the segment is zero-filled in advance, so that most flushes only overwrite allocated blocks. The group commit that
-/// triggers the fill waits for it: 1 MiB delayed one write in a hundred by two milliseconds.
-const ZERO_FILL_BYTES: u64 = 256 << 10;
-/// A snapshot that was read within this time counts as in use, by a joining node or by a consumer of the head.
-const SNAPSHOT_READ_MS: u64 = 10_000;
-/// How many snapshots are kept beyond the configured number because they are being read.
-const SNAPSHOTS_SPARED_MAX: usize = 3;
 /// The marker file that indicates that flushed entries were lost.
 const DAMAGE_MARK: &str = ".zoolog_damaged";
 /// The checkpoint file of the flushed offset.
 const FLUSHED_MARK: &str = ".zoolog_flushed";
-/// It holds one number.
-const FLUSHED_MARK_BYTES_MAX: u64 = 64;
 /// How much flushed data stays in the page cache, for replicas and consumers that lag slightly. The tree already holds the
 /// content, so more would only take memory from the partitions, and allocating new pages for every write costs more than the
 /// write itself.
@@ -76,138 +63,6 @@ pub(crate) struct ZnodeLog {
 }
 
 impl ZnodeLog {
-    /// Opens the log below `dir` and loads the newest intact snapshot into `tree`. A corrupt snapshot is set aside, and the log
-    /// is replayed from an older one. Corruption before the newest intact snapshot is harmless: the log then starts at that
-    /// snapshot's end. Files are modified only once it is certain that the node can start.
-    pub(crate) fn open(
-        world: World,
-        dir: &Path,
-        segment_bytes: u32,
-        history: u64,
-        is_only_voter: IsOnlyVoter<'_>,
-        tree: Option<&mut TreeBuilder>,
-    ) -> io::Result<ZnodeLog> {
-        ZnodeLog::open_preloaded(world, dir, segment_bytes, history, is_only_voter, tree, None)
-    }
-
-    /// Like `open`, but does not read the snapshot again if `preloaded` has it.
-    pub(crate) fn open_preloaded(
-        world: World,
-        dir: &Path,
-        segment_bytes: u32,
-        history: u64,
-        is_only_voter: IsOnlyVoter<'_>,
-        tree: Option<&mut TreeBuilder>,
-        preloaded: Option<Preloaded>,
-    ) -> io::Result<ZnodeLog> {
-        let (parent, dir) = (dir, dir.join(DIR));
-        let disk = &*world.disk;
-        disk.create_dir_all(&dir)?;
-        // Always fsync, because the process that created the directory may have been killed before doing so.
-        disk.sync_dir(parent)?;
-        let was_set_aside = abandoned::set_aside_if_diverged(&world, &dir)?;
-        let Found { whole: snapshots, damaged } = find_snapshots(&world, &dir, tree, preloaded)?;
-        let end = snapshots.last().map_or(LogOffset::default(), |snapshot| snapshot.end);
-        // The entries in a snapshot were flushed before the snapshot, so even a corrupt snapshot proves how far the log reached.
-        let covered = damaged.iter().filter_map(|path| snapshot::end_of(path)).map(|end| end.offset);
-        let flushed = covered.chain(noted_flushed(disk, &dir)?).fold(end.offset, i64::max);
-        let options = LogOptions {
-            world: world.clone(),
-            dir: dir.clone(),
-            partition: TopicPartition::new(crate::log::ZNODES_TOPIC, 0),
-            config: log_config(segment_bytes),
-            clean_shutdown: false,
-            recovery_point: flushed,
-            log_start_offset: 0,
-            high_watermark: 0,
-            tail: TailBudget::new(TAIL_CACHE_BYTES, TAIL_CACHE_BYTES),
-        };
-        // Verify everything even after a clean shutdown, because data can be corrupted at rest.
-        let examined =
-            Log::examine(options, Trust::Nothing { needed_from: end.offset }).map_err(io::Error::other)?;
-        if examined.start_offset() > end.offset && examined.end_offset() >= end.offset {
-            let message = format!(
-                "__znodes starts at offset {} but its newest intact snapshot ends at {}; the offsets in \
-                 between are missing. Nothing was changed. If other nodes have the data, start this \
-                 node with an empty data directory; otherwise repair the newest snapshot in {}, or \
-                 restore that directory from a backup",
-                examined.start_offset(),
-                end.offset,
-                dir.display()
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
-        }
-        let was_damaged = disk.exists(&dir.join(DAMAGE_MARK));
-        let snapshot = snapshots.last().map(|snapshot| &**snapshot);
-        let verdict = corruption::assess(
-            &examined,
-            &Known { disk, dir: &dir, snapshot, flushed, was_damaged },
-            is_only_voter,
-        )?;
-        // The node will start, so files may be modified from here on.
-        snapshot::remove_unfinished(disk, &dir)?;
-        if matches!(verdict, RecoveryAction::Accepted(_)) {
-            disk.write_file_atomic(&dir.join(NEW_TIMELINE_MARK), b"")?;
-        }
-        let all_control_offsets = examined.control_offsets().to_vec();
-        let log = examined.open().map_err(io::Error::other)?;
-        if log.log_end_offset() < end.offset {
-            log.truncate_fully_and_start_at(end.offset).map_err(io::Error::other)?;
-        }
-        log.flush().map_err(io::Error::other)?;
-        let noted = committed::noted(disk, &dir).filter(|end| is_in(&log, *end));
-        if let Some(committed) = noted {
-            log.advance_high_watermark(committed.offset);
-        }
-        let appended = AtomicU64::new(log.size());
-        let history = i64::try_from(history).unwrap_or(i64::MAX);
-        let snapshots = RwLock::new(snapshots);
-        let fetched = Mutex::default();
-        let noting = Mutex::new(true);
-        let mut znode_log = ZnodeLog {
-            world,
-            dir,
-            log,
-            snapshots,
-            fetched,
-            noting,
-            history,
-            appended,
-            archiving: Mutex::default(),
-            control_offsets: Vec::new(),
-            patches_end: AtomicI64::new(0),
-            epochs: Mutex::default(),
-            is_abandoned: AtomicBool::new(false),
-            was_set_aside,
-        };
-        let control_offsets = znode_log.find_patches(&all_control_offsets);
-        znode_log.control_offsets.extend(control_offsets.iter().filter(|offset| **offset >= end.offset));
-        znode_log.load_epoch_history(control_offsets);
-        if verdict == RecoveryAction::Fetch {
-            tracing::error!(
-                end = znode_log.end(),
-                flushed,
-                "__znodes lost entries that were flushed; fetching them from the leader"
-            );
-            znode_log.note_damage()?;
-        }
-        if verdict != RecoveryAction::Whole {
-            znode_log.note_flushed()?;
-        }
-        for path in damaged {
-            snapshot::set_aside(&*znode_log.world.disk, &path)?;
-        }
-        if let RecoveryAction::Accepted(acceptance) = verdict {
-            tracing::warn!(
-                end = znode_log.end(),
-                "continuing without the lost __znodes entries, as the operator confirmed"
-            );
-            znode_log.forget_damage()?;
-            znode_log.world.disk.remove_file(&acceptance)?;
-        }
-        Ok(znode_log)
-    }
-
     /// Checkpoints the flushed offset durably, so that the next startup can distinguish corruption from a torn write. Also
     /// checkpoints the committed offset, which that startup can serve before there is a leader. This is called periodically:
     /// corruption of entries flushed since the last call looks like a torn write.
@@ -360,33 +215,6 @@ impl ZnodeLog {
         Ok(last.map(|batch| batch.header().max_timestamp))
     }
 
-    /// Reads a chunk of a snapshot. Returns `None` if the snapshot is no longer retained.
-    pub(crate) fn read_snapshot(
-        &self,
-        id: LogOffset,
-        position: u64,
-        bytes: u32,
-    ) -> io::Result<Option<Bytes>> {
-        let snapshot = self.snapshots.read().iter().find(|file| file.end == id).cloned();
-        let now = self.world.clock.monotonic_ms();
-        snapshot.map(|snapshot| snapshot.piece(position, bytes, now)).transpose()
-    }
-
-    /// Replaces the log with a received snapshot, leaving an empty log that starts at the snapshot's end. Returns the old
-    /// snapshot files, which the caller deletes in the background because large files take long.
-    pub(crate) fn start_over(&self, snapshot: SnapshotFile) -> io::Result<Vec<PathBuf>> {
-        self.fetched.lock().forget();
-        self.log.truncate_fully_and_start_at(snapshot.end.offset).map_err(io::Error::other)?;
-        self.log.flush().map_err(io::Error::other)?;
-        self.note_flushed()?;
-        *self.epochs.lock() = snapshot.epochs.clone();
-        let path = snapshot.path.clone();
-        let replaced = std::mem::replace(&mut *self.snapshots.write(), vec![Arc::new(snapshot)]);
-        self.patches_end.store(0, Ordering::Release);
-        // A snapshot that was received again has overwritten the old file of the same name.
-        Ok(replaced.iter().map(|old| old.path.clone()).filter(|old| *old != path).collect())
-    }
-
     /// Durably marks the log as having lost flushed entries, until [`ZnodeLog::forget_damage`] is called.
     fn note_damage(&self) -> io::Result<()> {
         self.world.disk.write_file_atomic(&self.dir.join(DAMAGE_MARK), b"")
@@ -503,86 +331,6 @@ impl ZnodeLog {
         Ok(found.map(|found| (found.offset, found.timestamp)))
     }
 
-    pub(crate) fn newest_snapshot_file(&self) -> Option<Arc<SnapshotFile>> {
-        self.snapshots.read().last().cloned()
-    }
-
-    /// The retained snapshot that ends at an offset.
-    pub(crate) fn snapshot_file(&self, end: i64) -> Option<Arc<SnapshotFile>> {
-        self.snapshots.read().iter().find(|file| file.end.offset == end).cloned()
-    }
-
-    /// The newest snapshot's end.
-    pub(crate) fn newest_snapshot(&self) -> Option<LogOffset> {
-        self.snapshots.read().last().map(|snapshot| snapshot.end)
-    }
-
-    /// Begins to write a snapshot as of `end`.
-    pub(crate) fn begin_snapshot(&self, end: i64, summary: &Summary) -> io::Result<SnapshotWriter<'_>> {
-        let epoch = self.log.epoch_at(end - 1).or(self.newest_snapshot().map(|snapshot| snapshot.epoch));
-        let end = LogOffset::new(end, epoch.unwrap_or_default());
-        SnapshotWriter::create(&*self.world.disk, &self.dir, end, summary)
-    }
-
-    /// Adds a finished snapshot. Retains the newest `kept` snapshots and those in use, and archives the others and the segments
-    /// that the oldest retained snapshot covers.
-    pub(crate) fn add_snapshot(&self, file: SnapshotFile, kept: usize) -> io::Result<()> {
-        let _archiving = self.archiving.lock();
-        let mut removed = Vec::new();
-        let oldest = {
-            let mut snapshots = self.snapshots.write();
-            snapshots.push(Arc::new(file));
-            let surplus = snapshots.len().saturating_sub(kept.max(1));
-            let removable = surplus.saturating_sub(SNAPSHOTS_SPARED_MAX);
-            let now = self.world.clock.monotonic_ms();
-            let read = snapshots[removable..surplus]
-                .iter()
-                .position(|file| file.was_read_within(SNAPSHOT_READ_MS, now));
-            removed.extend(snapshots.drain(..read.map_or(surplus, |spared| removable + spared)));
-            snapshots.first().map_or(0, |snapshot| snapshot.end.offset)
-        };
-        let bases = self.log.segment_offsets();
-        // The active segment stays. Any other segment can be removed if the next one starts at or below the oldest snapshot's
-        // end.
-        let start = bases.iter().copied().rev().find(|base| *base <= oldest).unwrap_or(0);
-        if start > self.log.log_start_offset() {
-            // The log reads a renamed segment through its open file, and then deletes only the indexes.
-            for pair in
-                bases.windows(2).filter(|pair| pair[0] >= self.log.log_start_offset() && pair[1] <= start)
-            {
-                let segment = self.dir.join(format!("{:020}.log", pair[0]));
-                self.archive(&segment, &archive::segment_path(&self.dir, &(pair[0]..pair[1])));
-            }
-            self.log.delete_records_before(start).map_err(io::Error::other)?;
-        }
-        // Readers of a removed snapshot continue with its open file.
-        for snapshot in removed {
-            if !self.archive(&snapshot.path, &Base::of(&snapshot).archived_path(&self.dir)) {
-                self.world.disk.remove_file(&snapshot.path)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns whether it succeeded. A failure must not keep the file from being deleted.
-    fn archive(&self, file: &Path, archived: &Path) -> bool {
-        let renamed = self.world.disk.rename(file, archived);
-        renamed
-            .inspect_err(
-                |error| tracing::warn!(file = %file.display(), %error, "cannot keep a file as znode history"),
-            )
-            .is_ok()
-    }
-
-    /// Lists the files of the history.
-    pub(crate) fn catalog(&self) -> io::Result<Catalog> {
-        let _archiving = self.archiving.lock();
-        let start = self.log.log_start_offset();
-        let later = self.log.segment_offsets().into_iter().filter(|base| *base > start);
-        let bases = self.snapshots.read().iter().map(|snapshot| Base::of(snapshot)).collect();
-        Catalog::list(&*self.world.disk, &self.dir, std::iter::once(start).chain(later).collect(), bases)
-    }
-
     /// Reads batches without verifying them; `None` if `from` is before the start of the log.
     pub(crate) fn read_unless_archived(
         &self,
@@ -600,84 +348,6 @@ impl ZnodeLog {
     /// Deletes the files whose deletion delay has passed.
     pub(crate) fn remove_deleted_files(&self) -> Result<(), LogError> {
         self.log.remove_deleted_files()
-    }
-}
-
-/// Whether the log contains the entry before `end`, and therefore the same entries up to it.
-fn is_in(log: &Log, end: LogOffset) -> bool {
-    (log.log_start_offset() + 1..=log.log_end_offset()).contains(&end.offset)
-        && log.epoch_at(end.offset - 1) == Some(end.epoch)
-}
-
-/// Reads the checkpoint of the flushed offset.
-fn noted_flushed(disk: &dyn Disk, dir: &Path) -> io::Result<Option<i64>> {
-    let mark = dir.join(FLUSHED_MARK);
-    if !disk.exists(&mark) {
-        return Ok(None);
-    }
-    let content = disk.read_file(&mark, FLUSHED_MARK_BYTES_MAX)?;
-    let noted = std::str::from_utf8(&content).ok().and_then(|text| text.trim().parse().ok());
-    let unreadable = || {
-        let message = format!(
-            "{} is corrupt: it contains no valid offset. Delete it and restart; corruption in the most \
-             recently flushed entries will then be treated as a torn write",
-            mark.display()
-        );
-        io::Error::new(io::ErrorKind::InvalidData, message)
-    };
-    noted.map(Some).ok_or_else(unreadable)
-}
-
-/// The snapshots in a directory.
-struct Found {
-    /// Oldest first.
-    whole: Vec<Arc<SnapshotFile>>,
-    damaged: Vec<PathBuf>,
-}
-
-/// Checks the snapshots in a directory and restores the newest intact one. A snapshot with its final name was complete and
-/// flushed, so an unreadable one is corrupt.
-fn find_snapshots(
-    world: &World,
-    dir: &Path,
-    mut tree: Option<&mut TreeBuilder>,
-    mut preloaded: Option<Preloaded>,
-) -> io::Result<Found> {
-    let mut found = Found { whole: Vec::new(), damaged: Vec::new() };
-    for path in snapshot::list(&*world.disk, dir)? {
-        let loaded = preloaded.take().and_then(|it| it.take_as(&path, tree.as_deref_mut()?));
-        match loaded.map_or_else(|| SnapshotFile::load(world, &path, tree.as_deref_mut()), Ok) {
-            Ok(snapshot) => {
-                found.whole.push(Arc::new(snapshot));
-                tree = None;
-            }
-            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::error!(%error, "a snapshot of __znodes is corrupt; check the disk");
-                found.damaged.push(path);
-                if let Some(tree) = &mut tree {
-                    **tree = TreeBuilder::new();
-                }
-            }
-            Err(error) => return Err(error),
-        }
-    }
-    found.whole.reverse();
-    Ok(found)
-}
-
-/// Only snapshots remove records from this topic, and only the writer thread decides when to flush.
-fn log_config(segment_bytes: u32) -> LogConfig {
-    LogConfig {
-        segment_bytes: u64::from(segment_bytes),
-        segment_ms: i64::MAX,
-        retention_ms: -1,
-        retention_bytes: -1,
-        cleanup: CleanupPolicy { delete: false, compact: false },
-        max_message_bytes: u64::from(i32::MAX as u32),
-        zero_fill_bytes: ZERO_FILL_BYTES,
-        // Readers keep their files open, and a delay would hold the space until the next snapshot.
-        file_delete_delay_ms: 0,
-        ..LogConfig::default()
     }
 }
 
@@ -743,7 +413,7 @@ impl LogView for ZnodeLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::AclHorizon;
+    use crate::log::{AclHorizon, Summary};
     use tree::Zxid;
 
     fn open(dir: &Path) -> ZnodeLog {

@@ -1,4 +1,5 @@
-//! The members and state of a classic group, and request validation. The transitions are in `rebalance`.
+//! The members and state of a classic group, and request validation. The transitions are in `join`, `rebalance` and
+//! `timeouts`.
 //!
 //! The group is a pure state machine: it takes the time as an argument and returns responses and writes as
 //! [`Effects`]. It follows Kafka's ClassicGroup and GroupMetadataManager.

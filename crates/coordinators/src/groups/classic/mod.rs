@@ -1,13 +1,15 @@
 //! Groups of the classic protocol, in which a member computes the assignment. `group` has the state,
-//! `rebalance` the transitions, and [`Classic`] runs them on a shard.
+//! `join`, `rebalance` and `timeouts` the transitions, and [`Classic`] runs them on a shard.
 //!
 //! Invariant: every pending response has exactly one sender in `parked`. Dropping it makes the client look up
 //! the coordinator again.
 mod group;
+mod join;
 mod member;
 mod rebalance;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 
 use super::api::{JoinReply, JoinRequest, SyncReply, SyncRequest};
 use super::entry::Entry;

@@ -1,0 +1,274 @@
+//! Appends batches to a log, as a leader that assigns offsets or as a follower that keeps them.
+//!
+//! Invariant: offsets rise from batch to batch, and the log end offset is published after everything that a reader needs.
+use crate::aborted::Aborted;
+use crate::batch::Batch;
+use crate::config::{LogConfig, TimestampType};
+use crate::error::LogError;
+use crate::guard::{Candidate, Guard};
+use crate::header::NO_TIMESTAMP;
+use crate::marker::Marker;
+use crate::partition_log::{AppendInfo, Log, Writer};
+use crate::piece::Piece;
+use crate::producer::{AppendOrigin, Claim};
+use crate::roll::{fitting, segment_limit};
+use crate::segment::Segment;
+use base::reserve::Priority;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+impl Log {
+    /// Appends a validated batch as the partition leader. The batch gets the next offset, `leader_epoch`, and with
+    /// `message.timestamp.type=LogAppendTime` the current time.
+    ///
+    /// Costs one vectored write; the body is not copied. For a duplicate batch, returns the offsets of the original.
+    pub fn append(
+        &self,
+        batch: Batch,
+        leader_epoch: i32,
+        origin: AppendOrigin,
+    ) -> Result<AppendInfo, LogError> {
+        self.append_guarded(batch, leader_epoch, origin, None)
+    }
+
+    /// Returns `None` if the batch's transaction is already open in this partition. Otherwise returns a guard, to be passed to
+    /// [`Log::append_guarded`] once the coordinator has verified the transaction.
+    pub fn guard(&self, candidate: Candidate) -> Result<Option<Guard>, LogError> {
+        let mut writer = self.writer.lock();
+        self.check_open()?;
+        writer.producers.guard(candidate, self.world.clock.monotonic_ms())
+    }
+
+    /// As [`Log::append`], for a batch that may begin a transaction.
+    pub fn append_guarded(
+        &self,
+        batch: Batch,
+        leader_epoch: i32,
+        origin: AppendOrigin,
+        guard: Option<Guard>,
+    ) -> Result<AppendInfo, LogError> {
+        self.append_claimed(&mut [batch], leader_epoch, Claim::Data(origin, guard))
+    }
+
+    /// Ends a producer's transaction, as the leader. A marker without a transaction is appended, too: it fences older epochs.
+    pub fn append_marker(&self, marker: Marker, leader_epoch: i32) -> Result<AppendInfo, LogError> {
+        self.append_claimed(
+            &mut [marker.batch(self.world.clock.wall_ms())],
+            leader_epoch,
+            Claim::Marker(marker),
+        )
+    }
+
+    /// Appends a client's first batch and, in the same vectored write, the following batches that continue it, for which its
+    /// validation also holds. The outcome equals that of consecutive [`Log::append_guarded`] calls. The batches that the result
+    /// covers are assigned their offsets; an error or a duplicate applies only to the first batch.
+    pub fn append_run(
+        &self,
+        batches: &mut [Batch],
+        leader_epoch: i32,
+        guard: Option<Guard>,
+    ) -> Result<AppendInfo, LogError> {
+        self.append_claimed(batches, leader_epoch, Claim::Data(AppendOrigin::Client, guard))
+    }
+
+    fn append_claimed(
+        &self,
+        batches: &mut [Batch],
+        leader_epoch: i32,
+        claim: Claim,
+    ) -> Result<AppendInfo, LogError> {
+        let config = self.config();
+        let mut writer = self.writer.lock();
+        self.check_open()?;
+        let start = self.log_end_offset();
+        let Some(first) = batches.first_mut() else { return Ok(self.info(&[], NO_TIMESTAMP, false)) };
+        if let Some(original) = writer.producers.check(first.header(), start, &claim)? {
+            if first.header().is_transactional() {
+                drop(writer);
+                self.check_repetition(first, original.first_offset(), leader_epoch)?;
+            }
+            first.set_base_offset(original.first_offset());
+            let log_append_time = match config.timestamp_type {
+                TimestampType::LogAppendTime => original.timestamp,
+                TimestampType::CreateTime => NO_TIMESTAMP,
+            };
+            let info = self.info(std::slice::from_ref(first), log_append_time, false);
+            return Ok(AppendInfo { last_offset: original.last_offset, duplicate: true, ..info });
+        }
+        // Only a leader checks this limit. Batches with assigned offsets are accepted at any size, in their own segment, because
+        // other replicas have or expect them.
+        let limit = segment_limit(&config);
+        if first.size() as u64 > limit {
+            return Err(LogError::TooLarge { size: first.size() as u64, limit });
+        }
+        let is_stamped =
+            config.timestamp_type == TimestampType::LogAppendTime && !first.header().is_control();
+        let log_append_time = if is_stamped { self.world.clock.wall_ms() } else { NO_TIMESTAMP };
+        let joins = |[before, next]: &&[Batch; 2]| {
+            next.header().continues(before.header()) && next.size() as u64 <= limit
+        };
+        let count = 1 + batches.array_windows().take_while(joins).count();
+        let run = &mut batches[..count];
+        let (mut offset, mut bytes) = (start, 0);
+        for batch in &mut *run {
+            bytes += batch.size() as u64;
+            batch.set_base_offset(offset);
+            batch.set_leader_epoch(leader_epoch);
+            if is_stamped {
+                batch.set_append_time(log_append_time);
+            }
+            offset = batch.header().next_offset();
+        }
+        // Markers and coordinators' records are small, and consumers depend on them to make progress.
+        let priority = if matches!(claim, Claim::Data(AppendOrigin::Client, _)) {
+            Priority::Low
+        } else {
+            Priority::High
+        };
+        let admission = self.admit(priority, bytes)?;
+        let info = match self.write(&mut writer, &config, run) {
+            Ok(rolled) => self.info(run, log_append_time, rolled),
+            Err(error) if self.log_end_offset() == start || self.offline_reason().is_some() => {
+                return Err(error);
+            }
+            // The space ran out within the run. The caller appends the rest again.
+            Err(_) => {
+                let written = run.partition_point(|batch| batch.header().base_offset < self.log_end_offset());
+                self.info(&run[..written], log_append_time, true)
+            }
+        };
+        drop((admission, writer));
+        self.flush_after_append(&config)?;
+        Ok(info)
+    }
+
+    /// Appends batches with assigned offsets and epochs: batches replicated by a follower, or entries of the znode log. Offsets
+    /// must increase and start at or after the log end offset. Uses one vectored write for all that fit into the active segment.
+    pub fn append_with_offsets(&self, batches: &[Batch]) -> Result<AppendInfo, LogError> {
+        let config = self.config();
+        let mut writer = self.writer.lock();
+        self.check_open()?;
+        let (mut end, mut has_gap) = (self.log_end_offset(), false);
+        for batch in batches {
+            let header = batch.header();
+            if header.base_offset < end || header.last_offset_delta < 0 {
+                return Err(LogError::UnexpectedOffset { offset: header.base_offset, end });
+            }
+            if !batch.crc_is_valid() {
+                let reason = format!("the CRC of the batch at offset {} is wrong", header.base_offset);
+                return Err(LogError::corrupt(&self.dir, 0, reason));
+            }
+            has_gap |= header.base_offset > end;
+            end = header.next_offset();
+        }
+        if has_gap {
+            self.allow_gaps()?;
+        }
+        let rolled = self.write(&mut writer, &config, batches)?;
+        let info = self.info(batches, NO_TIMESTAMP, rolled);
+        drop(writer);
+        self.flush_after_append(&config)?;
+        Ok(info)
+    }
+
+    /// The result of an append that just wrote `batches`. The append lock must be held.
+    fn info(&self, batches: &[Batch], log_append_time: i64, rolled: bool) -> AppendInfo {
+        let log_end_offset = self.log_end_offset();
+        AppendInfo {
+            batches: batches.len(),
+            bytes: batches.iter().map(|batch| batch.size() as u64).sum(),
+            first_offset: batches.first().map_or(log_end_offset, |first| first.header().base_offset),
+            last_offset: log_end_offset - 1,
+            log_end_offset,
+            log_append_time,
+            log_start_offset: self.log_start_offset(),
+            duplicate: false,
+            rolled,
+        }
+    }
+
+    /// Writes batches with final offsets. Returns true if a segment was rolled.
+    fn write(&self, writer: &mut Writer, config: &LogConfig, batches: &[Batch]) -> Result<bool, LogError> {
+        self.mark(writer)?;
+        if writer.has_unsaved_files {
+            self.save_unsaved_files(writer)?;
+        }
+        let mut rest = batches;
+        let mut rolled = false;
+        while let Some(first) = rest.first() {
+            let mut active = self.active();
+            if self.must_roll(&active, writer, config, first).map_err(|error| self.fail(error))? {
+                let base_offset = first.header().base_offset;
+                active =
+                    self.start_segment(writer, config, base_offset, first.start_offset() < base_offset)?;
+                rolled = true;
+            }
+            let count = fitting(&active, writer, config, rest).map_err(|error| self.fail(error))?;
+            let (group, later) = rest.split_at(count);
+            self.write_group(writer, config, &active, group)?;
+            rest = later;
+        }
+        Ok(rolled)
+    }
+
+    fn write_group(
+        &self,
+        writer: &mut Writer,
+        config: &LogConfig,
+        active: &Arc<Segment>,
+        group: &[Batch],
+    ) -> Result<(), LogError> {
+        let (of_one, of_all): (_, Vec<_>);
+        let pieces = if group.len() == 1 {
+            of_one = [Piece { batches: group, joined: None }];
+            &of_one[..]
+        } else {
+            of_all = Piece::all_of(group).collect();
+            &of_all[..]
+        };
+        let mut position = active.size();
+        let bytes = group.iter().map(|batch| batch.size() as u64).sum();
+        active.write(pieces).map_err(|error| self.undo_write(active, error))?;
+        let epoch = |batch: &Batch| batch.header().partition_leader_epoch;
+        for first in group.chunk_by(|one, next| epoch(one) == epoch(next)).filter_map(<[Batch]>::first) {
+            self.assign_epoch(epoch(first), first.header().base_offset);
+        }
+        active
+            .publish(pieces, config.index_interval_bytes)
+            .and_then(|()| active.zero_fill(bytes, config))
+            .map_err(|error| self.fail(error))?;
+        let now = self.world.clock.monotonic_ms();
+        let mut tail = self.tail.lock();
+        for batch in group {
+            if let Some(aborted) = writer.producers.apply(batch) {
+                self.note_aborted(active, aborted)?;
+            }
+        }
+        for piece in pieces {
+            tail.push(piece, active, position, now);
+            position += piece.size() as u64;
+        }
+        if let Some(last) = group.last() {
+            // Publish this before the log end offset, so that no `read_committed` consumer reads past it.
+            self.update_first_unstable(writer);
+            writer.last_header = Some(*last.header());
+            debug_assert!(
+                last.header().next_offset() >= self.log_end_offset(),
+                "an append lowers the log end offset"
+            );
+            debug_assert!(
+                group.is_sorted_by(|one, next| one.header().last_offset() < next.header().base_offset)
+            );
+            self.log_end.store(last.header().next_offset(), Ordering::Release);
+        }
+        Ok(())
+    }
+
+    fn note_aborted(&self, active: &Segment, aborted: Aborted) -> Result<(), LogError> {
+        let is_new = !active.aborted.exists();
+        active.aborted.append(aborted).map_err(|error| self.fail(error))?;
+        self.dir_changed.fetch_or(is_new, Ordering::AcqRel);
+        self.last_aborted.store(aborted.last_offset, Ordering::Release);
+        Ok(())
+    }
+}
