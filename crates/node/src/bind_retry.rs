@@ -1,9 +1,9 @@
 //! Opens a node's ports, and retries while an address is not available yet (`electionPortBindRetry`).
 //!
 //! Invariant: the client port serves `ruok` meanwhile, because Kubernetes may publish a pod's name only once its probe succeeds.
-use crate::node::StartError;
 use crate::ports::{Ports, bind_kafka, of_port};
 use crate::settings::Settings;
+use crate::start_error::StartError;
 use base::World;
 use std::io::ErrorKind;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! The steps of a start that validate authentication settings and data directories, for callers that start no node.
 use crate::data_dirs::{DirectoryError, ZNODES_DIR};
-use crate::node::StartError;
 use crate::settings::Settings;
+use crate::start_error::StartError;
 use base::{Disk, SystemRandom};
 use std::path::{Path, PathBuf};
 

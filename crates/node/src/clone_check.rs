@@ -5,8 +5,8 @@
 //! it.
 //!
 //! Invariant: the check only reads. Without evidence, such as without a quorum, the node starts.
-use crate::node::StartError;
 use crate::settings::Settings;
+use crate::start_error::StartError;
 use kafka_wire::messages::describe_quorum::{
     DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
 };

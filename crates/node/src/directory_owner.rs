@@ -4,9 +4,9 @@
 //! the wrong node. The two look the same, so the node queries its peers.
 //!
 //! Invariant: the node changes nothing in the directory until this check has passed.
-use crate::node::StartError;
 use crate::node_query::{self, Reply};
 use crate::settings::Settings;
+use crate::start_error::StartError;
 use kafka_wire::messages::node_query::NodeReport;
 use net::{Address, Peers};
 use std::time::Duration;

@@ -10,36 +10,32 @@
 //!
 //! Invariant: every started component is stored in [`Node`] before anything is awaited, so that an abandoned startup can be
 //! stopped.
-use crate::bind_retry::open_ports;
+mod assemble;
+
 use crate::cluster_time::ClusterClock;
 use crate::controller_start::start_controller;
-use crate::data_dirs::{DataDirectories, DirectoryError, ZNODES_DIR};
+use crate::data_dirs::{DataDirectories, DirectoryError};
 use crate::hung_io::{BrokerSession, Watchdog};
 use crate::levels::{self, LevelTasks};
 use crate::peer_transports::{PeerTransports, broker_fallbacks};
-use crate::ports::{NodeEndpoints, Ports, fill_in};
+use crate::ports::NodeEndpoints;
 use crate::reverted_tree::RevertedTree;
 use crate::runtime::{DedicatedRuntime, within};
 use crate::separate_timelines::SeparateTimelines;
 use crate::settings::{Network, Settings};
-use crate::{
-    clone_check, cluster_id_check, controlled_shutdown, directory_owner, disk_space, kafka_chroot, migration,
-    node_query, rolling, schema_registry, startup_warnings,
-};
-use admin::{RunningAdmin, Sources};
+use crate::start_error::{StartError, Step};
+use crate::{cluster_id_check, controlled_shutdown, kafka_chroot, schema_registry, startup_warnings};
+use admin::RunningAdmin;
 use base::World;
 use broker::{Broker, BrokerOptions, Tiering};
 use client::kafka::SourceConnector;
 use controller::config::SecurityProtocol;
-use controller::{ClusterLevel, Controller, ControllerOptions, layout};
+use controller::{Controller, ControllerOptions, layout};
 use coordinators::Coordinators;
-use ensemble::{Chroot, ClusterConfig, Ensemble, RunningEnsemble, ZnodeTopic};
+use ensemble::{Chroot, Ensemble, RunningEnsemble, ZnodeTopic};
 use link::{LinkContext, LinkRuntime};
 use log::TailBudget;
-use net::Address;
-use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
@@ -51,111 +47,6 @@ const TAIL_BYTES: u64 = 16 << 20;
 const TAIL_BYTES_PER_PARTITION: u64 = 2 << 20;
 /// How often a node logs that it is waiting for its cluster.
 const WAITING_REPORT: Duration = Duration::from_secs(10);
-
-/// Why a node cannot start. Each is a one-line message for the user.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// A data directory is unusable.
-    #[error(transparent)]
-    Directory(#[from] DirectoryError),
-    /// Migrating the data of Apache's servers failed.
-    #[error(transparent)]
-    Takeover(#[from] takeover::TakeoverError),
-    /// The authentication settings are invalid.
-    #[error(transparent)]
-    Logins(#[from] kafka::LoginsError),
-    /// The port for ZooKeeper clients cannot be bound.
-    #[error(transparent)]
-    ZooKeeperPort(#[from] zookeeper::BindError),
-    /// A port for Kafka clients cannot be bound.
-    #[error(transparent)]
-    KafkaPort(#[from] kafka::BindError),
-    /// A stored dynamic broker setting.
-    #[error(
-        "a dynamic setting of this broker is not supported: {0}. To start without it, set the same key to an empty value in the configuration file"
-    )]
-    DynamicSetting(controller::config::ConfigError),
-    /// The peer port cannot be bound.
-    #[error(
-        "cannot listen for peers at {own}, the address in this node's server entry: {error}; correct \
-         the entry, or set quorumListenOnAllIPs=true if the address is not local to this host"
-    )]
-    PeerPort {
-        /// The address in this node's server entry.
-        own: Address,
-        /// The cause.
-        #[source]
-        error: io::Error,
-    },
-    /// A listener of the schema registry.
-    #[error("cannot listen for schema registry clients on port {0}: {1}; change schema.registry.listeners")]
-    RegistryPort(u16, #[source] io::Error),
-    /// The HTTP port cannot be bound.
-    #[error(
-        "cannot listen for HTTP on port {port}: {error}; choose another admin.serverPort, or set admin.enableServer=false"
-    )]
-    AdminPort {
-        port: u16,
-        /// The cause.
-        #[source]
-        error: io::Error,
-    },
-    /// The ensemble cannot start.
-    #[error("the znode log cannot be opened: {0}")]
-    Ensemble(#[from] ensemble::StartError),
-    /// The peers belong to another cluster.
-    #[error(
-        "this node's data belongs to cluster {own}, but its configured peers belong to cluster \
-         {theirs}; correct their addresses or mount this node's own volume. An empty data directory also works, but loses its data"
-    )]
-    OtherCluster {
-        /// The cluster ID in this node's data directories.
-        own: String,
-        /// The cluster ID in the peers' tree.
-        theirs: String,
-    },
-    /// The data directory is another member's.
-    #[error(
-        "{} belongs to node {owner}, which is a member of the cluster, but this is node {node_id}; nothing was changed. Mount each \
-         volume on its own node, or correct node.id or myid. To restore all nodes from one backup, start node {owner} first",
-        path.display()
-    )]
-    OtherMember {
-        /// The directory of the znode log.
-        path: std::path::PathBuf,
-        /// The node ID in its `meta.properties`.
-        owner: i32,
-        /// The configured node ID.
-        node_id: i32,
-    },
-    /// The data directory is a copy of a running node's.
-    #[error(
-        "node {node_id} is already running{place}, and this data directory is a copy of that node's; stop the other process, or \
-         give this node its own ID and an empty data directory"
-    )]
-    Clone {
-        /// The ID of both.
-        node_id: i32,
-        /// ` at HOST:PORT`, if the address is known.
-        place: String,
-    },
-    /// The broker cannot start.
-    #[error("the partitions cannot be opened: {0}")]
-    Broker(#[from] broker::StartError),
-    /// The configuration of the bucket.
-    #[error("{0}")]
-    Bucket(String),
-    /// The node failed before it served.
-    #[error("the node failed during startup: {0}")]
-    Failed(String),
-    /// Another I/O error.
-    #[error("the node cannot start: {0}")]
-    Io(#[from] io::Error),
-}
-
-/// A lifecycle step of a node. It is boxed so that this crate compiles it. The body of an `async fn` would be compiled again in
-/// every binary that awaits it.
-pub type Step<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A node. Dropping it has the effect of a crash; [`Node::stop`] shuts it down cleanly.
 pub struct Node {
@@ -207,177 +98,6 @@ impl Node {
         settings: Settings,
     ) -> Step<'static, Result<Node, StartError>> {
         Node::open_preloaded(world, network, settings, None)
-    }
-
-    pub(crate) async fn assemble(
-        mut world: World,
-        network: Network,
-        mut settings: Settings,
-        preloaded: Option<ensemble::Preloaded>,
-    ) -> Result<Node, StartError> {
-        let logins = kafka::Logins::new(&kafka::LoginSources {
-            config: &settings.broker,
-            file: settings.jaas.as_ref(),
-            disk: &*world.disk,
-            kerberos: settings.kerberos,
-        })?;
-        let store = settings.store()?;
-        let clock = ClusterClock::install(&mut world, !settings.is_standalone());
-        let failed_dirs = crate::failed_dirs::exclude(&world, &mut settings);
-        migration::import_apache_data(&world, &network, &settings, None).await?;
-        rolling::require_data_behind_fence(&world, &mut settings);
-        disk_space::unify_paths(&mut settings);
-        let reserves = disk_space::reserves(&world, &settings);
-        // At least two, because a hanging disk call keeps its thread.
-        let threads = if settings.is_broker {
-            tokio::runtime::Handle::current().metrics().num_workers().max(2)
-        } else {
-            0
-        };
-        let broker_runtime = match settings.broker_runtime.clone() {
-            Some(handle) => DedicatedRuntime::external(handle),
-            None => DedicatedRuntime::start("broker", threads)?,
-        };
-        let fence = Arc::<BrokerSession>::default();
-        let watchdog = broker_runtime.separate().map(|_| {
-            // No other broker can take over from a single node.
-            let fence = Some(fence.clone()).filter(|_| !settings.is_standalone());
-            Watchdog::start(&mut world, settings.broker.zookeeper.session_timeout_ms, fence)
-        });
-        disk_space::install(&mut world, reserves);
-        let dirs = DataDirectories::open(&world, &settings)?;
-        let node_id = settings.ensemble.node_id;
-        let is_carried = matches!(network, Network::Carried(_));
-        let inter_node = settings.inter_node(&*world.random)?;
-        let ways = PeerTransports::new(&world, &network, &settings, &inter_node, broker_runtime.handle());
-        let source_connector = match &network {
-            Network::Carried(Some(transport)) => SourceConnector::with_transport(transport.clone()),
-            _ => SourceConnector::sockets(&world, node_id, broker_runtime.handle().clone()),
-        };
-        let peers = ways.as_ref().map(|ways| ways.to_quorum.clone());
-        let has_run =
-            !dirs.identity.is_taken_over() && world.disk.exists(&settings.ensemble.dir.join(ZNODES_DIR));
-        if let Some(peers) = peers.as_ref().filter(|_| has_run) {
-            clone_check::check(&settings, peers, dirs.identity.directory_id()).await?;
-        }
-        let ports = match network {
-            Network::Sockets => open_ports(&world, &settings).await?,
-            Network::Opened(ports) => ports,
-            Network::Carried(_) => Ports::default(),
-        };
-        if let Some((peers, (owner, directory_id))) = peers.as_ref().zip(dirs.identity.other_owner()) {
-            directory_owner::check(&settings, peers, owner, directory_id).await?;
-        }
-        settings.ensemble.conversion =
-            rolling::conversion(&world, &settings, ways.as_ref().filter(|_| !is_carried)).await?;
-        let mut monitors = disk_space::monitor(&world);
-        let listeners = ports.listeners()?;
-        settings.for_clients =
-            settings.for_clients.iter().map(|configured| fill_in(configured, &listeners)).collect();
-        settings.for_peers = settings.for_peers.map(|configured| fill_in(&configured, &listeners));
-        settings.ensemble.directory_id = dirs.identity.directory_id();
-        settings.ensemble.is_transplanted = dirs.identity.is_taken_over();
-        let new_cluster_id = settings.ensemble.cluster.cluster_id.take();
-        settings.ensemble.cluster.cluster_id = dirs.identity.cluster_id().map(str::to_owned);
-        advertise(&settings.for_peers, node_id, &mut settings.ensemble.cluster);
-        settings.ensemble.supported_level = settings.supported_level;
-        settings.ensemble.timeline_changes = Some(takeover::timeline_changes);
-        settings.ensemble.tree.protection = Some(crate::protected_znodes::is_protected);
-        if let Some(config) = &mut settings.zookeeper {
-            // A follower forwards a write in one Kafka request, which can be up to four times as large.
-            let forwardable = settings.broker.network.socket_request_max_bytes.unsigned_abs() / 4;
-            config.keeper_request_bytes_max = config.keeper_request_bytes_max.min(forwardable);
-            settings.ensemble.client_policy = config.client_policy(ports.zookeeper.as_ref());
-        }
-        let startup_listener = match (ports.zookeeper, &settings.zookeeper) {
-            (Some(port), Some(config)) => Some((zookeeper::listen(port, config, &world)?, config.clone())),
-            _ => None,
-        };
-        if let (Some((listener, _)), Some(_)) = (&startup_listener, &settings.ensemble.conversion) {
-            listener.report_migration(&rolling::starting());
-        }
-        let ensemble = RunningEnsemble::start_preloaded(
-            world.clone(),
-            settings.ensemble.clone(),
-            peers.clone(),
-            preloaded,
-        )?;
-        let (timelines, guard) =
-            (SeparateTimelines::new(&world, &settings), ways.as_ref().map(|it| it.guard.clone()));
-        node_query::serve(ensemble.ensemble(), clock.clone(), guard, timelines.clone());
-        monitors.spawn(base::boxed(timelines.clone().monitor(ensemble.ensemble().clone(), peers.clone())));
-        if let Some((peers, ways)) = peers.clone().zip(ways.as_ref()) {
-            if settings.ensemble.conversion.is_some() || !is_carried {
-                monitors.spawn(rolling::monitor(ensemble.ensemble(), &settings, ways));
-            }
-            monitors.spawn(base::boxed(clock.clone().synchronize(ensemble.ensemble().clone(), peers)));
-        }
-        if settings.is_broker {
-            // Until the controller has read the level.
-            ensemble.ensemble().set_cluster_level(ClusterLevel::BASE);
-        }
-        let gate = kafka::PeerServices {
-            world: world.clone(),
-            ensemble: ensemble.ensemble().clone(),
-            peers,
-            logins,
-            inter_node,
-            broker_runtime: broker_runtime.separate(),
-        };
-        let kafka = kafka::open(ports.kafka, &settings.broker, gate).await;
-        let zookeeper = match startup_listener {
-            Some((startup_listener, config)) => {
-                Some(zookeeper::open(startup_listener, config, ensemble.ensemble().clone()).await?)
-            }
-            None => {
-                let config = settings.zookeeper.clone().filter(|_| is_carried);
-                config.map(|config| zookeeper::open_without_ports(config, ensemble.ensemble().clone()))
-            }
-        };
-        let admin_runtime = DedicatedRuntime::start("admin", usize::from(!ports.admin.is_empty()))?;
-        let sources = Sources {
-            broker_runtime: broker_runtime.separate().unwrap_or_else(|| admin_runtime.handle().clone()),
-            world: world.clone(),
-            ensemble: ensemble.ensemble().clone(),
-            zookeeper: zookeeper.as_ref().map(zookeeper::RunningFrontend::commands),
-            kafka: kafka.numbers(),
-            internal_connector: settings.is_broker.then(|| kafka.internal_connector(&listeners)),
-            peers: ways.as_ref().map(|ways| ways.to_brokers.clone()),
-            quorum_peers: ways.as_ref().map(|ways| ways.to_quorum.clone()),
-            hosts: settings.hosts(),
-        };
-        let admin = ports.admin.into_iter().map(|port| {
-            let _entered = admin_runtime.handle().enter();
-            admin::open(port, sources.clone())
-        });
-        let admin = admin.collect::<io::Result<_>>()?;
-        Ok(Node {
-            world,
-            settings,
-            new_cluster_id,
-            dirs,
-            failed_dirs,
-            _monitors: monitors,
-            clock,
-            timelines,
-            listeners,
-            ways,
-            source_connector,
-            ensemble,
-            kafka,
-            zookeeper,
-            admin,
-            controller: None,
-            levels: None,
-            balancing: None,
-            broker: None,
-            coordinators: None,
-            store,
-            fence,
-            watchdog,
-            broker_runtime,
-            admin_runtime,
-        })
     }
 
     /// The second step: waits until the node is a working member of its cluster, and admits clients. If this is cancelled or
@@ -754,17 +474,6 @@ impl Node {
         }
         Ok(())
     }
-}
-
-/// Sets the address that the node advertises to its peers. Its own server entry may have a wildcard address, which they cannot
-/// use.
-fn advertise(reached: &Option<controller::config::Listener>, node_id: i32, cluster: &mut ClusterConfig) {
-    let Some(reached) = reached else { return };
-    let address = Address { host: reached.host.clone().unwrap_or_default(), port: reached.port };
-    if let Some(own) = cluster.voters.iter_mut().find(|voter| voter.id == node_id) {
-        own.address = address.clone();
-    }
-    cluster.advertised = Some(address);
 }
 
 /// The cluster ID, if this node's tree contains it.

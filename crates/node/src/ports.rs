@@ -1,6 +1,6 @@
 //! A node's ports and its advertised addresses.
-use crate::node::StartError;
 use crate::settings::Settings;
+use crate::start_error::StartError;
 use controller::config::Listener;
 use kafka::BoundListener;
 use std::io;

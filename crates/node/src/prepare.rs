@@ -2,9 +2,9 @@
 //!
 //! Invariant: no port is held and none of the server's files is changed while it runs, so the process can be stopped at any time.
 use crate::migration;
-use crate::node::{Node, StartError, Step};
 use crate::rolling::check::OwnServer;
 use crate::settings::{Network, Settings};
+use crate::start_error::{StartError, Step};
 use base::World;
 use ensemble::Preloaded;
 use std::io::ErrorKind;
@@ -58,18 +58,6 @@ pub fn prepare_beside_server<'a>(
         Prepared::delete_files(&*world.disk, &crate::directories_of(settings))?;
         Ok(preloaded)
     })
-}
-
-impl Node {
-    /// Like [`Node::open`], with the result of [`prepare_beside_server`].
-    pub fn open_preloaded(
-        world: World,
-        network: Network,
-        settings: Settings,
-        preloaded: Option<Preloaded>,
-    ) -> Step<'static, Result<Node, StartError>> {
-        Box::pin(Node::assemble(world, network, settings, preloaded))
-    }
 }
 
 /// Returns when the server has stopped.

@@ -1,8 +1,8 @@
 //! Recovers from the data of one stopped node after a majority has lost its data, by making that node the cluster's only voter.
 use crate::data_dirs::{DataDirectories, DirectoryError};
-use crate::node::StartError;
 use crate::separate_timelines;
 use crate::settings::Settings;
+use crate::start_error::StartError;
 use base::World;
 use ensemble::{DataSummary, ForcedQuorum, Timeline, TimelineCause};
 use std::path::PathBuf;

@@ -1,8 +1,5 @@
 //! Maps the path of a changed znode to the part of the view that must be read again.
-use crate::config::{BrokerConfig, TopicConfig};
-use crate::features::Features;
-use crate::layout::{self, ClusterId, ReassignmentRequest};
-use crate::level::ClusterLevel;
+use crate::layout;
 use crate::link::LinkItem;
 use crate::tiering::RemoteItem;
 use security::authorizer::ResourcePattern;

@@ -4,8 +4,8 @@
 //! Invariants: an announcement is written only if the server could be fenced at that moment. The server has a connection from this
 //! process only for that write, and for `srvr`.
 use crate::migration::directories_of;
-use crate::node::StartError;
 use crate::settings::Settings;
+use crate::start_error::StartError;
 use base::World;
 use client::zookeeper::fencing::{
     ANNOUNCEMENTS_ZNODE, Announcement, KEY_ZNODE, Key, exchange_announcements, listed_nodes,

@@ -5,9 +5,9 @@
 //! while a majority of the new voters has no znode log.
 use super::announcer::Announcer;
 use crate::migration::directories_of;
-use crate::node::{StartError, Step};
 use crate::prepare::{EXIT_DELAY, POLL_INTERVAL, is_server_running};
 use crate::settings::Settings;
+use crate::start_error::{StartError, Step};
 use base::World;
 use client::zookeeper::fencing::{
     Announcement, FenceReport, KEY_ZNODE, Key, OldVoters, ReportRequest, is_report_request,

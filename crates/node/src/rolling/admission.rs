@@ -4,9 +4,9 @@
 use super::digests;
 use super::survey::{Server, Service, State, Surveyor};
 use crate::migration::directories_of;
-use crate::node::StartError;
 use crate::peer_transports::PeerTransports;
 use crate::settings::{Network, Settings};
+use crate::start_error::StartError;
 use base::World;
 use client::zookeeper::srvr::Mode;
 use ensemble::Members;

@@ -4,8 +4,8 @@
 use super::digests;
 use super::guard::ApacheGuard;
 use super::survey::{ClientPorts, Service, ask, srvr};
-use crate::node::Step;
 use crate::settings::Settings;
+use crate::start_error::Step;
 use base::World;
 use client::zookeeper::srvr::{ApacheServer, Mode, Release};
 use futures_util::future::join_all;

@@ -20,10 +20,10 @@ pub(crate) use guidance::starting;
 
 use crate::data_dirs::ZNODES_DIR;
 use crate::migration::directories_of;
-use crate::node::StartError;
 use crate::node_query::Reply;
 use crate::peer_transports::PeerTransports;
 use crate::settings::Settings;
+use crate::start_error::StartError;
 use base::{Disk, World};
 use ensemble::{Conversion, Ensemble, Members, MigrationStatus, Role, WayBack};
 use evidence::Evidence;
