@@ -419,6 +419,9 @@ impl ElectionContext<'_> {
                             continue;
                         }
                     }
+                } else if partition.leader >= 0 && !others.contains(&partition.leader) {
+                    // The leader is gone or has restarted, and must be replaced first. A new state would confirm its new incarnation.
+                    continue;
                 } else if partition.isr.contains(&broker) && !others.is_empty() {
                     self.successor(topic, partition, (partition.leader, partition.leader_epoch), others)
                 } else {
