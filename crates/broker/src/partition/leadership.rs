@@ -224,8 +224,6 @@ impl Leadership {
         if !leads {
             self.followers.clear();
         } else {
-            // A replica in the stored ISR can be elected even if it is not assigned, so the leader must wait for it.
-            self.followers.retain(|id, _| role.replicas.contains(id) || role.isr.contains(id));
             for id in role.replicas.iter().chain(&role.isr).filter(|id| **id != self.node_id) {
                 self.followers.entry(*id).or_insert(FollowerState::UNKNOWN);
             }
@@ -237,7 +235,15 @@ impl Leadership {
             self.restart_followers(&role.isr, log_end, now_ms, turn.became_leader || has_missed_one);
         }
         self.role = role;
+        self.forget_unassigned();
         turn
+    }
+
+    /// A replica that is or may be in the stored ISR can be elected even if it is not assigned, so the leader must wait for it.
+    fn forget_unassigned(&mut self) {
+        let Leadership { role, pending, followers, .. } = self;
+        let is_proposed = |id: &i32| pending.as_ref().is_some_and(|pending| pending.isr.contains(id));
+        followers.retain(|id, _| role.replicas.contains(id) || role.isr.contains(id) || is_proposed(id));
     }
 
     /// In a new epoch, a follower in the ISR counts as caught up now. Any other counts as never caught up, so that it does not

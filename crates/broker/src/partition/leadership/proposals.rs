@@ -165,6 +165,7 @@ impl Leadership {
         let fits = self.role.leader_epoch == leader_epoch && self.proposed() == Some(isr);
         if !fits || self.pending.as_ref().is_none_or(|pending| !pending.uncertain) {
             self.pending.take_if(|_| fits);
+            self.forget_unassigned();
             return false;
         }
         let stays = |id: &i32| !self.has_stale_broker_epoch(*id, high_watermark, registered(*id));

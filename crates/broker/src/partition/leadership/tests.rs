@@ -74,6 +74,22 @@ fn an_unassigned_replica_is_not_proposed_again() {
 }
 
 #[test]
+fn a_proposed_replica_is_waited_for_although_it_is_no_longer_assigned() {
+    for is_accepted in [true, false] {
+        let mut leadership = leading(&[1], 10);
+        fetch(&mut leadership, 2, 10, 10, 5);
+        assert!(leadership.propose_expansion(2, 10, alive, before));
+        leadership.take_over(Role { replicas: vec![1, 3], ..role(5, 7, &[1]) }, 10, 6);
+        assert_eq!(leadership.committed(20, 7, LAG, alive), Some(10), "2 may be in the ISR");
+        match is_accepted {
+            true => assert!(leadership.accept(5, &[1, 2], 8)),
+            false => assert!(!leadership.refuse(5, &[1, 2], 10, before)),
+        }
+        assert_eq!(leadership.committed(20, 7, LAG, alive), Some(if is_accepted { 10 } else { 20 }));
+    }
+}
+
+#[test]
 fn the_high_watermark_is_the_smallest_end_of_the_isr() {
     let mut leadership = leading(&[1, 2], 10);
     assert_eq!(leadership.committed(12, 0, LAG, alive), Some(-1), "nothing is known of the follower");
