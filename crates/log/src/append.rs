@@ -47,7 +47,16 @@ impl Log {
         origin: AppendOrigin,
         guard: Option<Guard>,
     ) -> Result<AppendInfo, LogError> {
-        self.append_claimed(&mut [batch], leader_epoch, Claim::Data(origin, guard))
+        self.append_claimed(&mut [batch], leader_epoch, Claim::Data(origin, guard), None)
+    }
+
+    /// As [`Log::append`], for a coordinator's batch that is valid only at `offset`.
+    ///
+    /// # Errors
+    /// [`LogError::UnexpectedOffset`] if the log ends elsewhere.
+    pub fn append_at(&self, batch: Batch, leader_epoch: i32, offset: i64) -> Result<AppendInfo, LogError> {
+        let claim = Claim::Data(AppendOrigin::Coordinator, None);
+        self.append_claimed(&mut [batch], leader_epoch, claim, Some(offset))
     }
 
     /// Ends a producer's transaction, as the leader. A marker without a transaction is appended, too: it fences older epochs.
@@ -56,6 +65,7 @@ impl Log {
             &mut [marker.batch(self.world.clock.wall_ms())],
             leader_epoch,
             Claim::Marker(marker),
+            None,
         )
     }
 
@@ -68,7 +78,7 @@ impl Log {
         leader_epoch: i32,
         guard: Option<Guard>,
     ) -> Result<AppendInfo, LogError> {
-        self.append_claimed(batches, leader_epoch, Claim::Data(AppendOrigin::Client, guard))
+        self.append_claimed(batches, leader_epoch, Claim::Data(AppendOrigin::Client, guard), None)
     }
 
     fn append_claimed(
@@ -76,11 +86,15 @@ impl Log {
         batches: &mut [Batch],
         leader_epoch: i32,
         claim: Claim,
+        required_offset: Option<i64>,
     ) -> Result<AppendInfo, LogError> {
         let config = self.config();
         let mut writer = self.writer.lock();
         self.check_open()?;
         let start = self.log_end_offset();
+        if let Some(offset) = required_offset.filter(|offset| *offset != start) {
+            return Err(LogError::UnexpectedOffset { offset, end: start });
+        }
         let Some(first) = batches.first_mut() else { return Ok(self.info(&[], NO_TIMESTAMP, false)) };
         if let Some(original) = writer.producers.check(first.header(), start, &claim)? {
             if first.header().is_transactional() {

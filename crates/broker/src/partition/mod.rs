@@ -388,11 +388,10 @@ impl Partition {
         offset: i64,
     ) -> Result<i64, ErrorCode> {
         let batch = self.build_own(batch)?;
-        let appended = self.append(Acks::All, |epoch| match self.log.log_end_offset() {
-            end if (epoch, end) == (leader_epoch, offset) => {
-                self.log.append_guarded(batch, epoch, AppendOrigin::Coordinator, None)
-            }
-            end => Err(LogError::UnexpectedOffset { offset, end }),
+        let appended = self.append(Acks::All, |epoch| match epoch == leader_epoch {
+            // Producers append concurrently, so only the log can check the offset.
+            true => self.log.append_at(batch, epoch, offset),
+            false => Err(LogError::UnexpectedOffset { offset, end: self.log.log_end_offset() }),
         });
         match appended {
             Ok((appended, _)) => Ok(appended.last_offset),
