@@ -82,15 +82,16 @@ impl TaskRunner {
         let mut timer = Box::pin(tokio::time::sleep(interval()));
         loop {
             tokio::select! {
-                biased;
-                () = &mut timer => {
-                    timer.set(tokio::time::sleep(interval()));
-                    queue.waiting.extend(due().into_iter().filter(|(key, _)| busy.insert(*key)));
-                }
-                Some((key, _, _)) = queue.next_ended() => {
-                    busy.remove(&key);
-                }
-            }
+                            biased;
+                            () = &mut timer => {
+                                timer.set(tokio::time::sleep(interval()));
+                                queue.waiting.extend(due().into_iter().filter(|(key, _)| busy.insert(*key)));
+                            }
+                            Some((key, _, _)) = queue.next_ended() => {
+                                let was_busy = busy.remove(&key);
+            debug_assert!(was_busy, "a partition had two tasks");
+                            }
+                        }
         }
     }
 

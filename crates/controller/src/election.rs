@@ -114,6 +114,18 @@ impl ElectionContext<'_> {
         (leader, leader_epoch): (i32, i32),
         isr: Vec<i32>,
     ) -> PartitionState {
+        debug_assert!(
+            leader_epoch >= partition.leader_epoch,
+            "the leader epoch decreases after {partition:?}"
+        );
+        debug_assert!(
+            !isr.is_empty() || partition.isr.is_empty(),
+            "the ISR becomes empty after {partition:?}"
+        );
+        debug_assert!(
+            leader < 0 || isr.contains(&leader) || !partition.isr.contains(&partition.leader),
+            "leader {leader} is not in the ISR {isr:?}"
+        );
         let min_isr = usize::try_from(topic.config.min_insync_replicas).unwrap_or(0);
         let has_restarted = |id: &i32| self.is_live(*id, partition) && !self.is_steady(*id, partition);
         let keeps_elr = self.view.level >= ClusterLevel::ELIGIBLE_LEADERS
@@ -125,6 +137,10 @@ impl ElectionContext<'_> {
             true => Evidence::default(),
             false => evidence_after(partition, &isr, |id| keeps_elr && !partition.offline.contains(&id)),
         };
+        debug_assert!(
+            evidence.elr.iter().all(|id| !isr.contains(id)),
+            "a replica is in both the ISR and the ELR"
+        );
         PartitionState { evidence, ..self.state(leader, leader_epoch, isr, partition.recovering) }
     }
 
@@ -169,6 +185,7 @@ impl ElectionContext<'_> {
 
     /// The state without a leader. The last ISR stays on record, and replicas report their logs if there are several.
     pub(crate) fn leaderless(&self, partition: &PartitionView) -> PartitionState {
+        base::mark!("controller.partition_loses_last_isr_member");
         let evidence = match has_one_log(partition) {
             true => Evidence::default(),
             false => partition.evidence.awaiting_reports(&partition.isr, partition.state_zxid),
@@ -181,6 +198,7 @@ impl ElectionContext<'_> {
     fn recovered(&self, topic: &TopicView, partition: &PartitionView, choice: Choice) -> PartitionState {
         base::mark!("controller.election_by_evidence");
         let Choice { leader, isr, is_compared } = choice;
+        debug_assert!(isr.contains(&leader), "leader {leader} is not in the ISR {isr:?}");
         match is_compared {
             // The other candidates stay on record: the leader may lose its disk before they have rejoined the ISR.
             true => self.successor(topic, partition, (leader, partition.leader_epoch.saturating_add(1)), isr),

@@ -166,6 +166,10 @@ async fn prepare(
         next.leader = -1;
         next.leader_epoch = next.leader_epoch.saturating_add(1);
     }
+    debug_assert!(
+        next.leader < 0 || next.isr.contains(&next.leader) || !state.isr.contains(&state.leader),
+        "an ISR change removes the leader: {next:?}"
+    );
     Ok(Prepared::Write(Checked { place, path, data: layout::encode(&next), version: stat.version }))
 }
 

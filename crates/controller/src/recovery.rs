@@ -57,11 +57,13 @@ impl<'a> Recovery<'a> {
             return Err(Obstacle::Reports(pending));
         }
         if let Some(choice) = self.without_reports() {
+            base::mark!("controller.election_without_reports");
             return Ok(choice);
         }
         let is_absent = |id: &i32| !self.view.brokers.contains_key(id) && self.may_hold_more(*id);
         let absent: Vec<i32> = holders(self.partition).filter(is_absent).collect();
         if !absent.is_empty() {
+            base::mark!("controller.election_waits_for_absent_replica");
             return Err(Obstacle::Brokers(absent));
         }
         let elr = self.partition.evidence.elr.iter().copied();
@@ -70,6 +72,7 @@ impl<'a> Recovery<'a> {
         let is_last_resort = !unread.is_empty() && self.eligible().all(|(_, report)| report.is_damaged);
         let best = self.best_among(self.eligible()).filter(|_| !is_last_resort);
         let (leader, best) = best.ok_or(Obstacle::Logs(unread))?;
+        base::mark!("controller.election_compares_logs");
         let equals = self.reports.iter().filter(|(_, report)| report.log.position() == best.log.position());
         Ok(Choice { leader, isr: equals.map(|(id, _)| *id).collect(), is_compared: true })
     }

@@ -86,6 +86,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             Err(place) => entries.insert(place, (key, value)),
         }
         self.len += usize::from(place.is_err());
+        debug_assert!(entries.is_sorted_by(|one, next| one.0 < next.0), "the keys of a leaf do not rise");
         if entries.len() > LEAF_MAX {
             let upper = entries.split_off(LEAF_MAX / 2);
             self.leaves.insert(leaf + 1, Arc::new(upper));

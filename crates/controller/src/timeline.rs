@@ -76,6 +76,7 @@ impl Controller {
         if previous >= ahead.epoch {
             return Ok(None);
         }
+        base::mark!("controller.leader_epoch_is_behind_log");
         let epoch = ensemble::epoch_after_revert(ahead.epoch, self.shared.options.world.clock.wall_ms());
         let state = advanced_state(&ahead.topic, &partition.replicas, state, stat.mzxid.0, epoch);
         coordinator

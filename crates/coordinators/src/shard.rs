@@ -209,6 +209,10 @@ impl<M: Machine> Shard<M> {
     pub(super) fn open(&self, entities: Entities<M>) {
         let mut state = self.state.lock();
         state.entities = entities;
+        debug_assert!(
+            *self.phase.borrow() == Phase::Loading,
+            "a shard is opened twice, or after it was closed"
+        );
         self.phase.send_replace(Phase::Active);
     }
 

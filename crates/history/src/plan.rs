@@ -153,6 +153,10 @@ pub(crate) fn finish(
         }
         items.push(item);
     }
+    debug_assert!(
+        items.iter().all(|item| !item.kind.is_change() || reserved.find(&item.path).is_none()),
+        "a plan changes a reserved znode"
+    );
     items.append(&mut notes);
     Ok(Plan { items, counters })
 }

@@ -133,6 +133,7 @@ impl Log {
             }
             offset = batch.header().next_offset();
         }
+        debug_assert!(offset > start, "a leader reuses an offset");
         // Markers and coordinators' records are small, and consumers depend on them to make progress.
         let priority = if matches!(claim, Claim::Data(AppendOrigin::Client, _)) {
             Priority::Low
@@ -265,6 +266,13 @@ impl Log {
         if let Some(last) = group.last() {
             // Publish this before the log end offset, so that no `read_committed` consumer reads past it.
             self.update_first_unstable(writer);
+            debug_assert!(
+                !last.header().is_transactional()
+                    || last.header().is_control()
+                    || !last.header().has_producer_id()
+                    || self.first_unstable.load(Ordering::Acquire) <= last.header().base_offset,
+                "the last stable offset passes a batch of an open transaction"
+            );
             writer.last_header = Some(*last.header());
             debug_assert!(
                 last.header().next_offset() >= self.log_end_offset(),
@@ -279,6 +287,10 @@ impl Log {
     }
 
     fn note_aborted(&self, active: &Segment, aborted: Aborted) -> Result<(), LogError> {
+        debug_assert!(
+            aborted.first_offset < aborted.last_offset,
+            "a marker precedes its transaction: {aborted:?}"
+        );
         let is_new = !active.aborted.exists();
         active.aborted.append(aborted).map_err(|error| self.fail(error))?;
         self.dir_changed.fetch_or(is_new, Ordering::AcqRel);

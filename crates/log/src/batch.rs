@@ -136,6 +136,7 @@ impl Batch {
         self.put(LENGTH_AT, &self.header.batch_length.to_be_bytes());
         self.header.crc = self.computed_crc();
         self.put(CRC_AT, &self.header.crc.to_be_bytes());
+        debug_assert!(self.head == self.header.encode(), "the parsed header differs from its bytes");
         self.crc_is_known = true;
     }
 

@@ -348,10 +348,15 @@ impl Log {
         };
         let mut writer = self.writer.lock();
         if writer.truncations != truncations || !group.iter().all(|segment| self.is_current(segment)) {
+            base::mark!("log.compaction_is_outdated");
             self.remove_result(base)?;
             return Ok(None);
         }
         let end = group.last().map_or(base, |last| self.end_offset_of(last));
+        debug_assert!(
+            group.iter().all(|it| it.base_offset < self.active().base_offset),
+            "compaction replaces the active segment"
+        );
         self.allow_gaps_below(&mut writer, end)?;
         self.swap(&mut writer, group, &result, config).map_err(|error| self.fail(error))?;
         Ok(Some(result.size()))

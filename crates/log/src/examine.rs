@@ -118,11 +118,13 @@ impl Log {
     pub fn examine(options: LogOptions, trust: Trust) -> Result<Examined, LogError> {
         let mut examined = Log::examine_once(options, trust, None)?;
         if let Some(offset) = examined.epoch_comparison.corrupt_batch() {
+            base::mark!("log.batch_has_wrong_epoch");
             return Log::examine_once(examined.options, trust, Some(offset));
         }
         if let Some(epochs) = std::mem::take(&mut examined.epoch_comparison).correction() {
             let last = examined.end - 1;
             if epochs.epoch_at(last) != examined.epochs.epoch_at(last) {
+                base::mark!("log.epoch_checkpoint_contradicts_log");
                 tracing::warn!(partition = %examined.options.partition, "leader-epoch-checkpoint contradicts the log and is rebuilt");
             }
             examined.epochs = epochs;
@@ -140,6 +142,7 @@ impl Log {
         let epochs = if has_file(EPOCHS_FILE) { load_epochs(&options) } else { Ok(LeaderEpochs::default()) };
         let (stored_epochs, has_corrupt_epochs) = match epochs {
             Err(error @ LogError::BadFile { .. }) => {
+                base::mark!("log.epoch_checkpoint_is_corrupt");
                 tracing::error!(%error, "rebuilding the leader epoch checkpoint from the log");
                 (LeaderEpochs::default(), true)
             }
@@ -317,6 +320,7 @@ impl Examined {
     }
 
     fn finish_swap(&self, base: i64) -> Result<(), LogError> {
+        base::mark!("log.recovery_finishes_compaction");
         let (world, dir) = (&self.options.world, &self.options.dir);
         let target = FileKind::Log.path(dir, base);
         let source = with_suffix(&target, SWAP_SUFFIX);
@@ -392,6 +396,7 @@ impl Examined {
             if let Some((position, due)) = before.filter(|(_, due)| {
                 *due != start && (gapless || self.is_lost_tail(&segments[index - 1], *due))
             }) {
+                base::mark!("log.recovery_finds_gap_between_segments");
                 let reason = format!("the next segment begins at offset {}", segment.base_offset);
                 let file = segments[index - 1].path().to_owned();
                 let damage = Damage { file, position, offset: due, reason };
@@ -504,6 +509,7 @@ impl Examined {
 
     /// Skips a corrupt region that the owner does not need, and everything before it.
     fn start_after_damage(&mut self, damage: &Damage, offset: i64) {
+        base::mark!("log.recovery_skips_obsolete_corruption");
         tracing::error!(
             partition = %self.options.partition, %damage, begins = offset,
             "found corruption in an obsolete part of a log and advanced the log start offset past it; check the disk"
@@ -583,6 +589,7 @@ impl Examined {
         // after it.
         let is_kept = is_loss || behind.batches > 0;
         if is_loss {
+            base::mark!("log.recovery_loses_flushed_records");
             tracing::error!(
                 partition = %self.options.partition, %damage, flushed,
                 batches_behind = behind.batches, bytes_behind = behind.bytes, end_behind = behind.next_offset,
@@ -590,6 +597,7 @@ impl Examined {
                  corruption, and the remaining data is kept in files with the suffix .damaged"
             );
         } else {
+            base::mark!("log.recovery_truncates_torn_write");
             tracing::warn!(partition = %self.options.partition, %damage, set_aside = is_kept, "truncating a torn write at the end of the log");
         }
         let is_damaged = |segment: &&Arc<Segment>| segment.path() == damage.file;

@@ -86,6 +86,7 @@ impl Log {
         let lowest = contiguous.max(log.log_start_offset());
         let missing = gaps.iter().find(|gap| gap.end > lowest);
         if let Some(gap) = missing {
+            base::mark!("log.segment_is_missing");
             let offset = gap.start.max(lowest);
             log.record_corruption(offset, &log.missing_records(offset..gap.end));
         }

@@ -31,6 +31,10 @@ impl Log {
         if target > from {
             self.sync_range(from, target)?;
             self.flushed.fetch_max(target, Ordering::AcqRel);
+            debug_assert!(
+                self.flushed_offset() <= self.log_end_offset(),
+                "the recovery point passes the log end offset"
+            );
         }
         self.remove_segment_ends(|end| end <= target).map_err(|error| self.fail(error))?;
         Ok(self.flushed_offset())

@@ -67,6 +67,10 @@ impl Guards {
         }
         self.by_age.insert((now_ms, candidate.producer_id));
         self.by_producer.insert(candidate.producer_id, given);
+        debug_assert!(
+            self.by_age.len() == self.by_producer.len() && self.by_age.len() <= GUARDS_MAX,
+            "a guard cannot expire"
+        );
         given.guard
     }
 

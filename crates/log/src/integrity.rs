@@ -123,6 +123,7 @@ impl Log {
         if matches!(error, LogError::Corrupt { .. })
             && self.corrupt_offset().is_none_or(|known| offset < known)
         {
+            base::mark!("log.corruption_is_recorded");
             self.integrity.corrupt_offset.store(offset, Ordering::Release);
             self.integrity.corruptions.add(1);
             tracing::error!(

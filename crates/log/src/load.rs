@@ -99,6 +99,7 @@ impl Log {
                 }
                 Err(reason) => {
                     let path = FileKind::Producers.path(&self.dir, offset);
+                    base::mark!("log.producer_snapshot_is_corrupt");
                     tracing::warn!(file = %path.display(), reason, "ignoring a producer snapshot");
                     writer.snapshots.remove(&offset);
                     self.remove_file(&path)?;
@@ -180,6 +181,7 @@ impl Examined {
         } = self;
         let LogOptions { world, dir, .. } = &options;
         if log_start > log_end {
+            base::mark!("log.recovery_finds_nothing_after_log_start");
             // All remaining data is below the log start offset.
             for (base, _) in std::mem::take(&mut segments) {
                 remove_segment_files(world, dir, base)?;

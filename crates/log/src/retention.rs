@@ -71,6 +71,10 @@ impl Log {
 
     /// Writes nothing, because this must work on a full disk. Every startup trims the same epochs again.
     fn raise_log_start(&self, offset: i64) {
+        debug_assert!(
+            offset <= self.high_watermark(),
+            "the log start offset {offset} passes the high watermark"
+        );
         if offset > self.log_start.fetch_max(offset, Ordering::AcqRel) {
             self.epochs.write().truncate_from_start(offset);
             self.report_corruption();

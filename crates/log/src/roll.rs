@@ -64,6 +64,7 @@ impl Log {
         base_offset: i64,
         is_jump: bool,
     ) -> Result<Arc<Segment>, LogError> {
+        debug_assert!(base_offset >= self.log_end_offset(), "segment {base_offset} overlaps its predecessor");
         let old = self.active();
         let replaces_old = old.size() == 0 && !is_jump;
         if base_offset > self.log_end_offset() {

@@ -62,6 +62,7 @@ impl Log {
     /// # Errors
     /// There is no space for the copy. The log is unchanged.
     pub fn set_aside_diverging(&self, offset: i64, reason: &str) -> Result<i64, LogError> {
+        base::mark!("log.diverging_records_are_set_aside");
         let (end, high_watermark) = (self.log_end_offset(), self.high_watermark());
         self.report_set_aside(offset, reason);
         let to = self.truncate(offset, Some(self.world.clock.wall_ms()))?;

@@ -48,6 +48,7 @@ impl Log {
         if !error.is_out_of_space() {
             return self.fail(error);
         }
+        base::mark!("log.append_is_undone");
         active.discard_partial_write().map_or_else(|failure| self.fail(failure), |()| error)
     }
 
@@ -57,6 +58,7 @@ impl Log {
         if !error.is_out_of_space() || self.active().base_offset == base_offset {
             return self.fail(error);
         }
+        base::mark!("log.roll_is_undone");
         // An empty active segment keeps the producer snapshot that it has.
         let snapshot = (self.active().size() > 0).then(|| self.log_end_offset());
         writer.snapshots.retain(|offset| Some(*offset) != snapshot);

@@ -127,6 +127,14 @@ impl TailCache {
                 return;
             }
         }
+        debug_assert!(
+            self.entries.back().is_none_or(|back| {
+                let is_contiguous =
+                    !Arc::ptr_eq(&back.segment, &entry.segment) || back.last.position == entry.position;
+                is_contiguous && back.last.last_offset < entry.last.last_offset
+            }),
+            "the tail cache has a gap or is out of order"
+        );
         self.used += cost;
         self.budget.used.fetch_add(cost, Ordering::Relaxed);
         self.entries.push_back(entry);

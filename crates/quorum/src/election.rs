@@ -94,6 +94,10 @@ impl Quorum {
     }
 
     fn grant_vote(&mut self, request: &VoteRequest, step: &mut Step<'_>) -> bool {
+        debug_assert!(
+            request.epoch == self.vote.epoch && request.last.covers(step.log.end()),
+            "a vote for another epoch or a shorter log"
+        );
         if self.is_converted_epoch(request.epoch) {
             return false;
         }
@@ -168,6 +172,7 @@ impl Quorum {
     }
 
     pub(crate) fn become_candidate(&mut self, step: &mut Step<'_>) {
+        debug_assert!(self.may_campaign(), "a corrupt or stopping replica requests votes");
         let Some(epoch) = self.vote.epoch.checked_add(1) else {
             return self.halt(Fatal::EpochsExhausted(self.vote.epoch), step);
         };

@@ -275,6 +275,10 @@ impl Quorum {
                 self.requests.back_off(from, Kind::Fetch, step.now.plus(self.config.retry_backoff_ms));
                 return false;
             }
+            debug_assert!(
+                self.installing.is_none(),
+                "entries are appended while a snapshot replaces the log"
+            );
             step.push(Action::AppendFetched { range });
             step.log_changes = true;
         }

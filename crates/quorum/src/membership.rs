@@ -176,6 +176,7 @@ impl Quorum {
     }
 
     fn begin_change(&mut self, change: Change) {
+        debug_assert_eq!(self.refuse_change(), None, "a voter change starts too early");
         if let Role::Leader(leader) = &mut self.role {
             leader.change = Some(change);
         }
@@ -200,6 +201,7 @@ impl Quorum {
     }
 
     fn push_voters(&mut self, voters: VoterSet, step: &mut Step<'_>) {
+        debug_assert!(voters.len().abs_diff(self.voters().len()) <= 1, "several voters change at once");
         let records = vec![ControlRecord::Voters(voters)];
         step.push(Action::AppendControl { epoch: self.vote.epoch, records });
         step.log_changes = true;

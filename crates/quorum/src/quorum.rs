@@ -460,6 +460,11 @@ impl Quorum {
         if self.halted {
             return;
         }
+        debug_assert!(
+            matches!(self.role, Role::Leader(_)) == (self.vote.leader == Some(self.config.local.id)),
+            "the role contradicts the known leader: {:?}",
+            self.role
+        );
         let leader = (self.vote.leader, self.vote.epoch);
         if leader != self.reported_leader {
             self.reported_leader = leader;
@@ -570,6 +575,10 @@ impl Quorum {
         newcomers: &BTreeSet<i32>,
         step: &mut Step<'_>,
     ) {
+        debug_assert!(
+            self.durable.epoch == self.vote.epoch && self.durable.voted_for == Some(self.config.local),
+            "a replica leads without its own durable vote"
+        );
         // If the log's voters form a majority, the newcomers must join like any other replica.
         let is_majority = !self.voters.is_configured() && self.voters().has_majority(granting);
         let renewed: Vec<i32> = newcomers.iter().copied().filter(|_| !is_majority).collect();

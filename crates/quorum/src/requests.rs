@@ -49,6 +49,10 @@ impl Requests {
 
     /// Records a sent request and returns its correlation ID.
     pub(crate) fn open(&mut self, peer: Peer, kind: Kind, deadline: Millis) -> u64 {
+        debug_assert!(
+            self.not_before(peer, kind).is_some(),
+            "a request of this kind is in flight to this peer"
+        );
         let correlation = self.next_correlation();
         self.expect(peer, kind, correlation, deadline);
         correlation

@@ -75,6 +75,10 @@ impl Registry {
             let outcome = confirmed.and(self.read_to_end(&mut last_read).await);
             *self.follower.failure.lock() = outcome.clone().err();
             if outcome.is_ok() {
+                debug_assert!(
+                    ticket >= *self.follower.fulfilled.borrow(),
+                    "a request to catch up is fulfilled out of order"
+                );
                 self.follower.fulfilled.send_replace(ticket);
             } else if is_awaited {
                 sleep(RETRY_BACKOFF).await;
@@ -104,6 +108,7 @@ impl Registry {
         loop {
             let response = self.fetch(position).await?;
             if response.has_diverged {
+                base::mark!("registry.log_has_diverged");
                 tracing::error!(
                     offset = position.offset,
                     "_schemas has lost committed records; loading it again"

@@ -166,6 +166,10 @@ impl Registry {
             Err(error @ ErrorCode::KAFKA_STORAGE_ERROR) => return Err(lost(call, error)),
             Err(error) => return Err(Error::unavailable(error)),
         };
+        debug_assert!(
+            last_offset + 1 == end + change.records.len() as i64,
+            "a change was not appended where it was planned"
+        );
         // A topic that another registry created has no `flush.messages`.
         let log = partition.log().clone();
         let flushed = self.runtime.spawn_blocking(move || log.flush()).await.map_err(|it| lost(call, it))?;

@@ -82,10 +82,12 @@ impl AclTable {
             return;
         }
         let entry = &mut self.entries[id.0 as usize];
+        debug_assert!(entry.uses > 0, "an ACL is released more often than it was acquired");
         entry.uses -= 1;
         if entry.uses == 0 {
             let unused = std::mem::replace(&mut entry.acl, AclList::open());
-            self.numbers.remove(&unused);
+            let removed = self.numbers.remove(&unused);
+            debug_assert!(removed == Some(id), "an ACL has two IDs");
             self.free.push(id);
         }
     }

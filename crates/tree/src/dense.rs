@@ -63,6 +63,7 @@ impl<K: Hash + Eq, V> DenseMap<K, V> {
         self.entries.push((key, value));
         let DenseMap { entries, places, hasher } = self;
         places.insert_unique(hash, place, |place| hasher.hash_one(&entries[*place as usize].0));
+        debug_assert!(places.len() == entries.len(), "an entry is not in the table once");
         None
     }
 
@@ -72,6 +73,7 @@ impl<K: Hash + Eq, V> DenseMap<K, V> {
         let found = self.places.find_entry(hash, |place| self.entries[*place as usize].0 == *key).ok()?;
         let (place, _) = found.remove();
         let last = self.entries.len() - 1;
+        debug_assert!(self.places.len() == last, "an entry is not in the table once");
         if place as usize != last {
             let hash = self.hasher.hash_one(&self.entries[last].0);
             if let Some(moved) = self.places.find_mut(hash, |other| *other as usize == last) {

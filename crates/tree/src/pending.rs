@@ -124,6 +124,7 @@ impl NodeSteps {
                 None
             }
         };
+        debug_assert!(steps.back().is_none_or(|last| last.zxid <= zxid), "the steps are not in zxid order");
         steps.push_back(NodeStep { zxid, path, hash, state, replaces });
     }
 
@@ -201,11 +202,16 @@ impl Pending {
 
     /// Drops everything up to and including transaction `last`, which the tree now contains.
     pub fn applied_through(&mut self, last: Zxid) {
+        debug_assert!(self.undo.is_empty(), "a request was neither accepted nor rejected");
         self.nodes.drop_through(last);
         while let Some((zxid, touched)) = self.queue.pop_front_if(|(zxid, _)| *zxid <= last) {
             self.drop_applied(zxid, &touched);
         }
         if self.is_empty() {
+            debug_assert!(
+                self.nodes.newest.is_empty() && self.sessions.is_empty() && self.ephemerals.is_empty(),
+                "an applied or rejected request has left a trace"
+            );
             (self.quota_in_flight, self.link_write_in_flight) = (false, false);
         }
     }
@@ -329,6 +335,10 @@ impl Pending {
 
     /// Turns the steps since the last commit or rollback into one in-flight transaction.
     pub(crate) fn commit(&mut self, zxid: Zxid) {
+        debug_assert!(
+            self.queue.back().is_none_or(|(last, _)| *last <= zxid),
+            "the sessions are not in zxid order"
+        );
         for step in self.undo.drain(..) {
             let touched = match step {
                 Undo::Session(id, _) => Touched::Session(id),

@@ -82,6 +82,7 @@ impl Slab {
 
     /// Makes the slot vacant.
     pub(crate) fn remove(&mut self, id: NodeId) {
+        debug_assert!(!self.get(id).is_vacant(), "slot {id} is freed twice");
         self.chunks[id as usize / CHUNK].remove_text(id as usize % CHUNK);
         *self.get_mut(id) = Node::vacant();
         self.free.push(id);
@@ -132,12 +133,17 @@ impl Slab {
 
     /// Adds `child` to the children of `parent`.
     pub(crate) fn link(&mut self, parent: NodeId, child: NodeId) {
+        debug_assert!(!self.get(parent).is_vacant(), "the parent of a new znode is vacant");
         self.get_mut(child).place = self.get_mut(parent).add_child(child);
     }
 
     /// Removes `child` from the children of `parent`. The last child moves into its position.
     pub(crate) fn unlink(&mut self, parent: NodeId, child: NodeId) {
         let place = self.get(child).place;
+        debug_assert!(
+            self.get(parent).children().get(place as usize) == Some(&child),
+            "a znode is not among the children of its parent"
+        );
         if let Some(moved) = self.get_mut(parent).remove_child(place) {
             self.get_mut(moved).place = place;
         }

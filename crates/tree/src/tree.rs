@@ -57,7 +57,8 @@ impl Ephemerals {
 
     fn remove(&mut self, id: NodeId) {
         if let Some(nodes) = &mut self.0 {
-            nodes.remove(&id);
+            let was_listed = nodes.remove(&id);
+            debug_assert!(was_listed, "a session does not list its ephemeral znode");
             if nodes.is_empty() {
                 self.0 = None;
             }
@@ -312,6 +313,7 @@ impl Tree {
             let hash = self.hash(parent, name);
             self.index.insert_unique(spread(hash), IndexEntry { hash, id }, |entry| spread(entry.hash));
             self.slab.link(parent, id);
+            debug_assert!(self.index.len() + 1 == self.slab.len(), "a znode is not in the index once");
             if parent == self.zookeeper {
                 self.listed_in_zookeeper.extend((!path::UNLISTED.contains(&name)).then_some(id));
                 self.has_read_only_marker |= name == &path::READ_ONLY[path::ZOOKEEPER.len() + 1..];
@@ -343,6 +345,7 @@ impl Tree {
     pub(crate) fn detach(&mut self, id: NodeId, path: &str) {
         let node = self.slab.get(id);
         let (parent, owner, acl) = (node.parent, node.owner(), node.acl());
+        debug_assert!(parent != NO_NODE && node.children().is_empty(), "{path} is the root or has children");
         self.data_size -= (path.len() + self.slab.data_length(id)) as u64;
         let hash = self.hash(parent, self.slab.name(id));
         if let Ok(entry) = self.index.find_entry(spread(hash), |entry| entry.id == id) {
@@ -373,6 +376,7 @@ impl Tree {
         self.acls.release(acl);
         self.slab.unlink(parent, id);
         self.slab.remove(id);
+        debug_assert!(self.index.len() + 1 == self.slab.len(), "a znode is not in the index once");
     }
 
     /// Replaces a node's data.

@@ -75,6 +75,7 @@ pub(super) async fn replay<T: Replay>(
             match unless_damaged(apply(store, objects[count], &mut state).await, damage)? {
                 Some(next) => (count, flow) = (count + 1, next),
                 None => {
+                    base::mark!("backup.object_is_corrupt");
                     // A part of the object may have been applied.
                     objects.truncate(count);
                     (state, count) = (new(), 0);

@@ -132,6 +132,7 @@ impl ChainWriter<'_> {
         // The last chain of an earlier history is set aside with it.
         let expired = expired_chains(&chains, &own.id, cutoff_ms).iter().zip(&chains[1..]);
         for (chain, _) in expired.filter(|(chain, next)| chain.id.history() == next.id.history()) {
+            debug_assert!(chain.id < own.id, "a leader deletes its own chain or a later one");
             let keys: Vec<String> = chain.objects.iter().rev().map(|object| object.key.clone()).collect();
             // A bucket that denies deletions still has a complete backup.
             let deleted = self.tiering.delete_objects(&keys, own.id.history(), 0).await;

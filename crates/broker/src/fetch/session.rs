@@ -55,6 +55,7 @@ impl Session {
         self.line.insert(self.next_place, Cached { request, high_watermark: -1, log_start_offset: -1 });
         self.places.insert(key, self.next_place);
         self.next_place += 1;
+        debug_assert!(self.line.len() == self.places.len(), "a partition is in a fetch session twice");
     }
 
     fn forget(&mut self, key: &(TopicKey, i32)) {
@@ -262,6 +263,7 @@ impl FetchSessions {
         };
         let session = Arc::new(Mutex::new(session));
         inner.by_id.insert(id, Slot { session, created_ms: now_ms, used_ms: now_ms, size });
+        debug_assert!(inner.by_id.len() <= self.slots, "there are more fetch sessions than slots");
         id
     }
 

@@ -80,6 +80,7 @@ impl Partition {
     /// OFFSET_NOT_AVAILABLE until it has left the ISR.
     #[cold]
     pub(super) fn exclude_follower(&self, id: i32) -> Result<(), ErrorCode> {
+        base::mark!("broker.follower_of_another_history_is_excluded");
         let may_be_in_sync = self.leadership.write().forget_follower(id);
         if may_be_in_sync {
             self.check_lag();
@@ -104,6 +105,7 @@ impl Partition {
             // A corrupt header is repaired like other corruption.
             self.log.verify_batch(conflict_offset)?;
             self.integrity.was_compared.store(false, Ordering::Release);
+            base::mark!("broker.follower_has_another_history");
             let to = self.log.writer_start(conflict_offset).max(leader_start).min(conflict_offset);
             self.set_aside(to, "the leader has other records at the same offsets and leader epoch").map(drop)
         })
@@ -118,6 +120,7 @@ impl Partition {
     ) -> Result<i64, LogError> {
         let first_removed = to.max(self.log.log_start_offset());
         if first_removed < self.log.high_watermark() {
+            base::mark!("broker.truncated_below_high_watermark");
             return self
                 .set_aside(to, "truncated below the high watermark: the leader lacks committed records");
         }

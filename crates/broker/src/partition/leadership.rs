@@ -207,6 +207,10 @@ impl Leadership {
         if role == *old {
             return RoleChange::default();
         }
+        debug_assert!(
+            (role.leader_epoch, role.partition_epoch) >= (old.leader_epoch, old.partition_epoch),
+            "{role:?} is older than {old:?}"
+        );
         let led = self.is_leader();
         let leads = role.leader == self.node_id;
         let turn = RoleChange {
@@ -317,6 +321,12 @@ impl Leadership {
                 committed = follower.log_end;
             }
         }
+        debug_assert!(
+            self.role.isr.iter().chain(self.pending.iter().flat_map(|it| &it.isr)).all(|id| {
+                *id == self.node_id || self.followers.get(id).is_some_and(|it| it.log_end >= committed)
+            }),
+            "the high watermark {committed} passes an ISR member: {self:?}"
+        );
         Some(committed)
     }
 

@@ -41,10 +41,12 @@ impl Partition {
                 return Ok(true);
             }
             if offset < leader_start && leader_start <= self.log.log_end_offset() {
+                base::mark!("broker.corrupt_records_were_deleted");
                 // The leader has deleted these records, and perhaps the corrupt ones with them.
                 self.log.advance_high_watermark(leader_start);
                 return self.log.delete_records_before(leader_start).map(|_| true);
             }
+            base::mark!("broker.corrupt_replica_is_fetched_again");
             self.mark_damaged();
             self.cut(|| self.log.set_corrupt_segments_aside(offset)).map(|()| true)
         });

@@ -36,6 +36,7 @@ impl Controller {
                 false => recorded.max(above_all_ids(stat.mtime_ms, stat.mzxid)),
             };
             let start = self.first_id_after_any_revert(unused);
+            debug_assert!(start >= recorded, "producer ID {start} was allocated before");
             let end = start
                 .checked_add(BLOCK)
                 .ok_or_else(|| AdminError::InvalidRequest("producer IDs are exhausted".to_owned()))?;
@@ -53,6 +54,7 @@ impl Controller {
                 Ok(_) => {
                     self.shared.has_producer_ids.store(true, Relaxed);
                     if unused != recorded {
+                        base::mark!("controller.producer_id_counter_was_set_back");
                         tracing::warn!(
                             "{PRODUCER_ID_BLOCK} was deleted or set back; producer IDs continue at {start}"
                         );

@@ -241,5 +241,6 @@ pub fn plan(input: &PlanInput) -> Plan {
     if model.plan.pause.is_none() && model.plan.moves.is_empty() && !model.has_running_moves {
         model.spread_leaders();
     }
+    debug_assert!(model.plan.moves.iter().all(|it| it.from != it.to), "a move replaces no replica");
     model.plan
 }

@@ -251,10 +251,7 @@ fn imbalance_is_counted_per_preferred_broker() {
 
 #[test]
 fn a_departure_does_not_confirm_a_leader_that_has_restarted() {
-    let partition = led(1, &[1, 0, 2], &[0, 1, 2]);
-    let restarted = partition.state_zxid + 1;
-    let mut view = view(&THREE, &[("t", vec![partition])]);
-    Arc::make_mut(view.brokers.get_mut(&1).expect("it is registered")).epoch = restarted;
+    let view = view(&[(0, BEFORE), (1, AFTER), (2, BEFORE)], &[("t", vec![led(1, &[1, 0, 2], &[0, 1, 2])])]);
     let leaving = BTreeSet::from([0]);
     let departure = ElectionContext { view: &view, leaving: &leaving }.departure(0);
     assert!(departure.states.iter().all(|next| next.state.leader != 1), "its log may be incomplete");

@@ -109,6 +109,11 @@ impl Controller {
             let log = self.view().remote.log(fence.partition).reload(&*coordinator).await?;
             let log = log.unwrap_or_else(|| RemoteLog::empty(fence.partition));
             let next = change(&log).ok_or(TieringError::Outdated)?;
+            debug_assert!(
+                next.generation != log.state.generation
+                    || next.offsets.map(|it| it.end) >= log.state.offsets.map(|it| it.end),
+                "a commit lowers the uploaded end offset"
+            );
             writes.push(znodes::write(path.clone(), &next, version));
             writes.extend(also.clone());
             match coordinator.multi(writes).await {

@@ -180,6 +180,10 @@ impl SharePartition {
 
     fn lock(&mut self, span: Span<i16>, begins_batch: bool, acquisition: &mut Acquisition, until_ms: u64) {
         let Span { first, last, value: count } = span;
+        debug_assert!(
+            self.slots.cover(first, last).iter().all(|span| available(span.value.as_ref()).is_some()),
+            "offsets {first} to {last} are delivered, but are not all available"
+        );
         self.slots.set(span.with(Slot::Locked(Lock { member: acquisition.member.clone(), until_ms, count })));
         acquisition.room -= span.offsets();
         let is_full =

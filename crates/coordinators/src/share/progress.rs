@@ -83,6 +83,10 @@ impl Progress {
         self.start = self.start.max(change.start);
         self.deliveries.cut_before(self.start);
         change.deliveries.iter().for_each(|span| self.note(*span));
+        debug_assert!(
+            self.deliveries.iter().next().is_none_or(|first| first.first >= self.start),
+            "a record before the start offset has a delivery state"
+        );
     }
 
     /// Merges the delivery state of a range.

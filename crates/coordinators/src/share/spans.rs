@@ -76,6 +76,11 @@ impl<T: Clone + PartialEq> Spans<T> {
             new.last = same.last;
             self.0.remove(&behind);
         }
+        debug_assert!(
+            new.first <= new.last
+                && self.0.range(new.first + 1..).next().is_none_or(|(next, _)| *next > new.last),
+            "a range is empty or overlaps the next one"
+        );
         self.0.insert(new.first, new);
     }
 

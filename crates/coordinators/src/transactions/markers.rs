@@ -69,6 +69,7 @@ impl Markers {
             // A partition that knows a later epoch of the producer has seen the end of this transaction.
             failed.retain(|(_, error)| *error != ErrorCode::INVALID_PRODUCER_EPOCH);
             if failed.iter().any(|(_, error)| *error == ErrorCode::TRANSACTION_COORDINATOR_FENCED) {
+                base::mark!("coordinators.marker_is_fenced");
                 return tracing::info!(
                     transactional_id = &*id,
                     "a newer coordinator will complete this transaction"

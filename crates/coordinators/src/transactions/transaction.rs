@@ -104,7 +104,10 @@ impl Machine for Transaction {
     fn handle(&mut self, event: Event<Infallible>, _: &Context<'_>, effects: &mut Effects<Transaction>) {
         if let Event::Loaded = event {
             // It is unknown which markers the previous coordinator has written.
-            effects.tasks.extend(self.status.as_ref().and_then(decision));
+            if let Some(decision) = self.status.as_ref().and_then(decision) {
+                base::mark!("coordinators.markers_are_resent_after_load");
+                effects.tasks.push(decision);
+            }
         }
     }
 
@@ -158,6 +161,7 @@ impl Transaction {
                 }
             }
         };
+        debug_assert!(producer.epoch <= EPOCH_MAX, "a client gets an epoch that cannot be fenced");
         self.former = known;
         let status = Status {
             producer,
@@ -339,6 +343,11 @@ impl Transaction {
 
     /// Emits the record of a new status, and the marker task if it is a decision.
     fn record(&self, status: Status, context: &Context<'_>, effects: &mut Effects<Transaction>) {
+        debug_assert!(
+            self.status.as_ref().is_none_or(|current| may_follow(current, &status)),
+            "{status:?} cannot follow {:?}",
+            self.status
+        );
         // Only their times tell apart the decisions of one epoch, so these increase even if the clock does not.
         let previous = self.status.as_ref().filter(|it| !status.is_v2 && it.producer == status.producer);
         let is_decision =
@@ -377,6 +386,15 @@ impl Transaction {
         self.waiting.push(waiter);
         RequestBlocked::Ending(ended)
     }
+}
+
+/// A decision is followed by its completion and nothing else, and an epoch decreases only with a new producer ID.
+fn may_follow(current: &Status, next: &Status) -> bool {
+    let follows_decision =
+        |commits| (current.state == prepared(commits)) == (next.state == completed(commits));
+    follows_decision(true)
+        && follows_decision(false)
+        && (next.producer.epoch >= current.producer.epoch || next.producer.epoch == 0)
 }
 
 /// The markers that this status requires, if any.

@@ -90,6 +90,7 @@ pub(super) fn remove_mark(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 pub(super) fn set_aside_if_diverged(world: &World, dir: &Path) -> io::Result<bool> {
     let disk = &*world.disk;
     let Some(diverged) = Diverged::read(disk, dir)?.filter(|it| !it.is_set_aside) else { return Ok(false) };
+    base::mark!("ensemble.diverged_log_is_set_aside");
     let target = dir.join(format!("{}{SET_ASIDE_SUFFIX}", diverged.time_ms));
     move_log(disk, dir, &target, |_| true)?;
     if diverged.is_conversion {

@@ -118,6 +118,10 @@ impl ApplyQueue {
             None => Content::Control(control::voters(batch)),
         };
         let header = batch.header();
+        debug_assert!(
+            self.decoded.last().is_none_or(|last| last.end == batch.start_offset()),
+            "the decoded entries are not consecutive"
+        );
         self.decoded.push(Logged {
             start: batch.start_offset(),
             end: header.next_offset(),

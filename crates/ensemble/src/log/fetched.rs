@@ -24,6 +24,12 @@ impl Fetched {
             if self.bytes + batch.size() > KEPT_BYTES_MAX {
                 return;
             }
+            debug_assert!(
+                self.batches
+                    .back()
+                    .is_none_or(|last| last.header().next_offset() <= batch.header().base_offset),
+                "a truncated batch is still cached"
+            );
             self.bytes += batch.size();
             self.batches.push_back(batch);
         }

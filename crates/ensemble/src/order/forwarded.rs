@@ -49,6 +49,7 @@ impl Order {
             return Err(ForwardRejection::NotLeading);
         }
         if !sequencer.has_seen(origin(after)) {
+            base::mark!("ensemble.forwarded_requests_have_gap");
             // Accepting these would mark the missing earlier requests as seen. The sender resends all of them.
             return Err(ForwardRejection::Gap);
         }
@@ -59,7 +60,10 @@ impl Order {
             let origin = origin(number);
             let decision = match sequencer.mark_seen(origin) {
                 true => self.decide_request(&mut sequencer, state, &reading.tree, time_ms, origin, request),
-                false => Ok(LeaderDecision::Seen { position: sequencer.next_offset() }),
+                false => {
+                    base::mark!("ensemble.forwarded_request_is_duplicate");
+                    Ok(LeaderDecision::Seen { position: sequencer.next_offset() })
+                }
             };
             decisions.push(decision.map_err(ForwardRejection::Failed)?);
         }

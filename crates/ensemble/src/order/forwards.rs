@@ -148,6 +148,10 @@ impl Forwards {
         }
         let first = self.unsent;
         self.unsent += requests.len() as i64;
+        debug_assert!(
+            first >= self.first && self.unsent <= self.first + self.waiting.len() as i64,
+            "the request numbers have a gap"
+        );
         Some(Outgoing { leader_epoch, first, requests })
     }
 

@@ -41,6 +41,7 @@ impl Order {
     /// ensure that leadership is not lost during the call. On an error the node must stop.
     pub(crate) fn lead(&self, state: &State, epoch: i32, log_end: i64) -> Result<(), String> {
         let mut sequencer = self.sequencer.lock();
+        debug_assert!(state.read().applied_end <= log_end, "the tree is ahead of the log");
         sequencer.activate(epoch, log_end);
         self.measures.on_become_leader(self.clock.monotonic_ms());
         let former_leader = self.last_leader.lock().take();

@@ -127,6 +127,7 @@ impl Sequencer {
 
     /// Starts to accept writes at `next_offset`. The tree must contain everything below it.
     pub(crate) fn activate(&mut self, epoch: i32, next_offset: i64) {
+        debug_assert!(self.queue.is_empty(), "transactions were queued without a leadership");
         self.pending = Pending::default();
         self.epoch = Some(epoch);
         self.next_offset = next_offset;
@@ -287,6 +288,10 @@ impl Sequencer {
         origin: Option<Origin>,
     ) -> Result<(), String> {
         let Prepared { txn, plan, acls } = prepared;
+        debug_assert!(
+            self.epoch == Some(epoch) && txn.zxid.0 >= self.next_offset,
+            "a zxid is used twice, or outside its epoch"
+        );
         let batch = encode_txn(&txn, &acls, epoch, origin, &mut self.encoding)
             .map_err(|error| format!("transaction {} can't be encoded: {error}", txn.zxid))?;
         self.next_offset = batch.header().next_offset();
@@ -331,6 +336,10 @@ impl Sequencer {
     /// Skips the control records that the quorum appended after everything taken from the queue.
     pub(crate) fn skip_to(&mut self, next_offset: i64) {
         if self.epoch.is_some() {
+            debug_assert!(
+                self.queue.is_empty() && next_offset >= self.next_offset,
+                "control records take the offsets of transactions"
+            );
             self.next_offset = next_offset;
         }
     }

@@ -149,6 +149,7 @@ impl<'a> QuorumDriver<'a> {
                 self.events.push(Event::Appended { voters });
             }
             Action::Fatal(Fatal::TruncationBelowHighWatermark { offset, .. }) => {
+                base::mark!("ensemble.leader_lacks_committed_entries");
                 return Err(self.abandon_log(offset));
             }
             Action::TruncateTo { offset } => {
@@ -156,6 +157,7 @@ impl<'a> QuorumDriver<'a> {
                 if self.received.has_fork || offset < self.log.committed() {
                     return Err(self.abandon_log(offset));
                 }
+                base::mark!("ensemble.uncommitted_entries_are_truncated");
                 self.log.keep_uncommitted(offset);
                 self.log.truncate_to(offset).map_err(|error| error.to_string())?;
                 self.events.push(Event::Truncated);
@@ -184,6 +186,7 @@ impl<'a> QuorumDriver<'a> {
                 return Ok(Some(QuorumUpdate::Leads { epoch, start_offset }));
             }
             Action::Renewed { voters } => {
+                base::mark!("ensemble.election_renews_voters");
                 tracing::warn!(
                     ?voters,
                     "these voters rejoined with new disks, and all voters agreed to continue with this \
@@ -213,7 +216,10 @@ impl<'a> QuorumDriver<'a> {
                     let _gone = shutdown.send(());
                 }
             }
-            Action::Repaired => self.log.forget_damage().map_err(|error| error.to_string())?,
+            Action::Repaired => {
+                base::mark!("ensemble.lost_entries_are_fetched_again");
+                self.log.forget_damage().map_err(|error| error.to_string())?;
+            }
             Action::Fatal(reason) => return Err(reason.to_string()),
             Action::Send { to, correlation, request } => {
                 match self.replica.call(consensus, self.log, to, correlation, request) {
@@ -248,8 +254,7 @@ impl<'a> QuorumDriver<'a> {
         records: Vec<ControlRecord>,
     ) -> Result<i64, String> {
         if let Some((_, batches)) = queued {
-            self.consensus.latencies.on_proposed(&batches, self.replica.peers.is_some());
-            self.log.append(&batches).map_err(|error| error.to_string())?;
+            self.append_sequenced(&batches)?;
         }
         let voters = self.log.append_control(epoch, records).map_err(|error| error.to_string())?;
         self.events.push(Event::Appended { voters });
@@ -260,11 +265,20 @@ impl<'a> QuorumDriver<'a> {
     /// failed.
     pub(crate) fn append(&mut self, epoch: i32, batches: &[Batch]) -> Result<(), String> {
         if self.consensus.leading == Some(epoch) {
-            self.consensus.latencies.on_proposed(batches, self.replica.peers.is_some());
-            self.log.append(batches).map_err(|error| error.to_string())?;
+            self.append_sequenced(batches)?;
             self.events.push(Event::Appended { voters: Vec::new() });
         }
         Ok(())
+    }
+
+    /// The log accepts gaps, but no replica could apply the entries after one.
+    fn append_sequenced(&mut self, batches: &[Batch]) -> Result<(), String> {
+        let end = self.log.end();
+        if let Some(start) = batches.first().map(Batch::start_offset).filter(|start| *start != end) {
+            return Err(format!("a transaction was sequenced at offset {start}, but __znodes ends at {end}"));
+        }
+        self.consensus.latencies.on_proposed(batches, self.replica.peers.is_some());
+        self.log.append(batches).map_err(|error| error.to_string())
     }
 
     /// The consensus state machine.

@@ -47,6 +47,7 @@ pub(crate) fn verify_snapshot(
     let (snapshot, tree) = match load(world, receiver) {
         Ok(loaded) => loaded,
         Err(error) => {
+            base::mark!("ensemble.received_snapshot_is_unusable");
             tracing::warn!(%error, "a received snapshot is unusable; fetching it again");
             receiver.discard(disk).map_err(|error| format!("removing a bad snapshot: {error}"))?;
             return Ok(None);

@@ -48,6 +48,7 @@ impl<'a> Writing<'a> {
     /// Applies one transaction. A session that it closes is notified by [`Writing::conclude`], after the response. Stats and
     /// events are computed only if a request or a watch can observe them.
     pub(crate) fn apply(&mut self, txn: &Txn, is_observed: bool) -> Result<(), String> {
+        debug_assert!(txn.zxid.0 == self.shared.applied_end, "a transaction is applied out of log order");
         let Shared { tree, applied, .. } = &mut *self.shared;
         applied.clear();
         let result = if is_observed { tree.apply(txn, applied) } else { tree.replay(txn, applied) };
@@ -111,6 +112,7 @@ impl<'a> Writing<'a> {
 
     /// Skips the quorum's control records, and takes over the voter set among them.
     pub(crate) fn pass(&mut self, end: i64, voters: Option<(i64, VoterSet)>) {
+        debug_assert!(end > self.shared.applied_end, "control records are applied out of log order");
         self.shared.applied_end = end;
         if voters.is_some() {
             self.shared.voters = voters;

@@ -21,6 +21,16 @@ fn appended_batches_are_read_back_with_their_offsets() {
 }
 
 #[test]
+fn a_batch_for_one_offset_is_rejected_after_another_append() {
+    let bench = Bench::new();
+    let log = bench.open();
+    log.append(batch(&["a"]), 3, AppendOrigin::Client).expect("append");
+    let late = log.append_at(batch(&["b"]), 3, 0);
+    assert!(matches!(late, Err(LogError::UnexpectedOffset { offset: 0, end: 1 })));
+    assert_eq!(log.append_at(batch(&["c"]), 3, 1).expect("append").first_offset, 1);
+}
+
+#[test]
 fn a_group_of_batches_is_one_write() {
     let bench = Bench::new();
     let log = bench.open();

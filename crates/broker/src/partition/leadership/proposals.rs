@@ -125,6 +125,16 @@ impl Leadership {
     }
 
     fn open(&mut self, isr: Vec<i32>) {
+        debug_assert!(
+            self.is_leader() && self.pending.is_none(),
+            "a proposal of a follower, or a second one: {self:?}"
+        );
+        debug_assert!(
+            isr.iter()
+                .filter(|id| **id != self.node_id && !self.role.isr.contains(id))
+                .all(|id| { self.followers.get(id).is_some_and(|it| it.log_end >= self.epoch_start) }),
+            "{isr:?} adds a replica that has not reached this epoch: {self:?}"
+        );
         let broker_epochs = self.named_epochs(&isr);
         let is_below_min_isr = isr.len() < self.effective_min_insync();
         self.pending =
@@ -168,6 +178,7 @@ impl Leadership {
             self.forget_unassigned();
             return false;
         }
+        base::mark!("broker.uncertain_isr_change_is_fenced");
         let stays = |id: &i32| !self.has_stale_broker_epoch(*id, high_watermark, registered(*id));
         let known: Vec<i32> = self.role.isr.iter().copied().filter(stays).collect();
         let broker_epochs = self.named_epochs(&known);

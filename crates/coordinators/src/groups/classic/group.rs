@@ -62,6 +62,17 @@ pub(crate) enum State {
 }
 
 impl State {
+    fn may_precede(self, next: State) -> bool {
+        match next {
+            State::PreparingRebalance => {
+                matches!(self, State::Empty | State::CompletingRebalance | State::Stable)
+            }
+            State::Empty | State::CompletingRebalance => self == State::PreparingRebalance,
+            State::Stable => self == State::CompletingRebalance,
+            State::Dead => true,
+        }
+    }
+
     /// The name that clients see.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -503,6 +514,17 @@ impl Group {
     }
 
     pub(crate) fn move_to(&mut self, state: State, now: Now) {
+        debug_assert!(
+            self.state.may_precede(state),
+            "a group goes from {} to {}",
+            self.state.name(),
+            state.name()
+        );
+        debug_assert!(
+            self.awaiting_joins == self.members.values().filter(|it| it.awaiting_join.is_some()).count(),
+            "the count of pending JoinGroup requests is wrong"
+        );
+        debug_assert!(state != State::Empty || self.members.is_empty(), "an empty group has members");
         self.previous = self.state;
         self.state = state;
         self.state_since = Some(now.wall);

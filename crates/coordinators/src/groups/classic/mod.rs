@@ -102,13 +102,25 @@ impl Classic {
         };
         let mut moves = group::Effects::default();
         let made = make(&mut self.group, context.now, &limits, &mut moves);
+        debug_assert!(
+            self.group.leader.as_ref().is_none_or(|leader| self.group.members.contains_key(leader)),
+            "the leader of a group is not a member"
+        );
         // Replies to disconnected clients are dropped.
         for (ticket, reply) in moves.joins {
+            debug_assert!(
+                matches!(self.parked.get(&ticket), Some(Parked::Join(_))),
+                "a JoinGroup gets two responses"
+            );
             if let Some(Parked::Join(sender)) = self.parked.remove(&ticket) {
                 let _gone = sender.send(reply);
             }
         }
         for (ticket, reply) in moves.syncs {
+            debug_assert!(
+                matches!(self.parked.get(&ticket), Some(Parked::Sync(_))),
+                "a SyncGroup gets two responses"
+            );
             if let Some(Parked::Sync(sender)) = self.parked.remove(&ticket) {
                 let _gone = sender.send(reply);
             }

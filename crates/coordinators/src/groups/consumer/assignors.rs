@@ -50,11 +50,23 @@ impl Assignor {
 
     /// The targets of members that are given in the order of their ids.
     pub(super) fn assign(self, members: &[Subscriber]) -> Vec<Target<TopicId>> {
-        match self {
+        let targets = match self {
             Assignor::Uniform => uniform(members),
             Assignor::Range => range(members),
-        }
+        };
+        debug_assert!(are_complete(&targets, members), "a subscribed partition has no owner");
+        targets
     }
+}
+
+/// Whether the targets contain all partitions of the subscribed topics, and no others.
+fn are_complete(targets: &[Target<TopicId>], members: &[Subscriber]) -> bool {
+    let topics: BTreeSet<(TopicId, usize)> =
+        members.iter().flat_map(|member| member.topics.iter().copied()).collect();
+    let wanted: BTreeSet<Unit<TopicId>> =
+        topics.into_iter().flat_map(|(id, count)| (0..).take(count).map(move |index| (id, index))).collect();
+    let assigned: BTreeSet<Unit<TopicId>> = targets.iter().flatten().copied().collect();
+    wanted == assigned
 }
 
 /// Each topic with its subscribers, in the given order.

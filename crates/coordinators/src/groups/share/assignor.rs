@@ -81,6 +81,13 @@ pub(super) fn assign(members: &[Subscriber<'_>], partitions: &Assignment) -> Vec
         let first = member.topics.iter().find_map(|topic| Some((*topic, *partitions.get(topic)?.first()?)));
         first.into_iter().for_each(|(topic, partition)| hand.take(topic, partition));
     }
+    debug_assert!(
+        drafts
+            .iter()
+            .zip(members)
+            .all(|(draft, member)| draft.partitions.keys().all(|it| member.topics.contains(it))),
+        "a member gets a topic that it does not subscribe to"
+    );
     drafts.into_iter().map(|hand| hand.partitions).collect()
 }
 

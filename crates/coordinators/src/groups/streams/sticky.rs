@@ -53,6 +53,10 @@ pub(super) fn assign(subtopologies: &[Tasks], workers: &[Worker], standbys: usiz
     let mut tasks: Vec<Task<'_>> = tasks.collect();
     if !workers.is_empty() {
         pool.place_active(&mut tasks);
+        debug_assert!(
+            tasks.iter().all(|task| task.holders.len() == 1),
+            "a task is not active on exactly one member"
+        );
         pool.place_standbys(&mut tasks, standbys.min(pool.processes - 1));
     }
     pool.targets
@@ -81,6 +85,7 @@ impl<'a> WorkerPool<'a> {
     }
 
     fn give(&mut self, task: &mut Task<'_>, role: Role, member: usize) {
+        debug_assert!(self.is_on_other_process(task, member), "a process gets a task twice");
         let load = self.targets[member].len();
         self.by_load.remove(&(load, self.ranks[member], member));
         self.by_load.insert((load + 1, self.ranks[member], member));

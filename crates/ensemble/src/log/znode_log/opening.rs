@@ -101,9 +101,11 @@ impl ZnodeLog {
         let all_control_offsets = examined.control_offsets().to_vec();
         let log = examined.open().map_err(io::Error::other)?;
         if log.log_end_offset() < end.offset {
+            base::mark!("ensemble.log_ends_before_snapshot");
             log.truncate_fully_and_start_at(end.offset).map_err(io::Error::other)?;
         }
         log.flush().map_err(io::Error::other)?;
+        debug_assert!(log.log_end_offset() >= end.offset, "the log ends before the newest snapshot");
         let noted = committed::noted(disk, &dir).filter(|end| is_in(&log, *end));
         if let Some(committed) = noted {
             log.advance_high_watermark(committed.offset);
@@ -133,6 +135,7 @@ impl ZnodeLog {
         znode_log.control_offsets.extend(control_offsets.iter().filter(|offset| **offset >= end.offset));
         znode_log.load_epoch_history(control_offsets);
         if verdict == RecoveryAction::Fetch {
+            base::mark!("ensemble.flushed_entries_are_lost");
             tracing::error!(
                 end = znode_log.end(),
                 flushed,
@@ -147,6 +150,7 @@ impl ZnodeLog {
             snapshot::set_aside(&*znode_log.world.disk, &path)?;
         }
         if let RecoveryAction::Accepted(acceptance) = verdict {
+            base::mark!("ensemble.loss_is_accepted");
             tracing::warn!(
                 end = znode_log.end(),
                 "continuing without the lost __znodes entries, as the operator confirmed"
@@ -208,6 +212,7 @@ fn find_snapshots(
             }
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 tracing::error!(%error, "a snapshot of __znodes is corrupt; check the disk");
+                base::mark!("ensemble.snapshot_is_corrupt");
                 found.damaged.push(path);
                 if let Some(tree) = &mut tree {
                     **tree = TreeBuilder::new();

@@ -30,6 +30,7 @@ impl ZnodeLog {
     /// Replaces the log with a received snapshot, leaving an empty log that starts at the snapshot's end. Returns the old
     /// snapshot files, which the caller deletes in the background because large files take long.
     pub(crate) fn start_over(&self, snapshot: SnapshotFile) -> io::Result<Vec<PathBuf>> {
+        base::mark!("ensemble.snapshot_replaces_log");
         self.fetched.lock().forget();
         self.log.truncate_fully_and_start_at(snapshot.end.offset).map_err(io::Error::other)?;
         self.log.flush().map_err(io::Error::other)?;
