@@ -2,6 +2,7 @@
 //!
 //! Invariant: batches are returned only if their CRCs are valid, they are below the high watermark, and the replica
 //! still has the role of the fence after the read and was not truncated, so they are of one history.
+//! Tested in `crates/broker/src/tests/cursor.rs`.
 use crate::ErrorCode;
 use crate::partition::Partition;
 use base::Workers;

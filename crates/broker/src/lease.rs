@@ -5,6 +5,7 @@
 //! (`partition/confirmation.rs`). Replication and the coordinators' own work continue, because leader epochs fence them.
 //!
 //! Invariant: the lease is compared with the clock on each request, so it also expires while the process is frozen.
+//! Tested in `crates/broker/src/tests/lease.rs`.
 use crate::partitions::Partitions;
 use base::Clock;
 use controller::{ClusterView, Lease};

@@ -2,6 +2,7 @@
 //!
 //! Invariants: the batches of a partition are appended in request order. A request gets the same response
 //! whether it is handled alone or together with others, and never waits for a later request.
+//! Tested in `crates/kafka/tests/it/runs.rs`.
 use crate::ErrorCode;
 use crate::fsync_threads;
 use crate::partition::{Appended, Guard, Partition};

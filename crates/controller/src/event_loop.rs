@@ -3,7 +3,7 @@
 //!
 //! Invariants: a disconnected session is kept and retried, because it owns ephemeral znodes. An expired
 //! session is abandoned at once, with every decision made in it. Actions and requests run sequentially in one
-//! task, each on the newest view.
+//! task, each on the newest view. Tested in `crates/controller/tests/brokers`.
 use crate::admin::{AdminError, protect_user_znodes, remove_expired};
 use crate::config::ConfigValue;
 use crate::controller::Shared;

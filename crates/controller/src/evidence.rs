@@ -3,6 +3,7 @@
 //! Invariants: a replica that leaves the ISR stays on record until it rejoins or is no longer assigned. A leader does not advance the high
 //! watermark while the ELR has members, so each member has every committed record unless it lost data since it left the ISR. Only the
 //! leader, or an election that proves nothing about them, removes such members from the ELR.
+//! Tested in `crates/controller/src/reconcile/tests/recovery.rs`.
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

@@ -2,6 +2,7 @@
 //! losing a broker with thousands of leaderships costs only a few fsyncs.
 //!
 //! Invariant: every write goes through [`FencedSession`], so a deposed controller changes nothing.
+//! Tested in `crates/controller/tests/brokers`.
 use crate::election::NextState;
 use crate::fenced_writes::{Done, FencedSession, WRITES_MAX};
 use crate::layout;

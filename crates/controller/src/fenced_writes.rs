@@ -3,7 +3,7 @@
 //! Invariants: as in Kafka, every transaction starts with a check of `/controller_epoch`, so a deposed
 //! controller changes nothing and a request validated under another controller is validated again. Partition
 //! states are written only if no broker has registered since they were computed, because a state that is
-//! newer than a registration confirms that incarnation.
+//! newer than a registration confirms that incarnation. Tested in `crates/controller/tests/brokers`.
 use crate::layout::{self, TopicAssignment};
 use crate::view::ClusterView;
 use ensemble::{Coordinator, CoordinatorError, Write};

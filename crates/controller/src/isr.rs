@@ -4,6 +4,7 @@
 //! Invariants: a change applies only to the exact state that it was based on, because the partition epoch is the znode's version.
 //! The leader stays, unless it removes itself after a disk failure; the controller then elects another in-sync replica. A
 //! follower can only remove itself. Changes are independent, so a failed one does not affect the others.
+//! Tested in `crates/controller/tests/brokers`.
 use crate::controller::Controller;
 use crate::evidence::{Evidence, IsrTransition};
 use crate::layout::{self, PartitionState};

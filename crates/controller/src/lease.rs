@@ -1,6 +1,7 @@
 //! The broker's lease: for how long its registration cannot expire, so that no other broker is elected in its place.
 //!
 //! Invariant: a lease that has expired is renewed only after a sync has shown that the registration still exists.
+//! Tested in `crates/controller/tests/brokers/recovery.rs`.
 use crate::controller::{Controller, Shared};
 use crate::isr::read_state;
 use crate::layout;

@@ -1,6 +1,7 @@
 //! A broker's reports of its logs, written into the states of partitions that wait for them.
 //!
 //! Invariant: a report is added by compare-and-set, and only to a state of the leader epoch in which the replica measured its log.
+//! Tested in `crates/controller/tests/brokers/recovery.rs`.
 use crate::controller::Controller;
 use crate::evidence::{LogExtent, LogReport};
 use crate::incarnation::Incarnation;

@@ -5,6 +5,7 @@
 //! reassignment that lowers the replication factor also waits for the replicas that stay (KAFKA-19975).
 //!
 //! Invariant: pure; and a partition that is being moved never has fewer in-sync replicas on record than can take over from it.
+//! Tested in `crates/controller/src/reconcile/tests.rs`.
 use crate::admin::AdminError;
 use crate::election::ElectionContext;
 use crate::layout::{PartitionState, TopicAssignment, WantedReplicas};

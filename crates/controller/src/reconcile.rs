@@ -2,6 +2,7 @@
 //! topics, topic deletions, reassignments, and requests that were written as znodes.
 //!
 //! Invariant: this is a pure function. A view in which all actions are complete yields none.
+//! Tested in `crates/controller/src/reconcile/tests.rs`.
 use crate::election::{ElectionContext, NextState};
 use crate::layout::{self, TopicAssignment};
 use crate::placement::raised_assignments;

@@ -4,6 +4,7 @@
 //! that the others lack, and takes the longest log.
 //!
 //! Invariant: pure. Without an unclean election, no replica is elected while one that may have more committed records has not reported.
+//! Tested in `crates/controller/src/reconcile/tests/recovery.rs`.
 use crate::evidence::LogReport;
 use crate::level::ClusterLevel;
 use crate::view::{ClusterView, PartitionView};

@@ -1,7 +1,7 @@
 //! The znodes that a node writes for itself: the initial paths of Kafka's layout, the cluster ID, and the broker and controller
 //! registrations, which it deletes at shutdown.
 //!
-//! Invariant: a registration is this node's exactly if this session owns its znode.
+//! Invariant: a registration is this node's exactly if this session owns its znode. Tested in `crates/controller/tests/brokers`.
 use crate::config::Listener;
 use crate::controller::Shared;
 use crate::executor::delete;

@@ -2,7 +2,7 @@
 //!
 //! Invariants: a token's HMAC is not stored in any znode; it is derived from the token ID and a secret in the configuration
 //! files. Only the server and super users can access these znodes, because any other client could then obtain another user's
-//! token.
+//! token. Tested in `crates/kafka/tests/it/tokens.rs`.
 use crate::layout;
 use security::sasl::ScramMechanism;
 use security::sasl::scram::ScramCredential;

@@ -4,7 +4,7 @@
 //! Invariants: deciding, appending and applying happen under one lock, so memory follows the log order. A
 //! [`PendingResponse`] completes when all earlier records of its entity are committed, so a request may
 //! depend on uncommitted records. Nothing is appended after another node has been leader. A closed shard is
-//! never reopened.
+//! never reopened. Tested in `crates/coordinators/src/tests/groups.rs`.
 use super::effects::{Effects, OpenTransaction};
 use super::entities::Entities;
 use super::machine::{Context, Event, Machine, Now, Record, RecordPosition, StateTopic};

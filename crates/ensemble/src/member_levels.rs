@@ -4,6 +4,7 @@
 //! `/zookeeper/levels`, so that a member that is down keeps its last known level across elections and restarts.
 //!
 //! Invariant: the level rises only after it is recorded, and never exceeds the last reported level of the leader.
+//! Tested in `crates/node/tests/it/ensemble_level.rs`.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::level::ClusterLevel;

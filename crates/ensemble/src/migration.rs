@@ -1,7 +1,7 @@
 //! The state of a rolling migration from Apache ZooKeeper: whether the way back is open, and the guidance for the operator.
 //!
 //! Invariant: while the way back is open, every client session gets the password that Apache ZooKeeper derives from its ID, and
-//! `reconfig` is rejected.
+//! `reconfig` is rejected. Tested in `compat/moving`.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::log::{ApplyQueue, Content, DIR, Diverged};

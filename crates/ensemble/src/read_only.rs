@@ -2,7 +2,7 @@
 //! before its start.
 //!
 //! Invariant: later entries are never served. Their clients may have received an error, and the next leader
-//! may lack them.
+//! may lack them. Tested in `crates/node/tests/it/read_only.rs`.
 use crate::ensemble::Ensemble;
 use quorum::Event;
 

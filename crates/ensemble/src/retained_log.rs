@@ -2,6 +2,7 @@
 //!
 //! Invariants: a read returns only applied transactions, verifies every batch, and fails if an offset is missing.
 //! It blocks, holds one chunk of a file in memory, and prevents neither snapshots nor retention.
+//! Tested in `crates/node/tests/it/history`.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::log::{

@@ -3,6 +3,7 @@
 //! Invariant: a client sees an earlier state of a znode only if it has READ under the ACL of that time, under the
 //! current one, and under the last ACL of each znode that has been deleted at that path since. The same holds for
 //! each ancestor up to the path that it requested. Digests need ADMIN under all these ACLs.
+//! Tested in `crates/node/tests/it/history`.
 use crate::error::Error;
 use crate::replay::{Budget, Node, State, ancestry};
 use base::Mutex;

@@ -4,6 +4,7 @@
 //! deletions of one session that follow each other closely, without another write of that session to the subtree.
 //!
 //! Invariant: the same request with the same `to` and `until` selects the same transactions.
+//! Tested in `crates/node/tests/it/history`.
 use crate::error::{Error, utc};
 use crate::query::{Query, require_past, resolve};
 use crate::replay::is_within;

@@ -3,6 +3,7 @@
 //! Invariants: all writes to one znode are in one transaction, so old data never appears under the wrong ACL. The
 //! transaction that restores a child also raises the sequence counter of its parent, so no committed state has a
 //! child whose name the parent would issue. A znode that was modified after the plan becomes a conflict.
+//! Tested in `crates/node/tests/it/history`.
 use crate::access::Access;
 use crate::counters::Counters;
 use crate::error::Error;

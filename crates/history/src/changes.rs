@@ -4,6 +4,7 @@
 //! paths. A second one replays only those paths, which yields their previous values and ACLs.
 //!
 //! Invariant: an entry shows the net effect of a transaction, because no client could read the states within it.
+//! Tested in `crates/node/tests/it/history`.
 use crate::error::Error;
 use crate::query::Query;
 use crate::replay::{Budget, PathSet, Scope, State};

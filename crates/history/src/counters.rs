@@ -4,7 +4,7 @@
 //! the highest values.
 //!
 //! Invariant: after the operation from [`Highest::raise`], a znode never issues a sequence number that its path has
-//! issued in the period, and never has a version that meant other content.
+//! issued in the period, and never has a version that meant other content. Tested in `crates/node/tests/it/history`.
 use crate::error::Error;
 use crate::replay::{Budget, NODE_BYTES};
 use crate::znodes::parent_of;

@@ -4,6 +4,7 @@
 //!
 //! Invariants: a plan never changes ephemeral znodes, Kafka's metadata or the server's own znodes. A znode that
 //! already has the state to restore needs no write, so an interrupted request can be repeated.
+//! Tested in `crates/node/tests/it/history`.
 use crate::access::Access;
 use crate::counters::{Counters, Write};
 use crate::error::Error;

@@ -1,7 +1,7 @@
 //! Rebuilds a part of the tree at a zxid, from a snapshot and the transactions after it.
 //!
 //! Invariants: each znode in the scope has the data, ACL and stat that the live tree had. Memory depends on the
-//! scope and not on the tree, and is limited.
+//! scope and not on the tree, and is limited. Tested in `crates/node/tests/it/history`.
 use crate::error::Error;
 use crate::znodes::{QUOTA, ROOT, ZOOKEEPER, parent_of};
 use bytes::Bytes;

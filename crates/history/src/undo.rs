@@ -2,6 +2,7 @@
 //!
 //! Invariant: no data or ACL that another client has chosen is reverted. A znode returns to its state before the last
 //! uninterrupted series of selected changes to it, and is a conflict if another client has changed it since.
+//! Tested in `crates/node/tests/it/history`.
 use crate::error::Error;
 use crate::plan::{self, Plan};
 use crate::query::Query;

@@ -3,6 +3,7 @@
 //! A `read_committed` consumer receives aborted records like all others, along with the list that it uses to filter them out. So,
 //! unlike the other indexes, this one must be complete. Invariants: an entry exists before its marker is readable, and is flushed
 //! with it; entries are in marker order; a segment without an abort has no file.
+//! Tested in `crates/log/tests/suite/transactions_model.rs`.
 //!
 //! The format has no checksum, and a missing file looks like a segment without aborts. So entries are used only if they match a checksum kept in
 //! memory. Those of an earlier process get one when `rebuild` has derived them from the segment's batches.

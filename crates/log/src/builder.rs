@@ -1,6 +1,7 @@
 //! Builds record batches: for the znode log, group coordination, control records, compaction and `compression.type`.
 //!
 //! Invariant: offsets within a batch strictly increase. Gaps are allowed, because compaction creates them.
+//! Tested in `crates/log/tests/suite/batches.rs`.
 use crate::batch::Batch;
 use crate::compression::{Codec, Compression};
 use crate::header::{

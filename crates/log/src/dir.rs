@@ -2,6 +2,7 @@
 //!
 //! Invariant: while a [`LogDir`] exists, no other process uses the directory. The clean shutdown marker is removed before the
 //! first log is opened, so any later crash leads to recovery. A node that refuses to start leaves the marker in place.
+//! Tested in `crates/log/tests/suite/directories.rs`.
 use crate::checkpoint::{self, Offsets, TopicPartition};
 use crate::error::LogError;
 use crate::meta::MetaProperties;

@@ -3,6 +3,7 @@
 //! Invariants: the scan does not modify the directory; only [`Examined::open`] does. Data that is then removed below the flushed
 //! offset is preserved in files with the suffix `.damaged`, never deleted. (The exception to the first rule is a compaction whose
 //! result was complete when the process stopped: it is swapped in first, because the log is unreadable until then.)
+//! Tested in `crates/log/tests/suite/damage.rs`.
 use crate::batch::Batch;
 use crate::epoch_check::EpochComparison;
 use crate::epochs::LeaderEpochs;

@@ -5,6 +5,7 @@
 //!
 //! Invariant: the offsets are raised durably before the log removes segments or creates a gap, and are lowered only afterwards.
 //! A gap that contradicts them is corruption: reads fail at it, and the log start offset does not move past it.
+//! Tested in `crates/log/tests/suite/missing_segments.rs`.
 use crate::error::LogError;
 use crate::examine::{Examined, Trust};
 use crate::partition_log::{Log, LogOptions, Writer};

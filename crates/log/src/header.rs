@@ -1,7 +1,7 @@
 //! The 61-byte header of a record batch v2: field positions, parsing, and the meaning of its attribute bits.
 //!
 //! Invariant: a parsed header describes a batch whose length field is at least the header's own size, so sizes
-//! derived from it never underflow.
+//! derived from it never underflow. Tested in `crates/log/tests/suite/batches.rs`.
 use crate::compression::Codec;
 use thiserror::Error;
 

@@ -5,7 +5,7 @@
 //!
 //! Invariants: all directories belong to one node and one cluster. Adopted directories are not modified until
 //! [`Identity::settle`]. The last directory is written last and takes precedence, so that a crash in between does not leave a mix
-//! of two nodes.
+//! of two nodes. Tested in `crates/log/tests/suite/identity.rs`.
 use crate::dir::{LogDir, LogDirError};
 use crate::id::random_id;
 use crate::meta::MetaProperties;

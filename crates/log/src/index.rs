@@ -4,6 +4,7 @@
 //! Kafka memory-maps these files. Here new entries are collected in a small buffer that is written when full, and older ones are
 //! found with positioned reads, so an idle partition uses no memory. Invariant: keys never decrease. After an unclean shutdown
 //! the indexes of unflushed segments are rebuilt, so losing the buffer is harmless.
+//! Tested in `crates/log/tests/suite/recovery.rs`.
 use base::{Disk, File, Mutex, OpenMode};
 use std::io;
 use std::marker::PhantomData;

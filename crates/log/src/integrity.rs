@@ -1,7 +1,7 @@
 //! Corruption that is found while a log is open: how it is confirmed and recorded, and the scrub that looks for it.
 //!
 //! Invariants: corruption is recorded only if it shows under the append lock, so a concurrent append or truncation is never mistaken for it.
-//! A corrupt log stays online; only reads of the corrupt batch fail.
+//! A corrupt log stays online; only reads of the corrupt batch fail. Tested in `crates/log/tests/suite/corruption.rs`.
 use crate::error::LogError;
 use crate::header::{BatchHeader, NO_LEADER_EPOCH};
 use crate::partition_log::Log;

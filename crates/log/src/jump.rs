@@ -4,6 +4,7 @@
 //! skipped offsets: it is replicated, committed and truncated as one entry.
 //!
 //! Invariant: the gap is too wide for a segment, so the batch is always the first of its segment.
+//! Tested in `crates/log/tests/suite/jumps.rs`.
 use crate::batch::Batch;
 use crate::builder::{BatchBuilder, BuildError};
 use crate::records::{RecordHeader, Scratch};

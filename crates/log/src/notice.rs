@@ -2,7 +2,7 @@
 //!
 //! A notice is a text file in a partition directory, with one line for each event. Invariant: the node reports a problem
 //! for as long as the file exists, also after a restart. The operator acknowledges the loss with `zoolog loss acknowledge` or by
-//! deleting the file.
+//! deleting the file. Tested in `crates/log/tests/suite/histories.rs`.
 use base::{OpenMode, World};
 use std::io;
 use std::path::{Path, PathBuf};

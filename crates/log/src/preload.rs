@@ -1,6 +1,7 @@
 //! Loads batches into the page cache before a fetch reads them, and verifies them in the same pass.
 //!
 //! Invariant: corruption is not reported here. The corrupt batch is untrusted afterwards, even if it is new, so the fetch finds it.
+//! Tested in `crates/log/tests/suite/corruption.rs`.
 use crate::error::LogError;
 use crate::header::HEADER_SIZE;
 use crate::partition_log::Log;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: apart from expiry, the state is a function of the log only. A follower or a restarted node that replays the same
 //! batches therefore validates the next batch exactly as the old leader would have.
+//! Tested in `crates/log/tests/suite/transactions_model.rs`.
 use crate::aborted::Aborted;
 use crate::batch::Batch;
 use crate::error::LogError;

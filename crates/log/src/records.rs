@@ -1,6 +1,7 @@
 //! Records inside a batch: borrowed views, iteration, and a scan that needs no buffer for compressed batches.
 //!
 //! Invariant: a [`RecordView`] is only handed out after its whole encoding was checked, headers included.
+//! Tested in `crates/log/tests/suite/batches.rs`.
 use crate::batch::Batch;
 use crate::compression::{self, Codec, DECOMPRESSED_BYTES_MAX};
 use crate::header::BatchHeader;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: the first `size` bytes of the file are complete batches in offset order. Readers never read past `size`, which is
 //! published after the bytes are written. Appending needs the log's append lock; reading needs no lock.
+//! Tested in `crates/log/tests/suite/recovery.rs`.
 use crate::aborted::AbortedIndex;
 use crate::config::LogConfig;
 use crate::error::LogError;

@@ -4,7 +4,7 @@
 //! alone do not show that. Each record is an empty file whose name holds the segment's base offset and end offset.
 //!
 //! Invariants: a record is durable before the next segment exists. It is durably removed before compaction replaces
-//! its segment, and before anything is appended after a truncation of it.
+//! its segment, and before anything is appended after a truncation of it. Tested in `crates/log/tests/suite/recovery.rs`.
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::integrity::GAPS_FILE;

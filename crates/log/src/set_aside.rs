@@ -1,7 +1,7 @@
 //! Keeps what a replica removes although it may have been committed, in files named `<offset>.log.<time>.set-aside` in its directory.
 //!
 //! Invariant: the records are durably set aside before they leave the log. Whole segments are renamed, so that needs neither space nor a
-//! readable file.
+//! readable file. Tested in `crates/log/tests/suite/corruption.rs`.
 use crate::error::LogError;
 use crate::notice::Notice;
 use crate::partition_log::Log;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a log stays online after ENOSPC only if its files and its state are as before the write. A failed fsync always takes it
 //! offline, whatever the error, because the kernel may have dropped the dirty pages.
+//! Tested in `crates/log/tests/suite/full_disk.rs`.
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::partition_log::{Log, Writer};

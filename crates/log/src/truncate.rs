@@ -2,6 +2,7 @@
 //!
 //! Invariant: a truncation is durable before anything else is appended. If truncated data reappeared after newer batches
 //! following a power loss, the log would appear to be of the newer epoch while it contains records of an older leader.
+//! Tested in `crates/log/tests/suite/recovery.rs`.
 use crate::error::LogError;
 use crate::extent::Extent;
 use crate::partition_log::{Log, Writer};

@@ -3,6 +3,7 @@
 //!
 //! Invariant: trust always expires, and reading a trusted range does not prolong it. That a page is cached proves nothing: the
 //! kernel's read-ahead or another process may have loaded it from the disk again since it was verified.
+//! Tested in `crates/log/tests/suite/corruption.rs`.
 use std::ops::Range;
 
 /// How long written bytes are trusted at most.

@@ -5,6 +5,7 @@
 //!
 //! Invariants: a span counts only for records of its epoch, so a missing span makes the writer unknown, never wrong. The file
 //! can therefore be written without fsync. A span that a truncation removes is durably gone before the next append.
+//! Tested in `crates/log/tests/suite/histories.rs`.
 use crate::error::LogError;
 use crate::partition_log::{Log, Writer};
 use base::{Disk, OpenMode};

@@ -1,7 +1,7 @@
 //! The actions that the core returns to the shell.
 //!
 //! Invariant: the actions of a step are executed in order. Each is completed as documented before the next one starts, and all of
-//! them before the next step.
+//! them before the next step. Tested in `testing/quorum-sim`.
 
 use uuid::Uuid;
 

@@ -1,4 +1,5 @@
 //! When replicas with empty logs may bootstrap a new cluster. Invariant: never while a replica that has data is known to be running.
+//! Tested in `testing/quorum-sim`.
 //!
 //! By default every configured voter must vote (`Election::needs_all`). That proves nothing if the configuration lists only the local replica
 //! and requests may have added others since. Such a replica listens first, because the leader and the candidates of an existing cluster

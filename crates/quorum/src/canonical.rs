@@ -1,6 +1,6 @@
 //! For model checkers (feature `model`): makes replicas with the same behaviour equal, so that an exhaustive search terminates.
 //!
-//! Invariant: the state that is discarded here can affect only *when* a replica's timers fire.
+//! Invariant: the state that is discarded here can affect only *when* a replica's timers fire. Tested in `testing/quorum-sim`.
 
 use crate::Millis;
 use crate::message::Peer;

@@ -10,7 +10,7 @@
 //!   file omit it.
 //!
 //! Invariants: one voter changes at a time, and only while a majority of the remaining voters is responsive
-//! and, for a removal, caught up. A replica's configuration counts only while it is responsive.
+//! and, for a removal, caught up. A replica's configuration counts only while it is responsive. Tested in `testing/quorum-sim`.
 
 use std::collections::BTreeSet;
 

@@ -4,7 +4,7 @@
 //! voter's directory under the same membership: one of them has every committed transaction, and the old ensemble cannot commit without them.
 //!
 //! Invariants: the first leader's epoch exceeds that of every converted log, including the logs that are converted later. A replica helps
-//! to elect no log that ends before a transaction that it has seen the old ensemble commit.
+//! to elect no log that ends before a transaction that it has seen the old ensemble commit. Tested in `testing/quorum-sim`.
 
 use crate::LogOffset;
 use crate::log_view::LogView;

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a fetch offset is always flushed, because it is the acknowledgement. The log is
 //! never truncated below the high watermark. No election starts while a snapshot replaces the log.
+//! Tested in `testing/quorum-sim`.
 
 use crate::action::{Action, Fatal};
 use crate::event::SnapshotPiece;

@@ -2,6 +2,7 @@
 //!
 //! Invariants: an acknowledgement is a flushed offset, including the leader's own. The high watermark advances only past an entry
 //! of this epoch. A leader steps down if no majority fetches. At most one plain fetch per replica is parked.
+//! Tested in `testing/quorum-sim`.
 
 use std::collections::BTreeMap;
 

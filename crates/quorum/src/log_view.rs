@@ -1,7 +1,7 @@
 //! The core's read-only view of the log. The core changes the log only through actions.
 //!
 //! Invariant: between two calls of `step`, `flushed <= end` and `start <= end`, and `end` decreases only through a `TruncateTo`
-//! or `InstallSnapshot` action.
+//! or `InstallSnapshot` action. Tested in `testing/quorum-sim`.
 
 use crate::LogOffset;
 

@@ -1,7 +1,7 @@
 //! The messages between replicas: plain structs that mirror Kafka's RPCs for a single partition. The shell maps them to the wire
 //! format, checks the cluster ID, and fills in endpoints from the voter set.
 //!
-//! Invariant: a response always carries the sender's epoch and its known leader.
+//! Invariant: a response always carries the sender's epoch and its known leader. Tested in `testing/quorum-sim`.
 
 use crate::voters::{Endpoint, ReplicaId};
 use crate::{LogOffset, Millis};

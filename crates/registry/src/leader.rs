@@ -1,7 +1,7 @@
 //! What the leader of `_schemas` does: it serves the committed log and executes changes, one at a time.
 //!
 //! Invariant: a change is appended only at the offset up to which it was planned, in the same leader epoch. It is acknowledged
-//! after fsync and commit.
+//! after fsync and commit. Tested in `compat/schemas`.
 use crate::changes::Change;
 use crate::error::require;
 use crate::peers::lost;

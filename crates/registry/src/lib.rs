@@ -13,6 +13,8 @@
 //! - Only the partition's leader writes, and only if its state includes the whole log. So an ID is assigned once.
 //! - A node reports that something does not exist only after it has caught up with the current leader.
 //! - Schemas are parsed on blocking threads, within reserved memory, and never under the lock of the state.
+//!
+//! Tested in `compat/schemas`.
 mod access;
 mod audit;
 mod catalog;

@@ -1,6 +1,7 @@
 //! `apply`: executes a committed transaction, and produces its events in the order in which ZooKeeper fires them.
 //!
 //! Invariant: the result depends only on the transaction and the tree, so that replicas stay equal.
+//! Tested in `crates/tree/tests/suite/properties.rs`.
 
 use bytes::Bytes;
 

@@ -1,6 +1,7 @@
 //! Rebuilds a tree from snapshot images.
 //!
 //! Invariant: until `finish`, a node that is known only from a descendant's path is a placeholder, which its own image fills in.
+//! Tested in `crates/tree/tests/suite/properties.rs`.
 
 use hashbrown::{HashMap, HashSet};
 

@@ -1,7 +1,7 @@
 //! The compact representation of a znode, without its name and data.
 //!
 //! Invariants: a node is 40 bytes, and rarely used fields are boxed. A node's accessors return the same values in either
-//! representation.
+//! representation. Tested in `crates/tree/tests/suite/properties.rs`.
 
 use std::num::NonZeroU16;
 

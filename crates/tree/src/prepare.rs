@@ -2,7 +2,7 @@
 //! `PrepRequestProcessor`.
 //!
 //! Invariant: a rejected request leaves no trace in `Pending`. An accepted one leaves exactly the effects that applying its
-//! transaction will have.
+//! transaction will have. Tested in `crates/tree/tests/suite/properties.rs`.
 
 mod extensions;
 mod link;

@@ -3,6 +3,7 @@
 //!
 //! Invariants: once a stats node is created, and as long as the limits node exists, its counts are those of its subtree minus the
 //! changes under deeper quotas, whether or not quotas are enforced. The root and `/zookeeper` have no quota.
+//! Tested in `crates/tree/tests/suite/properties.rs`.
 
 use std::collections::BTreeMap;
 

@@ -2,7 +2,7 @@
 //!
 //! Invariants: before a node that existed at the snapshot's transaction changes, its pre-image is saved, unless it has already
 //! been emitted. An image is the node exactly as of that transaction. Images are ordered by the offsets of their last records. A
-//! dropped [`Snapshot`] is cleaned up at the next change.
+//! dropped [`Snapshot`] is cleaned up at the next change. Tested in `crates/tree/tests/suite/properties.rs`.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};

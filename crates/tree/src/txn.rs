@@ -2,6 +2,7 @@
 //!
 //! Invariants: a change can be applied with only itself and the tree. The record of `changes[i]` has the offset `zxid + i`.
 //! Changes to a parent's child counters are implied by the creation and deletion of its children.
+//! Tested in `crates/tree/tests/suite/properties.rs`.
 
 use bytes::Bytes;
 use smallvec::SmallVec;

@@ -1,7 +1,7 @@
 //! Replays the newest usable backup of a log.
 //!
 //! Invariant: the result is a prefix of the log. A corrupt increment ends the replay, and a corrupt full backup selects the
-//! chain before it. Both are reported.
+//! chain before it. Both are reported. Tested in `compat/tiered`.
 use super::report::unless_damaged;
 use crate::error::Result;
 use ensemble::TreeReplay;

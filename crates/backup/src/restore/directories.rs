@@ -1,7 +1,7 @@
 //! Writes a plan into the directories of a node that has never run.
 //!
 //! Invariants: `__znodes-0` appears last, by a rename, and no node starts on partitions without it. Partitions are removed
-//! only if the report in its unfinished directory shows that an interrupted restore wrote them.
+//! only if the report in its unfinished directory shows that an interrupted restore wrote them. Tested in `compat/tiered`.
 use super::plan::{Plan, PlannedLog};
 use crate::error::{RestoreError, Result};
 use base::World;

@@ -5,7 +5,7 @@
 //!
 //! Invariants: `owner` and a mark are the only objects that are written, and only after a plan has succeeded. Everything
 //! that is restored is of one history. Zxids, epochs and
-//! producer IDs continue above those of the lost cluster and of every earlier restore.
+//! producer IDs continue above those of the lost cluster and of every earlier restore. Tested in `compat/tiered`.
 mod chains;
 mod directories;
 mod metadata;

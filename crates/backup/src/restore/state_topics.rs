@@ -2,7 +2,7 @@
 //!
 //! Invariants: offsets of aborted and open transactions are dropped. No group's position stays beyond the restored end of
 //! its partition, where it would skip new records. With a time limit, later schemas are kept as deleted versions, so that
-//! their IDs are not assigned again and the restored records that use them stay readable.
+//! their IDs are not assigned again and the restored records that use them stay readable. Tested in `compat/tiered`.
 use super::chains::{BackupEnd, Replay, replay};
 use crate::error::Result;
 use bytes::Bytes;

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a chain's sequence number is chosen before the leadership is confirmed, so every successor's chain sorts
 //! after it. A leader deletes only chains that sort before its own, and only while a listing shows its own to be complete.
+//! Tested in `compat/tiered`.
 use super::source::Source;
 use broker::{BackupMonitor, Tiering};
 use controller::tiering::TieringError;

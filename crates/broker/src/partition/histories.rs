@@ -3,6 +3,7 @@
 //! A follower's first fetch from a leader carries samples of its log (see `log::Sample`). Invariants: a fetch whose samples
 //! contradict the leader's log is not counted. The follower leaves the ISR before it is instructed to truncate, so that it cannot
 //! be elected with a truncated log. The leader's records win, and the follower's are set aside.
+//! Tested in `crates/broker/src/tests/histories.rs`.
 use super::{Leadership, LinkMode, Partition, PartitionRead, blocking};
 use crate::ErrorCode;
 use crate::requests::{FetchPartition, History};

@@ -3,6 +3,7 @@
 //!
 //! Invariants: a mirror's log contains no leader epoch without records. Each change names the leader epoch and the log end offset
 //! on which it was decided, and has no effect if either has changed or the partition is no longer a mirror.
+//! Tested in `crates/broker/src/tests/linked.rs`.
 use super::{Leadership, Partition, RoleChange};
 use crate::ErrorCode;
 use crate::requests::FetchPartition;

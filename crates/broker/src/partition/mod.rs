@@ -6,7 +6,7 @@
 //! Invariants: only the leader appends for clients and only a follower appends fetched batches, each under the role lock. The
 //! high watermark follows the ISR and moves back only on truncation. It does not advance while the ISR is smaller than
 //! `min.insync.replicas` or the ELR has members (KIP-966). Waiters are notified after every change of the high watermark, the log
-//! start offset or the role.
+//! start offset or the role. Tested in `crates/broker/src/tests/replication.rs`.
 //!
 //! A disk error takes only this partition offline (KAFKA_STORAGE_ERROR).
 mod blocked;

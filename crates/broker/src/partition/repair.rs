@@ -2,7 +2,7 @@
 //!
 //! Invariants: the last member of the ISR stays and serves what it can read. A replica is truncated only after a leader has
 //! accepted its fetch at the refetch offset. A leader rejects that fetch while the replica is in the ISR or proposed for it, so a
-//! truncated replica cannot be elected.
+//! truncated replica cannot be elected. Tested in `crates/broker/src/tests/corruption.rs`.
 use super::{Leadership, Partition, error_code};
 use crate::ErrorCode;
 use log::LogError;

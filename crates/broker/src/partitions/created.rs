@@ -7,6 +7,7 @@
 //!
 //! Invariant: the zxid is written after the directory entries are durable, and never covers a partition whose
 //! directory could not be created. The file is not fsynced: a power loss leaves an older zxid, which is safe.
+//! Tested in `crates/broker/src/tests/lost.rs`.
 use base::{Mutex, OpenMode, World};
 use log::{Checkpoint, LogDir, TopicPartition};
 use std::collections::BTreeSet;

@@ -2,7 +2,7 @@
 //! after a replica has left the ISR, so that an election after a crash need not wait for that replica.
 //!
 //! Invariants: a log is measured after its replica has applied the state without a leader. The zxid of an fsync is written to disk only after
-//! the recovery point that it rests on.
+//! the recovery point that it rests on. Tested in `crates/broker/src/tests/evidence.rs`.
 use super::{Hosted, Partitions};
 use crate::partition::Partition;
 use crate::replication::InSyncReplicas;

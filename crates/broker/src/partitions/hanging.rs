@@ -4,6 +4,7 @@
 //! other offline replica. When the call has returned, a new replica continues with the same log.
 //!
 //! Invariants: taking a replica offline needs none of its locks. Its directory is not used by another log until it is back or deleted.
+//! Tested in `crates/kafka/tests/it/stalling_disk.rs`.
 use super::{Change, Hosted, MissingLogReason, Partitions, Replica, Replicas};
 use crate::partition::Partition;
 use base::Mutex;

@@ -4,6 +4,7 @@
 //! Invariants: a directory is opened only for the topic ID that it was created for. A directory that belongs
 //! to no partition of this node gets the suffix `-stray` and is never deleted. The directory of a deleted
 //! partition is renamed before the partition is dropped, so that a crash does not bring it back.
+//! Tested in `crates/broker/src/tests/partitions.rs`.
 use super::created::CreatedDirectories;
 use super::moving::COPY_SUFFIX;
 use crate::partition::Partition;

@@ -5,6 +5,7 @@
 //!
 //! Invariants: one task at a time changes the set of partitions. A view is published as applied only after it has been applied to
 //! the partitions. A partition that cannot be opened is offline (KAFKA_STORAGE_ERROR) and affects no other.
+//! Tested in `crates/broker/src/tests/partitions.rs`.
 mod compaction;
 mod created;
 mod disk_health;

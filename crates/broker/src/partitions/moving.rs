@@ -4,7 +4,7 @@
 //! the copy has caught up, the role lock is held briefly, the copy is renamed, and the old directory is deleted.
 //!
 //! Invariants: one replica moves at a time. Until the rename, only the old directory is authoritative, even after a crash. If the
-//! log is truncated or loses its start meanwhile, the copy starts over.
+//! log is truncated or loses its start meanwhile, the copy starts over. Tested in `crates/broker/src/tests/moving.rs`.
 use super::follow::{Change, remove_later};
 use super::log_dirs::LogDirectory;
 use super::{Hosted, MissingLogReason, Partitions, Replica};

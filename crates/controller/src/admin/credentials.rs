@@ -2,6 +2,7 @@
 //!
 //! Invariant: these znodes are restricted to the server and super users before a credential is stored in them. Read access would
 //! allow an offline password attack, and write access would allow impersonating any user.
+//! Tested in `crates/kafka/tests/it/credentials.rs`.
 use super::AdminError;
 use super::configs::notification;
 use crate::controller::Controller;

@@ -6,7 +6,7 @@
 //!
 //! Invariants: only partitions of an unregistered ID move. Each moves by one compare-and-set, so only one of
 //! several copies of a directory gets it. The broker counts as one that was offline: if other replicas stayed
-//! in the ISR, it catches up before it rejoins.
+//! in the ISR, it catches up before it rejoins. Tested in `crates/controller/tests/brokers/inheritance.rs`.
 use super::AdminError;
 use crate::controller::Controller;
 use crate::election::{ElectionContext, NextState};

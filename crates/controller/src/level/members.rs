@@ -10,6 +10,7 @@
 //! | down, never seen | the recorded level; at least 2 if there is evidence that the cluster ran the second release |
 //!
 //! Invariant: pure. The result depends on the view alone, so all nodes agree, whichever version the controller has.
+//! Tested in `crates/controller/tests/brokers/levels.rs`.
 use super::{ClusterLevel, UNREPORTED_VERSION};
 use crate::layout::BrokerRegistration;
 use crate::view::ClusterView;

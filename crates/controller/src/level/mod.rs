@@ -4,6 +4,7 @@
 //!
 //! Invariants: [`ClusterView::level`](crate::ClusterView::level) is never above the level of a member, running or not. It falls in the same
 //! view that first shows the registration of an older node, so code must check it for each decision and not remember it.
+//! Tested in `crates/controller/tests/brokers/levels.rs`.
 mod members;
 mod recorder;
 

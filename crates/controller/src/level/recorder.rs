@@ -3,6 +3,7 @@
 //! Every node does this, not only the controller, which may run a release that knows no levels.
 //!
 //! Invariant: the znode is written by compare-and-set, and only if no broker has registered since the view that it was computed from.
+//! Tested in `crates/controller/tests/brokers/levels.rs`.
 use super::{ClusterLevel, LevelRecord, MemberLevel, VERSION};
 use crate::controller::{Controller, Shared};
 use crate::layout::{self, BROKER_IDS, CLUSTER_LEVEL};

@@ -3,6 +3,7 @@
 //!
 //! Invariants: only a factor that the configuration sets explicitly is enforced. A reassignment by an operator,
 //! including a cancellation, stays in effect until a broker registers.
+//! Tested in `crates/controller/src/reconcile/tests/internal_topics.rs`.
 use super::{NodeState, Rank, rack_numbers};
 use crate::admin::INTERNAL_REPLICATION_KEYS;
 use crate::config::ConfigValue;

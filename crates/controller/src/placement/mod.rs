@@ -14,7 +14,7 @@
 //! Invariants: planning is pure. A move replaces exactly one replica, so no replication factor changes.
 //! Planning terminates because each step lowers this tuple lexicographically: replicas on lost or draining nodes,
 //! replicas that share a rack, bytes above the disk threshold, the sum of squared replica counts per topic and
-//! node, the same per node, and both sums for preferred leaders.
+//! node, the same per node, and both sums for preferred leaders. Tested in `crates/controller/src/placement/tests/properties.rs`.
 mod internal_topics;
 mod model;
 mod new_partitions;

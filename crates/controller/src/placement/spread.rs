@@ -1,6 +1,7 @@
 //! Equalizes the numbers of replicas and preferred leaders: first within each topic, then over all topics.
 //!
 //! Invariant: no step makes a topic less even or leaves a partition in fewer racks.
+//! Tested in `crates/controller/src/placement/tests/properties.rs`.
 use super::MoveReason;
 use super::model::{Model, Status};
 use std::ops::Range;

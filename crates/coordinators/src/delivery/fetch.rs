@@ -3,7 +3,7 @@
 //! It registers with each log and share partition, and rechecks only those that changed.
 //!
 //! Invariants: records are acquired only when the response is built, and never for a closed session. The
-//! first partition rotates, so a busy one cannot starve the others.
+//! first partition rotates, so a busy one cannot starve the others. Tested in `crates/kafka/tests/it/share.rs`.
 use super::loaded::LoadedPartition;
 use super::partition::Acquisition;
 use super::reading::FetchBudget;

@@ -4,7 +4,7 @@
 //! Invariants: no record is delivered before the start offset is persisted, so a group that starts at the log
 //! end misses nothing after a leader change. One write is in flight at a time; it includes all pending
 //! changes and continues even if no request waits for it. A share partition is unloaded when leadership is
-//! lost, when it is fenced and when it is idle.
+//! lost, when it is fenced and when it is idle. Tested in `crates/kafka/tests/it/share.rs`.
 use super::partition::{AcknowledgeType, SharePartition};
 use crate::share::persister::{Persister, is_retriable};
 use crate::share::progress::{NO_START, Progress};

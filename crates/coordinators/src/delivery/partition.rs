@@ -6,7 +6,7 @@
 //! Invariants: only an available record is delivered. An acknowledgement takes effect once it is persisted;
 //! until then the lock does not expire, and a failed write returns the record to the member. Lock expiry and
 //! skipped records take effect at once and are persisted later. If that write is lost, a record is only
-//! delivered once more than its count indicates.
+//! delivered once more than its count indicates. Tested in `crates/coordinators/src/delivery/partition_tests.rs`.
 use crate::share::progress::{Delivery, DeliveryState, Progress};
 use crate::share::spans::{Span, Spans};
 use controller::config::GroupConfig;

@@ -1,7 +1,7 @@
 //! Reads the log for a share fetch.
 //!
 //! Invariants: a member receives whole batches, and only those in which it has acquired a record. Markers,
-//! compacted offsets and, with `read_committed`, aborted records are skipped.
+//! compacted offsets and, with `read_committed`, aborted records are skipped. Tested in `crates/kafka/tests/it/share.rs`.
 use super::loaded::LoadedPartition;
 use super::partition::{Acquisition, SharePartition};
 use broker::{FetchPartition, Isolation, TopicKey};

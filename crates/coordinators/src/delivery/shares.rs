@@ -2,6 +2,7 @@
 //!
 //! Invariants: a group has one share partition for each partition that this node leads. An acknowledgement is
 //! confirmed once it is persisted. A member's records are released when its session or connection closes.
+//! Tested in `crates/kafka/tests/it/share.rs`.
 use super::fetch::{self, ShareFetch};
 use super::loaded::{LoadedPartition, Settled};
 use super::partition::{AcknowledgeType, AcquiredRecords};

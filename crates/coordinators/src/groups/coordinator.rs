@@ -1,7 +1,7 @@
 //! The group coordinator: routes requests to the state machine of their group.
 //!
 //! Invariants: a response is sent only after the request's records are committed. Retained strings and bytes
-//! are copied, so a group never keeps a network buffer alive.
+//! are copied, so a group never keeps a network buffer alive. Tested in `crates/coordinators/src/tests/groups.rs`.
 use super::api::{
     CommitRequest, DescribedGroup, FetchedOffset, HeartbeatRequest, JoinReply, JoinRequest, LeaveReply,
     LeavingMember, ListedGroup, OffsetFetchRequest, SyncReply, SyncRequest,

@@ -2,7 +2,7 @@
 //!
 //! Invariants: only the newest partition leader that has read the state may write it, with the state epoch
 //! that it read. The last snapshot and the updates after it are the whole state, so the log may start at the
-//! oldest of the last snapshots.
+//! oldest of the last snapshots. Tested in `crates/coordinators/src/share/state_tests.rs`.
 use super::progress::{NO_START, Progress};
 use super::records::{ShareKey, Snapshot, StateChange, StateRecord};
 use crate::effects::Effects;

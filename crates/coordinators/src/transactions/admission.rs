@@ -2,7 +2,7 @@
 //! batch is appended to it.
 //!
 //! Invariant: the verification guard is taken before the coordinator is queried, and a marker invalidates it.
-//! A late batch therefore cannot open a hanging transaction.
+//! A late batch therefore cannot open a hanging transaction. Tested in `crates/kafka/tests/it/transactions.rs`.
 use super::api::{InTransaction, Joining, PartitionName, Producer};
 use super::coordinator::Transactions;
 use broker::ProducePartition;

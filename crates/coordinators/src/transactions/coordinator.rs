@@ -1,7 +1,7 @@
 //! The transaction coordinator: routes requests to the state machine of their transactional ID.
 //!
 //! Invariant: while markers are being written, a request waits briefly before it fails with a retriable
-//! error.
+//! error. Tested in `crates/kafka/tests/it/transactions.rs`.
 use super::admission::Candidate;
 use super::api::{InTransaction, Joining, PartitionName, Producer, Status};
 use super::hanging::Hanging;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a transaction is complete only when every existing partition has committed its marker. The
 //! coordinator retries across leader changes, and a new coordinator starts again. A partition accepts
-//! duplicate markers.
+//! duplicate markers. Tested in `crates/kafka/tests/it/transactions.rs`.
 use super::api::PartitionName;
 use super::hanging::last_marker_before;
 use super::transaction::{COMMIT_TIMEOUT, Decision, Transaction};

@@ -1,7 +1,7 @@
 //! The durable role of a tree in a cluster link.
 //!
 //! Invariant: every write of a link also replaces the state by compare-and-set. The position therefore always matches the copied
-//! znodes, and a task of a former controller cannot apply anything twice.
+//! znodes, and a task of a former controller cannot apply anything twice. Tested in `crates/ensemble/tests/suite/link.rs`.
 use super::{Position, Promotion};
 use crate::{Ensemble, Refusal};
 use bytes::Bytes;

@@ -7,6 +7,7 @@
 //! | `<time>-<offset>.uncommitted` | truncated entries that were not known to be committed | after newer ones |
 //!
 //! Invariant: a log is set aside only while it is closed, and after `.zoolog_diverged` has recorded the decision. A crash repeats the move.
+//! Tested in `crates/ensemble/tests/suite/timelines.rs`.
 use base::{Disk, OpenMode, World};
 use log::Notice;
 use quorum::LogOffset;

@@ -2,7 +2,7 @@
 //! replica has the same.
 //!
 //! Invariant: a record at or after both offsets was readable by all clients when it was written, unless it
-//! carries an ACL.
+//! carries an ACL. Tested in `crates/ensemble/tests/suite/view.rs`.
 use quorum::LogOffset;
 use std::fmt;
 

@@ -4,6 +4,7 @@
 //! ignore such files, and so do earlier releases. The names carry all metadata, so there is no index to recover.
 //!
 //! Invariant: only segments that reach the start of the log without a gap count as history.
+//! Tested in `crates/node/tests/it/history`.
 use crate::config::HistoryRetention;
 use crate::log::snapshot::SnapshotFile;
 use base::{Disk, OpenMode};

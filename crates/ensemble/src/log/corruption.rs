@@ -3,6 +3,7 @@
 //!
 //! Invariant: this changes no file. A node that holds the only replica refuses to start, so that the files
 //! can still be repaired. An operator accepts the loss by creating a file that contains the offset.
+//! Tested in `crates/ensemble/tests/suite/damage.rs`.
 use crate::log::control;
 use crate::log::snapshot::SnapshotFile;
 use base::Disk;

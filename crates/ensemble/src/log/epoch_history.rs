@@ -5,6 +5,7 @@
 //! it reaches back beyond the start of the log.
 //!
 //! Invariants: epochs and offsets rise, and no epoch after the first one is missing. The history can be empty, or begin at any epoch.
+//! Tested in `crates/ensemble/tests/suite/timelines.rs`.
 use crate::timeline::Timeline;
 use quorum::LogOffset;
 use std::fmt;

@@ -4,6 +4,7 @@
 //! after a restart, and costs nothing without such reads.
 //!
 //! Invariant: it covers each deletion from the start of the log up to `end`. Its size is bounded by that log.
+//! Tested in `crates/ensemble/tests/suite/view.rs`.
 use crate::log::ZnodeLog;
 use crate::log::records::Fields;
 use crate::retained_log::invalid;

@@ -4,7 +4,7 @@
 //! other entries. After the first election, each node compacts them into the snapshot that a conversion of the stopped server gives.
 //!
 //! Invariants: patches precede all other entries, in segments of their own. All nodes encode a transaction to the same bytes. Only the
-//! quorum reads a log that has patches: consumers would skip them, and no ACL filter applies to them.
+//! quorum reads a log that has patches: consumers would skip them, and no ACL filter applies to them. Tested in `compat/moving`.
 use crate::log::records::{HeaderText, append_node, append_session, decode_snapshot_record};
 use crate::log::{SnapshotFile, ZnodeLog};
 use bytes::Bytes;

@@ -3,7 +3,7 @@
 //! Invariants: a file with its final name is complete (it is written under a temporary name, flushed, then renamed), and its
 //! first batch contains the record count; records are in offset order, so that the file can be served as the head of the topic;
 //! each znode or session occurs once, at the offset of its last change. The first batch has a checksum of the offsets and epochs
-//! of all batches, which their CRCs do not cover.
+//! of all batches, which their CRCs do not cover. Tested in `crates/ensemble/tests/suite/damage.rs`.
 use crate::log::chunks::Chunks;
 use crate::log::control;
 use crate::log::records::{HeaderText, append_node, append_session, decode_snapshot_record};

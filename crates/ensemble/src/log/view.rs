@@ -8,7 +8,7 @@
 //!
 //! Invariants: a visible record is unchanged, unless it contains digests that the reader may not see; batches keep their offsets,
 //! and an empty batch replaces fully hidden ones so that readers advance; a reader at the end of the log has exactly the state
-//! that the tree allows it to read; corrupt data never gets a new checksum.
+//! that the tree allows it to read; corrupt data never gets a new checksum. Tested in `crates/ensemble/tests/suite/view.rs`.
 use crate::log::LastAcls;
 use crate::log::records::{AclText, Fields, RecordFault, parse_acl};
 use bytes::Bytes;

@@ -4,7 +4,7 @@
 //! Invariants: the log never starts after the newest snapshot's end, so that head and tail are always contiguous; only whole
 //! segments below the oldest retained snapshot are archived; reads below the log start offset are served from that snapshot; a
 //! node that needs a snapshot gets one that is followed by `snapCount` offsets of log, so that every replica holds that much of
-//! the change feed.
+//! the change feed. Tested in `crates/ensemble/tests/suite/node.rs`.
 mod opening;
 mod snapshots;
 

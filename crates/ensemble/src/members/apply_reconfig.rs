@@ -2,7 +2,7 @@
 //!
 //! Invariants: all checks precede the first change, in the order of ZooKeeper's `PrepRequestProcessor`. The
 //! voter set changes before the member list, so the list never contains a voter that has no vote. An
-//! interrupted request can be repeated, and the list shows its progress.
+//! interrupted request can be repeated, and the list shows its progress. Tested in `crates/ensemble/tests/suite/members.rs`.
 use crate::core::Core;
 use crate::members::config_znode::{List, publish_locked};
 use crate::members::votes::{Step, Votes};

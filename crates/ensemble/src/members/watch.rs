@@ -1,6 +1,7 @@
 //! The committed membership, for the task that applies it to the node's configuration files and client port.
 //!
 //! Invariant: a watch yields neither the past memberships that a starting node replays nor the intermediate steps of a reconfig.
+//! Tested in `crates/ensemble/tests/suite/members.rs`.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::members::config_znode::List;

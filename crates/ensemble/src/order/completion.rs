@@ -3,7 +3,7 @@
 //! Invariants: a response directly follows its transaction and the watch events that it caused. A rejection
 //! is returned once everything that it depends on is applied and `leader_check` has passed. Locks are
 //! released between groups so that readers can proceed, and connections are notified outside the locks,
-//! because their clients' next requests need them.
+//! because their clients' next requests need them. Tested in `crates/ensemble/tests/suite/cluster.rs`.
 use crate::log::{ApplyQueue, Content, Entry, Logged, ZnodeLog};
 use crate::order::Order;
 use crate::order::forwards::Matched;

@@ -1,7 +1,7 @@
 //! Validates on the leader the requests that other nodes forward.
 //!
 //! Invariant: requests are validated in the order in which their node accepted them, without gaps and at most
-//! once.
+//! once. Tested in `crates/ensemble/tests/suite/cluster.rs`.
 use crate::log::Origin;
 use crate::order::Order;
 use crate::order::requests::{LeaderDecision, LeaderRequest};

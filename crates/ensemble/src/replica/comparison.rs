@@ -4,7 +4,7 @@
 //! cost nothing. Version 0.2.0 ignores the tagged fields.
 //!
 //! Invariants: a fetch of a diverging log never counts as an acknowledgement. A follower abandons its log only on a response that the
-//! quorum has accepted as the current leader's.
+//! quorum has accepted as the current leader's. Tested in `crates/ensemble/tests/suite/timelines.rs`.
 use crate::log::{Divergence, EpochStart, LogIdentity};
 use crate::replica::driver::QuorumDriver;
 use crate::replica::{Consensus, QuorumRequest, Replica};

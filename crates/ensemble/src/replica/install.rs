@@ -2,6 +2,7 @@
 //! log.
 //!
 //! Invariant: the whole snapshot is verified before any of the old state is removed.
+//! Tested in `crates/ensemble/tests/suite/cluster.rs`.
 use crate::log::{SnapshotFile, SnapshotReceiver};
 use crate::replica::Consensus;
 use crate::state::Restored;

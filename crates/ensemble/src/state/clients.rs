@@ -1,6 +1,7 @@
 //! Session operations triggered by connections, timers and other nodes. Each method takes the locks that it needs.
 //!
 //! Invariant: a connection that loses its session loses its watches before it is notified.
+//! Tested in `crates/zookeeper/tests/it/sessions.rs`.
 use crate::state::sessions::{Attachment, Owner, Sessions};
 use crate::state::{Closed, Refusal, State, Subscriber, WatcherId, Watches, is_of_a_node};
 use std::sync::Arc;

@@ -2,7 +2,7 @@
 //!
 //! Invariants: a local session is in neither the log nor the tree. It expires by this node's clock or ends with the process, and
 //! it owns no ephemeral znode. A session that needs more is upgraded: it stays here until the transaction that opens it is
-//! applied, and then moves to the global sessions with its connection.
+//! applied, and then moves to the global sessions with its connection. Tested in `crates/zookeeper/tests/it/local_sessions.rs`.
 use crate::state::outcome::Refusal;
 use crate::state::sessions::{Attachment, Sessions};
 use crate::state::watches::WatcherId;

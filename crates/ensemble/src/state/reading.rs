@@ -1,7 +1,7 @@
 //! A consistent view of the tree, for reads and completions.
 //!
 //! Invariant: outboxes are filled under the tree lock, so that a connection's responses and watch events are in log order.
-//! Recipients are notified after the lock is released.
+//! Recipients are notified after the lock is released. Tested in `crates/zookeeper/tests/it/watches.rs`.
 use crate::state::subscriber::Recipient;
 use crate::state::watches::{WatchKind, WatcherId, WatcherType, Watches};
 use crate::state::{Completion, Refusal, Shared, complete};

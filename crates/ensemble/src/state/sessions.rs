@@ -3,6 +3,7 @@
 //! Invariants: a session is tracked exactly while the tree contains it. Expiry only proposes a closeSession, so a session ends by
 //! a transaction and never by a clock alone. Liveness costs a connection one atomic store per packet, to its own field, which is
 //! read only when needed. The expiry scan visits a session once per timeout period.
+//! Tested in `crates/zookeeper/tests/it/sessions.rs`.
 use crate::state::local::LocalSessions;
 use crate::state::outcome::Refusal;
 use crate::state::session_ids::{is_first_of_run, is_of_a_client, login_expiry_ms, opened_by};

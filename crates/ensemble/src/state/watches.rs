@@ -2,6 +2,7 @@
 //!
 //! Invariants: a watch belongs to a connection and is never logged. The two indexes (path to watchers, watcher to paths) always
 //! agree. A one-shot watch is consumed by the first matching event, even if the event is suppressed for lack of READ permission.
+//! Tested in `crates/zookeeper/tests/it/watches.rs`.
 use super::watch_filter::WatchFilter;
 use super::watched::Watched;
 use super::watchers::Watchers;

@@ -1,6 +1,7 @@
 //! Proposes to close sessions that were inactive for their timeout.
 //!
 //! Invariant: only the leader proposes this, and it takes effect through the log. Each node expires its own local sessions.
+//! Tested in `crates/zookeeper/tests/it/sessions.rs`.
 use crate::core::Core;
 use std::sync::Arc;
 use std::time::Duration;

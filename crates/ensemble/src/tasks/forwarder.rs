@@ -2,6 +2,7 @@
 //!
 //! Invariants: envelopes are sent in request order, and their responses arrive in that order. At most [`IN_FLIGHT_MAX`] are in
 //! flight. An envelope without a response is resent; the leader uses the request numbers to detect duplicates and gaps.
+//! Tested in `crates/ensemble/tests/suite/cluster.rs`.
 use crate::core::Core;
 use crate::level::ClusterLevel;
 use crate::order::{LeaderDecision, Outgoing, decode_decision};

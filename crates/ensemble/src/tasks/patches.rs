@@ -1,7 +1,7 @@
 //! Compacts the patches of a prepared conversion into a snapshot, while the node serves.
 //!
 //! Invariant: afterwards the log and the tree's offsets are the same as after a conversion of the stopped server, so they do not depend
-//! on when each node was prepared.
+//! on when each node was prepared. Tested in `compat/moving`.
 use crate::core::Core;
 use crate::log::{AclHorizon, SnapshotFile, Summary, patches};
 use crate::state::Recipients;

@@ -1,5 +1,5 @@
 //! Writes snapshots in the background. Invariant: a snapshot is a point-in-time image, although the tree changes while it is
-//! written.
+//! written. Tested in `crates/ensemble/tests/suite/node.rs`.
 use crate::core::Core;
 use crate::log::Summary;
 use crate::state::Begun;

@@ -3,7 +3,7 @@
 //!
 //! Invariants: batches are appended only under the quorum lock, and in the epoch in which they were queued. Everything reported
 //! as flushed is durable. After a failed write or flush, nothing more is written and the node stops, because the kernel may have
-//! marked the pages clean.
+//! marked the pages clean. Tested in `crates/ensemble/tests/suite/faults.rs`.
 use crate::core::Core;
 use quorum::Event;
 use std::sync::Arc;

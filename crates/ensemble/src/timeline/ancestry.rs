@@ -2,6 +2,7 @@
 //! timeline that was recovered separately.
 //!
 //! Invariants: an entry counts as lost only on evidence. Only the only voter of a timeline leaves it.
+//! Tested in `crates/ensemble/tests/suite/timelines.rs`.
 use super::Timeline;
 use crate::ensemble::Ensemble;
 use net::Address;

@@ -1,7 +1,7 @@
 //! Begins a timeline in the log of a stopped node, which becomes the only voter.
 //!
 //! Invariant: the rename of one snapshot commits everything. A crash therefore leaves the old timeline or the new one, and the operation
-//! can be repeated. The snapshot has the format that every version reads.
+//! can be repeated. The snapshot has the format that every version reads. Tested in `crates/ensemble/tests/suite/survivor.rs`.
 use super::{TIMELINE_ZNODE, Timeline, TimelineCause, Used};
 use crate::config::EnsembleConfig;
 use crate::log::{AclHorizon, DIR, SnapshotFile, SnapshotWriter, Summary, ZnodeLog};

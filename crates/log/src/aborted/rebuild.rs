@@ -1,6 +1,7 @@
 //! Derives a segment's transaction index from its batches while the log is open, and replaces the file if that differs.
 //!
 //! Invariant: appends continue during the scan. Only what they add meanwhile is read under the append lock.
+//! Tested in `crates/log/tests/suite/corruption.rs`.
 use super::{Aborted, OpenTransactions, Verified};
 use crate::error::LogError;
 use crate::marker::MarkerOutcome;

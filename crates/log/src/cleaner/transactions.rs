@@ -1,6 +1,7 @@
 //! Transaction state during compaction: which records were aborted, and which markers are still needed.
 //!
 //! Invariant: every cleaning starts at the first segment, so it sees a transaction's records before its marker.
+//! Tested in `crates/log/tests/suite/transactions_model.rs`.
 use crate::aborted::Aborted;
 use crate::header::BatchHeader;
 use std::collections::{HashMap, HashSet};

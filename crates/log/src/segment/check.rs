@@ -1,6 +1,7 @@
 //! Validates a segment file batch by batch, and finds the next readable batch after a corrupt region.
 //!
 //! Invariant: validation modifies no file. The indexes are rebuilt in memory; [`Segment::keep_check`] writes them.
+//! Tested in `crates/log/tests/suite/damage.rs`.
 use super::{MaxTimestamp, Segment, Times, ZEROS};
 use crate::batch::Batch;
 use crate::error::LogError;

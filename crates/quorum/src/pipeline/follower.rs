@@ -1,7 +1,7 @@
 //! The follower's side of a pipeline.
 //!
 //! Invariants: the oldest fetch in flight is the one in `Requests`, and only its timeout runs. While entries are unflushed, the window
-//! has room for their acknowledgement.
+//! has room for their acknowledgement. Tested in `testing/quorum-sim`.
 
 use std::collections::VecDeque;
 

@@ -1,7 +1,7 @@
 //! The leader's side of a pipeline.
 //!
 //! Invariants: fetches complete in the order of their sequence numbers, and only the oldest one's wait runs. A fetch gets an immediate
-//! response only after the replica's parked ones, because it shares their connection.
+//! response only after the replica's parked ones, because it shares their connection. Tested in `testing/quorum-sim`.
 
 use std::collections::VecDeque;
 

@@ -6,6 +6,7 @@
 //!
 //! Invariants: only a fetch offset acknowledges entries. A follower appends only entries that start at its log end. Safety therefore
 //! does not depend on the order of messages; sequence numbers only detect a lost or reordered message early.
+//! Tested in `testing/quorum-sim`.
 
 mod follower;
 mod leader;

@@ -1,7 +1,7 @@
 //! Validates the write operations of ClickHouse Keeper.
 //!
 //! Invariants: they resolve to ordinary creates and deletes, with the same ACL, quota and protection checks.
-//! An operation that changes nothing is planned as a check.
+//! An operation that changes nothing is planned as a check. Tested in `crates/tree/tests/suite/properties.rs`.
 
 use hashbrown::HashMap;
 

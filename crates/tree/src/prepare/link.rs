@@ -1,6 +1,7 @@
 //! Validates the writes of a cluster link, and rejects those of clients while another cluster orders the tree's writes.
 //!
 //! Invariant: no client write is ordered after the transaction that creates [`READ_ONLY`], except below the paths that it lists.
+//! Tested in `crates/ensemble/tests/suite/link.rs`.
 
 use std::collections::BTreeSet;
 

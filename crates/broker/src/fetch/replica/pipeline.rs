@@ -5,7 +5,7 @@
 //! all partitions to their acknowledged positions.
 //!
 //! Invariants: only an offset in a request advances the high watermark. Each partition in a response states the position that it was
-//! read at, so it equals the response to a plain fetch at that position.
+//! read at, so it equals the response to a plain fetch at that position. Tested in `crates/broker/src/tests/pipelining.rs`.
 use super::{ResponseBuilder, Session, UNREPORTED};
 use crate::ErrorCode;
 use crate::fetch::read_one;

@@ -2,7 +2,7 @@
 //! subscriptions and assignments.
 //!
 //! Invariant: a conversion is one batch with the tombstones of the old type and the records of the new one.
-//! Members keep their IDs and partitions.
+//! Members keep their IDs and partitions. Tested in `crates/coordinators/src/groups/tests/conversion.rs`.
 use super::TopicId;
 use super::group::{ConsumerGroup, assignable, classic};
 use super::record::{ConsumerRecord, Epoch, Profile, sort};

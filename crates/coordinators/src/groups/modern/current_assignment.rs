@@ -7,6 +7,7 @@
 //! ```
 //!
 //! Invariant: a member is assigned only what no other member owns or is still revoking.
+//! Tested in `crates/coordinators/src/groups/tests/random.rs`.
 use super::{JOINING, Refusal, STATIC_LEAVE_EPOCH};
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a draft leaves the group unchanged, whether it is finished or dropped. Its records take effect
 //! when the shard has appended and applied them. Its cost depends on its records, not on the group's size.
+//! Tested in `crates/coordinators/src/groups/tests/random.rs`.
 use std::ops::{Deref, DerefMut};
 
 /// A state that is made of records.

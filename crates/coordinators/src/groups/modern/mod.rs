@@ -7,6 +7,7 @@
 //! ```
 //!
 //! Invariant: the persistent state is one value per record key, so the replay order does not matter.
+//! Tested in `crates/coordinators/src/groups/tests/random.rs`.
 mod assignments;
 mod current_assignment;
 mod draft;

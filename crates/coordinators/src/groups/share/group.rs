@@ -2,7 +2,7 @@
 //!
 //! Invariants: the group epoch increases with every change of members, subscriptions or assignable
 //! partitions. Share state is altered or deleted only while the group is empty. The group never expires,
-//! because its state tracks unprocessed records.
+//! because its state tracks unprocessed records. Tested in `crates/coordinators/src/groups/share/tests.rs`.
 use super::assignor::Assignment;
 use super::records::{Current, Profile, ShareRecord};
 use super::topics::{self, StateTasks, Topics};

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a partition is recorded before its state is created and until the state is deleted, so no
 //! state leaks. A topic is not initialized while its old state is being deleted.
+//! Tested in `crates/coordinators/src/groups/share/tests.rs`.
 use super::assignor::Assignment;
 use crate::share::PartitionId;
 use controller::view::{ClusterView, TopicView};

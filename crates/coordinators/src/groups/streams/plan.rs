@@ -2,6 +2,7 @@
 //! the number of tasks (Kafka's `InternalTopicManager`).
 //!
 //! Invariant: a plan has tasks only if every topic exists with the required partitions.
+//! Tested in `crates/coordinators/src/groups/tests/streams.rs`.
 use super::topology::{inputs, internals};
 use kafka_wire::Str;
 use kafka_wire::messages::streams_group_heartbeat::{CopartitionGroup, Status, Subtopology, TopicInfo};

@@ -1,6 +1,7 @@
 //! Aborts a hanging transaction at an operator's request, with the same evidence as the periodic check.
 //!
 //! Invariant: no marker is written for a transaction that its coordinator has committed or can still commit.
+//! Tested in `crates/kafka/tests/it/manual_abort.rs`.
 use super::Suspect;
 use super::evidence::{OpenTransaction, Resolution};
 use crate::transactions::api::{PartitionName, Producer};
