@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
-use tree::AclList;
+use tree::{AclList, SessionId, Stat};
 use uuid::Uuid;
 
 /// Paths that exist from the first start on (`ZkData.PersistentZkPaths` and the config types).
@@ -567,6 +567,12 @@ mod by_number {
             })
             .collect()
     }
+}
+
+/// Whether a registration was written by a client that is not a node of this cluster. Other applications may legitimately use
+/// Kafka's znode layout, but no node acts on their behalf.
+pub(crate) fn is_foreign(stat: &Stat) -> bool {
+    stat.ephemeral_owner == 0 || !ensemble::is_of_a_node(SessionId(stat.ephemeral_owner))
 }
 
 #[cfg(test)]

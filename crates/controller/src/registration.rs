@@ -5,7 +5,7 @@
 use crate::config::Listener;
 use crate::controller::Shared;
 use crate::executor::delete;
-use crate::layout::{self, BrokerRegistration, ClusterId, ControllerRegistration};
+use crate::layout::{self, BrokerRegistration, ClusterId, ControllerRegistration, is_foreign};
 use crate::reconcile::{assignment_data, create};
 use ensemble::{Coordinator, CoordinatorError, Write, Written};
 use log::id::{format_id, random_id};
@@ -248,12 +248,6 @@ impl Shared {
         }
         coordinator.multi(writes).await.map(|_| ())
     }
-}
-
-/// Whether a registration was written by a client that is not a node of this cluster. Other applications may legitimately use
-/// Kafka's znode layout, but no node acts on their behalf.
-pub(crate) fn is_foreign(stat: &Stat) -> bool {
-    stat.ephemeral_owner == 0 || !ensemble::is_of_a_node(SessionId(stat.ephemeral_owner))
 }
 
 /// Deletes an ephemeral znode of an abandoned session, so that its successor need not wait for the timeout.

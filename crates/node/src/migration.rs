@@ -5,7 +5,8 @@
 //! would be lost.
 use crate::bind_retry::open_ports;
 use crate::data_dirs::DataDirectories;
-use crate::settings::{Network, Settings};
+use crate::ports::Network;
+use crate::settings::Settings;
 use crate::start_error::StartError;
 use base::World;
 use ensemble::{Chroot, ForcedQuorum, MemberList, Preloaded, StoppedReplica};

@@ -2,8 +2,9 @@
 //! its own TLS and SASL settings.
 //!
 //! Invariant: a password is sent only if this node's own listener of that kind requires one.
+use crate::ports::Network;
 use crate::rolling::ApacheGuard;
-use crate::settings::{Network, Settings};
+use crate::settings::{Settings, quorum_listener};
 use base::World;
 use controller::config::SecurityProtocol;
 use kafka::InterNode;
@@ -71,19 +72,6 @@ impl PeerTransports {
             Arc::new(ByAddress { lines, configured, elsewhere: way(of_brokers, broker_runtime) });
         PeerTransports { to_quorum, to_brokers, guard }
     }
-}
-
-/// The name of the quorum's listener. Other nodes are assumed to configure theirs like this one.
-pub(crate) fn quorum_listener(settings: &Settings) -> &String {
-    let broker = &settings.broker;
-    let at_port = |port: u16| broker.listeners.iter().find(|it| it.port == port).map(|it| &it.name);
-    let at_own_line = settings.own_server_entry.as_ref().and_then(|own| at_port(own.port));
-    // A node without a line keeps using the voters' listener when the inter-broker listener changes.
-    let at_other_line = || settings.ensemble.cluster.places().find_map(|(_, address)| at_port(address.port));
-    at_own_line
-        .or(broker.controller_listener_names.first())
-        .or_else(at_other_line)
-        .unwrap_or(&broker.inter_broker_listener_name)
 }
 
 /// The quorum addresses that brokers may use besides the inter-broker listener. There are none if that listener was chosen for a security

@@ -3,6 +3,7 @@ use crate::settings::Settings;
 use crate::start_error::StartError;
 use controller::config::Listener;
 use kafka::BoundListener;
+use net::Peers;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -14,6 +15,17 @@ pub struct Ports {
     pub(crate) zookeeper: Option<BoundPort>,
     pub(crate) kafka: Vec<BoundListener>,
     pub(crate) admin: Vec<admin::Port>,
+}
+
+/// How a node communicates.
+pub enum Network {
+    /// Over sockets. The node opens its ports itself.
+    Sockets,
+    /// Over sockets that are already open, so that their addresses could be given to other nodes first.
+    Opened(Ports),
+    /// Through the caller, which passes in connections ([`crate::Node::kafka`], [`crate::Node::zookeeper`]) and provides the
+    /// client for outgoing requests. Without that client, the node is standalone.
+    Carried(Option<Peers>),
 }
 
 impl Ports {

@@ -2,8 +2,9 @@
 //!
 //! Invariant: no port is held and none of the server's files is changed while it runs, so the process can be stopped at any time.
 use crate::migration;
+use crate::ports::Network;
 use crate::rolling::check::OwnServer;
-use crate::settings::{Network, Settings};
+use crate::settings::Settings;
 use crate::start_error::{StartError, Step};
 use base::World;
 use ensemble::Preloaded;

@@ -1,10 +1,9 @@
 //! A node's startup settings as plain values. The binary builds them from files and flags, and tests construct them directly.
-use crate::ports::Ports;
 use admin::AdminConfig;
 use controller::ClusterLevel;
 use controller::config::{BrokerConfig, Listener};
 use ensemble::{Chroot, EnsembleConfig};
-use net::{Address, Peers};
+use net::Address;
 use security::jaas::JaasFile;
 use security::sasl::gssapi::OpenService;
 use std::path::PathBuf;
@@ -102,7 +101,7 @@ impl Settings {
 
     /// The TLS configuration and the accounts for connections between nodes.
     pub fn inter_node(&self, random: &dyn base::Random) -> Result<kafka::InterNode, kafka::LoginsError> {
-        let quorum = crate::peer_transports::quorum_listener(self);
+        let quorum = quorum_listener(self);
         kafka::InterNode::new(&self.broker, self.jaas.as_ref(), quorum, self.is_standalone(), random)
     }
 
@@ -142,13 +141,15 @@ impl Settings {
     }
 }
 
-/// How a node communicates.
-pub enum Network {
-    /// Over sockets. The node opens its ports itself.
-    Sockets,
-    /// Over sockets that are already open, so that their addresses could be given to other nodes first.
-    Opened(Ports),
-    /// Through the caller, which passes in connections ([`crate::Node::kafka`], [`crate::Node::zookeeper`]) and provides the
-    /// client for outgoing requests. Without that client, the node is standalone.
-    Carried(Option<Peers>),
+/// The name of the quorum's listener. Other nodes are assumed to configure theirs like this one.
+pub(crate) fn quorum_listener(settings: &Settings) -> &String {
+    let broker = &settings.broker;
+    let at_port = |port: u16| broker.listeners.iter().find(|it| it.port == port).map(|it| &it.name);
+    let at_own_line = settings.own_server_entry.as_ref().and_then(|own| at_port(own.port));
+    // A node without a line keeps using the voters' listener when the inter-broker listener changes.
+    let at_other_line = || settings.ensemble.cluster.places().find_map(|(_, address)| at_port(address.port));
+    at_own_line
+        .or(broker.controller_listener_names.first())
+        .or_else(at_other_line)
+        .unwrap_or(&broker.inter_broker_listener_name)
 }

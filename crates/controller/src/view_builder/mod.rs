@@ -12,12 +12,12 @@ use crate::config::BrokerConfig;
 use crate::features::{FeatureLevels, Features};
 use crate::layout::{
     self, ClusterId, ControllerRegistration, LayoutError, PreferredElectionRequest, ReassignmentRequest,
+    is_foreign,
 };
 use crate::level::{ClusterLevel, LevelRecord};
 use crate::link::LinkItem;
 use crate::quotas;
 use crate::reconcile::Scope;
-use crate::registration::is_foreign;
 use crate::tiering::RemoteItem;
 use crate::view::ClusterView;
 use dirty::{Dirty, mark};

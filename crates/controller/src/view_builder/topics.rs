@@ -1,8 +1,7 @@
 //! Reads brokers, topics and partition states into the view.
 use super::ViewBuilder;
-use crate::layout::{self, BrokerRegistration, PartitionState, TopicAssignment};
+use crate::layout::{self, BrokerRegistration, PartitionState, TopicAssignment, is_foreign};
 use crate::level::MemberLevel;
-use crate::registration::is_foreign;
 use crate::view::{BrokerView, ClusterView, Endpoint, PartitionView, TopicView};
 use ensemble::CoordinatorError;
 use std::collections::{BTreeMap, BTreeSet};

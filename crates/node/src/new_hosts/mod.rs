@@ -118,7 +118,7 @@ async fn follow(
     let proxy = Proxy::start(port, config, world, targets.clone())?;
     let inter_node = settings.inter_node(&*world.random)?;
     let listener =
-        inter_node.listener(crate::peer_transports::quorum_listener(settings)).cloned().unwrap_or_default();
+        inter_node.listener(crate::settings::quorum_listener(settings)).cloned().unwrap_or_default();
     let security = QuorumSecurity {
         tls: listener.tls,
         login: listener.login,
