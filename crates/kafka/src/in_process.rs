@@ -30,6 +30,11 @@ impl InProcess {
         InProcess { acceptor }
     }
 
+    /// The schema registry, once the node serves clients.
+    pub fn registry(&self) -> Option<Arc<registry::Registry>> {
+        Some(self.acceptor.frontend()?.node.registry.clone())
+    }
+
     /// Connects an anonymous client at `remote` to the named listener.
     pub fn connect(&self, remote: SocketAddr, listener: &str) -> InProcessConnection {
         let peer = Peer::anonymous(remote, Arc::from(listener), &self.acceptor.listeners);

@@ -118,7 +118,7 @@ impl Registry {
             }
             if !response.data.is_empty() {
                 let this = self.clone();
-                let applied = self.runtime.spawn_blocking(move || -> Result<_> {
+                let applied = self.spawn_blocking(move || -> Result<_> {
                     let records = parse(response.data, &mut position)?;
                     let mut current = this.state.write();
                     let state = reloaded.as_mut().unwrap_or(&mut *current);
@@ -155,7 +155,7 @@ impl Registry {
         let _old = std::mem::replace(&mut *self.state.write(), state);
         if has_content {
             let this = self.clone();
-            self.runtime.spawn_blocking(move || oversized::warn(&this.state, this.memory.capacity));
+            self.spawn_blocking(move || oversized::warn(&this.state, this.memory.capacity));
         }
     }
 }

@@ -172,7 +172,7 @@ impl Registry {
         );
         // A topic that another registry created has no `flush.messages`.
         let log = partition.log().clone();
-        let flushed = self.runtime.spawn_blocking(move || log.flush()).await.map_err(|it| lost(call, it))?;
+        let flushed = self.spawn_blocking(move || log.flush()).await.map_err(|it| lost(call, it))?;
         flushed.inspect_err(|error| partition.note_failure(error)).map_err(|it| lost(call, it))?;
         partition
             .wait_for_commit(last_offset, call.leader_epoch, STEP_TIMEOUT)

@@ -117,6 +117,17 @@ impl Registry {
         self.memory.reserve_body(length, Instant::now() + LEADER_TIMEOUT).await
     }
 
+    /// Runs `work` on a blocking thread of the broker's runtime, or as a task where a simulator owns all threads.
+    pub(crate) fn spawn_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> tokio::task::JoinHandle<T> {
+        match self.cluster.broker.world().workers {
+            base::Workers::Threads => self.runtime.spawn_blocking(work),
+            base::Workers::Tasks => self.runtime.spawn(async move { work() }),
+        }
+    }
+
     fn cluster_id(&self) -> String {
         let view = self.cluster.controller.view();
         let clusters = json!({ "kafka-cluster": &*view.cluster_id, "schema-registry-cluster": view.broker_config.schema_registry.group_id });
@@ -174,7 +185,7 @@ impl Registry {
             if is_large {
                 self.memory.run_large(Box::new(attempt))?;
             } else {
-                self.runtime.spawn_blocking(attempt);
+                self.spawn_blocking(attempt);
             }
             let bytes = match result.await.map_err(Error::unavailable)? {
                 Ok(outcome) => return outcome,
