@@ -49,13 +49,6 @@ fn linked_clusters_get_through_every_change_of_state() {
     }
 }
 
-/// With this seed, the standby's clock is about 70 s ahead of the source's.
-#[test]
-fn a_failover_reports_a_torn_transaction_although_the_clocks_differ() {
-    let output = nodes(&["--scenario", "standby", "--seed", "116156415109710"]);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-}
-
 #[test]
 fn the_step_lists_of_fixed_faults_pass() {
     let output = nodes(&["--replay", concat!(env!("CARGO_MANIFEST_DIR"), "/regressions")]);

@@ -21,6 +21,8 @@ use std::sync::Arc;
 const SECTOR: usize = 512;
 /// The size of the file system.
 const TOTAL_BYTES: u64 = 1 << 40;
+/// Hosts number their first disks below this, so a new disk has an identity that no other has had.
+const HOSTS_MAX: u64 = 1_000;
 
 /// The storage device and its files.
 #[derive(Clone, Default)]
@@ -242,7 +244,7 @@ impl Medium {
 
     /// Replaces the disk with an empty one. The process that used it must have ended.
     pub(super) fn replace(&mut self) {
-        self.restore_medium(Medium::default());
+        self.restore_medium(Medium { identity: self.identity + HOSTS_MAX, ..Medium::default() });
     }
 
     /// Restores an earlier state of the disk.

@@ -14,6 +14,9 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::time::Instant;
 
+/// The stack of a helper thread. Unoptimized futures are large.
+const STACK_BYTES: usize = 16 << 20;
+
 thread_local! {
     /// On a helper thread: where it reports the duration of a call, and where it waits for the call's end.
     static SIMULATOR: OnceCell<(Sender<u64>, Receiver<()>)> = const { OnceCell::new() };
@@ -83,11 +86,16 @@ impl Executor {
             None if !may_block => return run(),
             None => {
                 let ((reports, blocks), (resumes, resumed)) = (channel(), channel());
-                let thread = std::thread::spawn(move || {
+                let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
                     SIMULATOR.with(|simulator| drop(simulator.set((reports, resumed))));
                     run();
                 });
-                Helper { thread, blocks, resumes, blocked_until_ms: 0 }
+                Helper {
+                    thread: thread.expect("a thread can be started"),
+                    blocks,
+                    resumes,
+                    blocked_until_ms: 0,
+                }
             }
         };
         match helper.blocks.recv() {

@@ -64,6 +64,7 @@ impl Hosts {
     pub(super) fn new(plan: Plan, mut rng: SeededRandom, network: Arc<Network>) -> Hosts {
         let clusters = 1 + usize::from(plan.settings.has_two_clusters);
         let all: Vec<Host> = (0..clusters * plan.nodes).map(|_| Host::default()).collect();
+        all.iter().zip(1..).for_each(|(host, identity)| host.medium.lock().identity = identity);
         network.listens(all.len(), Some(0));
         let mut of_buckets = rng.fork();
         let buckets = [(); 2].map(|()| SimBucket::new(of_buckets.fork(), network.clone()));
@@ -83,12 +84,6 @@ impl Hosts {
 
     pub(super) fn nodes_of(&self, cluster: usize) -> Range<usize> {
         cluster * self.plan.nodes..(cluster + 1) * self.plan.nodes
-    }
-
-    /// One step of the shortest length. No node may exit.
-    pub(super) fn step(&mut self) -> Result<(), String> {
-        self.advance(STEP_MS)?;
-        self.exits.pop().map_or(Ok(()), |it| Err(format!("node {} failed: {}", it.node, it.reason)))
     }
 
     /// One step until the next packet arrives.
@@ -221,11 +216,5 @@ impl Hosts {
             self.network.cut(from, to, true);
             self.cuts.push((until_ms, from, to));
         }
-    }
-
-    /// Ends all network partitions and starts all nodes.
-    pub(super) fn repair(&mut self) {
-        self.cuts.iter_mut().for_each(|cut| cut.0 = 0);
-        self.all.iter_mut().for_each(|host| host.starts_at_ms = 0);
     }
 }

@@ -1,6 +1,6 @@
 //! The injected bugs of cluster links. They change the traffic between the clusters, or run beside a node.
-use crate::nodes::kafka::TOPIC;
-use crate::nodes::mutant::Mutant;
+use super::generator::LOCKS;
+use super::mutant::Mutant;
 use ensemble::Ensemble;
 use ensemble::link::{StoredState, TreeResponse};
 use kafka_wire::{Request, Response};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use tree::{AuthId, Op};
 
 /// Changes a node's request to the other cluster.
-pub(in crate::nodes) fn change_request(mutant: Mutant, request: &mut Request) {
+pub(super) fn change_request(mutant: Mutant, request: &mut Request) {
     match (mutant, request) {
         (Mutant::ForwardedCommitAborts, Request::EndTxn(end)) => end.committed = false,
         (Mutant::WriteBackCommitsAborted, Request::WriteTxnMarkers(write)) => {
@@ -23,10 +23,10 @@ pub(in crate::nodes) fn change_request(mutant: Mutant, request: &mut Request) {
 }
 
 /// Changes a response of the other cluster.
-pub(in crate::nodes) fn change_response(mutant: Mutant, response: &mut Response) {
+pub(super) fn change_response(mutant: Mutant, response: &mut Response) {
     match (mutant, response) {
         (Mutant::CopySkipsBatch, Response::Fetch(fetch)) => {
-            let topics = fetch.responses.iter_mut().filter(|it| it.topic.is_empty() || &*it.topic == TOPIC);
+            let topics = fetch.responses.iter_mut().filter(|it| !it.topic.starts_with("__"));
             for records in topics.flat_map(|it| &mut it.partitions).filter_map(|it| it.records.as_mut()) {
                 let batches = CheckedBatches::new(records.to_bytes()).flatten();
                 *records =
@@ -37,7 +37,7 @@ pub(in crate::nodes) fn change_response(mutant: Mutant, response: &mut Response)
             if let Some(TreeResponse(Ok(mut chunk))) = TreeResponse::decode(&described.tree_response) {
                 let batches = CheckedBatches::new(chunk.batches).flatten();
                 chunk.batches =
-                    batches.flat_map(|it| without_last_update(&it).unwrap_or(it).to_bytes()).collect();
+                    batches.flat_map(|it| without_new_lock(&it).unwrap_or(it).to_bytes()).collect();
                 described.tree_response = TreeResponse(Ok(chunk)).encode();
             }
         }
@@ -45,11 +45,11 @@ pub(in crate::nodes) fn change_response(mutant: Mutant, response: &mut Response)
     }
 }
 
-/// A transaction of the workload without its last change.
-fn without_last_update(batch: &log::Batch) -> Option<log::Batch> {
+/// A transaction that takes a lock, up to the creation of that lock.
+fn without_new_lock(batch: &log::Batch) -> Option<log::Batch> {
     let mut builder = BatchBuilder::in_place_of(batch.header());
     for record in batch.records(&mut Scratch::new()).ok()?.flatten() {
-        if record.key == Some(b"/last") && record.header(b"op") == Some(Some(b"set")) {
+        if record.key.is_some_and(|key| key.starts_with(format!("{LOCKS}/").as_bytes())) {
             return builder.build().ok();
         }
         builder.append_view(&record).ok()?;
@@ -58,7 +58,7 @@ fn without_last_update(batch: &log::Batch) -> Option<log::Batch> {
 }
 
 /// Removes the fence of a source's tree soon after the promotion of its standby.
-pub(in crate::nodes) async fn remove_fences(ensemble: Ensemble) {
+pub(super) async fn remove_fences(ensemble: Ensemble) {
     loop {
         let is_fenced =
             ensemble.read(|view| StoredState::of(view.tree())).state.fence.is_some_and(|it| it.is_active);

@@ -14,7 +14,7 @@ mod executor;
 pub mod generator;
 mod hosts;
 mod kafka;
-mod link;
+mod link_mutants;
 pub mod marks;
 mod mutant;
 mod network;

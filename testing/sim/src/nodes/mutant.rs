@@ -300,7 +300,7 @@ impl Mutant {
             drop(tokio::spawn(end_sessions(node, ensemble.clone())));
         }
         if self == Mutant::TreeFenceRemoved {
-            drop(tokio::spawn(super::link::mutants::remove_fences(ensemble.clone())));
+            drop(tokio::spawn(super::link_mutants::remove_fences(ensemble.clone())));
         }
     }
 

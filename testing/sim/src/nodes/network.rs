@@ -4,7 +4,7 @@
 //! a connection but not across connections. As with TCP, lost bytes block everything after them on that connection, until a
 //! call's timeout causes a reconnect. Data sent to a process never reaches its successor. Frames are encoded and decoded with the
 //! real codec.
-use super::link::mutants;
+use super::link_mutants;
 use super::mutant::Mutant;
 use super::random::SeededRandom;
 use super::trace::Trace;
@@ -574,7 +574,7 @@ impl Transport for SimPeers {
         let crosses = node_at(to).is_some_and(|to| (to < self.nodes / 2) != (self.run.node < self.nodes / 2));
         let is_link = is_node && crosses && matches!(lane, Lane::Link(_));
         let link_mutant = self.network.mutant().filter(|_| is_link);
-        link_mutant.into_iter().for_each(|mutant| mutants::change_request(mutant, &mut request));
+        link_mutant.into_iter().for_each(|mutant| link_mutants::change_request(mutant, &mut request));
         let name = if is_link {
             "zoolog-link"
         } else if is_node {
@@ -617,7 +617,7 @@ impl Transport for SimPeers {
                 reply = responding => match reply {
                     Ok(Ok(frame)) => match decode_response(api, version, frame) {
                         Ok((_, mut response)) => {
-                            link_mutant.into_iter().for_each(|it| mutants::change_response(it, &mut response));
+                            link_mutant.into_iter().for_each(|it| link_mutants::change_response(it, &mut response));
                             mutant.into_iter().for_each(|it| it.change_peer_response(&mut response));
                             Ok(response)
                         }

@@ -169,8 +169,7 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         ("transaction.state.log.replication.factor", replicas.as_str()),
         ("transaction.state.log.min.isr", if nodes > 1 { "2" } else { "1" }),
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "300"),
-        // With a link, only a switch may remove a member.
-        ("group.consumer.session.timeout.ms", if parts.settings.has_two_clusters { "60000" } else { "1000" }),
+        ("group.consumer.session.timeout.ms", "1000"),
         ("group.consumer.min.session.timeout.ms", "1000"),
         ("group.consumer.heartbeat.interval.ms", "100"),
         ("group.consumer.min.heartbeat.interval.ms", "100"),
@@ -229,8 +228,6 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
     });
     let expiry =
         EXPIRY_INTERVALS.into_iter().filter(|_| parts.settings.expires_often).map(|key| (key, "200"));
-    let retention = [("log.initial.task.delay.ms", "200"), ("log.retention.check.interval.ms", "200")];
-    let expiry = expiry.chain(retention.into_iter().filter(|_| parts.settings.has_two_clusters));
     let overrides = &parts.settings.overrides;
     let usual = pairs.into_iter().chain(balancer).chain(expiry).chain(tiering);
     let kept = usual.filter(|(key, _)| overrides.iter().all(|(other, _)| other != key));

@@ -79,6 +79,15 @@ impl Scenario {
         self != Scenario::Rollback
     }
 
+    /// The text of a scenario that consists of the generator's steps.
+    pub(super) fn steps(self) -> Option<&'static str> {
+        match self {
+            Scenario::Standby => Some(include_str!("../../scenarios/standby.steps")),
+            Scenario::Migration => Some(include_str!("../../scenarios/migration.steps")),
+            _ => None,
+        }
+    }
+
     pub(super) fn needs_tiering(self) -> bool {
         matches!(self, Scenario::BucketOutage | Scenario::UncleanElection | Scenario::RemoteDeletion)
     }
@@ -88,7 +97,7 @@ impl Scenario {
         let (faults, fault_phase_ms): (&[Fault], u64) = match self {
             Scenario::Mixed => return Plan::of(rng, nodes, brokers),
             Scenario::BucketHistory => return Plan { scenario: self, ..Plan::fault_free(1) },
-            Scenario::Standby | Scenario::Migration => return self.plan_of_two_clusters(rng, nodes),
+            Scenario::Standby | Scenario::Migration => unreachable!("{self:?} is a step list"),
             Scenario::FullStop => (&[Fault::FullStop], 5_000),
             Scenario::CutOff => (&[Fault::CutOff, Fault::CutOff, Fault::Freeze], 4_000),
             Scenario::FullDisk => (&[Fault::DiskFills], 2_000),
@@ -172,26 +181,6 @@ impl Scenario {
             }
             _ => {}
         }
-        plan
-    }
-
-    /// Each step of the operator begins with a fault phase.
-    fn plan_of_two_clusters(self, rng: &mut SeededRandom, nodes: Option<usize>) -> Plan {
-        use Fault::{CutOff, CutOneWay, DieWriting, Isolate, Kill, Pause, Stop};
-        let nodes = nodes.unwrap_or_else(|| *rng.pick(&[1, 3, 3]));
-        let mut plan = Plan {
-            scenario: self,
-            nodes,
-            agents: None,
-            faults: vec![Kill, DieWriting, Stop, Pause, CutOneWay, Isolate, CutOff],
-            fault_phase_ms: rng.between(300, 1_500),
-            ..Plan::of(rng, Some(2 * nodes), Some(true))
-        };
-        (plan.settings.has_two_clusters, plan.settings.voters) = (true, nodes - (nodes + 1) % 2);
-        plan.settings.durable |= nodes == 1;
-        // Zxids and producer IDs depend on the clock only after 2024.
-        let years_ms = if rng.chance(800) { 100_000_000_000 } else { 0 };
-        plan.settings.wall_skew_ms.iter_mut().for_each(|skew_ms| *skew_ms += years_ms);
         plan
     }
 }

@@ -1,16 +1,20 @@
 //! Ends the faults of a cluster, requires that it recovers, reacts to its problems as the manual says, and has it judged.
 use super::client::{Target, entries};
 use super::judge::Occasion;
-use super::model::{Check, WriteId};
+use super::model::{Check, Finding, WriteId};
+use super::observation::Observation;
 use super::producers::TRANSACTION_TIMEOUT_MS;
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
 use super::steps::{Action, TopicName};
 use super::znodes::ZnodeWrite;
+use crate::nodes::bit_flips;
 use base::Problem;
 use bytes::Bytes;
+use health::Severity;
 use kafka_wire::Response;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
 use kafka_wire::messages::alter_partition_reassignments::bucket_take_over::{ALLOW_MISSING, REQUESTED};
+use std::collections::BTreeMap;
 use std::path::Path;
 
 /// How long a cluster may take to recover.
@@ -20,10 +24,17 @@ const CONFIRMATION_MS: u64 = 2_000;
 const READ_MS: u64 = 3_000;
 /// The time for the roll, the upload and the deletion of a segment.
 const UPLOAD_MS: u64 = 5_000;
+/// The time for the roll and the deletion of an expired segment.
+const EXPIRY_MS: u64 = 5_000;
 /// The problems that a take-over of the bucket ends.
 const TAKE_OVER_PROBLEMS: [&str; 2] = ["bucket_not_owned", "remote_segments_missing"];
 /// These describe the last 30 s.
 const PAST_PROBLEMS: [&str; 2] = ["bucket_read_failed", "bucket_bootstrap_failed"];
+
+/// `await_link` judges the problems of links.
+fn is_judged_elsewhere(cause: &str) -> bool {
+    cause.starts_with("link_") || PAST_PROBLEMS.contains(&cause)
+}
 
 impl Simulation {
     pub(super) fn heal_all(&mut self) -> Result<(), Ended> {
@@ -47,17 +58,13 @@ impl Simulation {
             self.wait(200)?;
         }
         self.clusters[cluster].calm_since_ms.get_or_insert(self.hosts.now_ms);
+        self.clusters[cluster].degraded_node = None;
         Ok(())
     }
 
-    /// Ends the run if a cluster takes too long. After an operator's mistake it may stay unavailable, if it has said why.
-    fn require_in_time(&mut self, began_ms: u64, check: Check, text: String) -> Result<(), Ended> {
-        let elapsed_ms = self.hosts.now_ms - began_ms;
-        if elapsed_ms > RECOVERY_MS / 3 && self.may_need_operator && !self.problems_seen.is_empty() {
-            self.needs_operator = true;
-            return Err(Ended(text));
-        }
-        if elapsed_ms > RECOVERY_MS { Err(self.fail(check, text)) } else { Ok(()) }
+    /// Ends the run if a cluster takes too long.
+    fn require_in_time(&self, began_ms: u64, check: Check, text: String) -> Result<(), Ended> {
+        if self.hosts.now_ms > began_ms + RECOVERY_MS { Err(self.fail(check, text)) } else { Ok(()) }
     }
 
     /// Why a cluster is not healthy yet. `untested` are the nodes that must still accept a znode write.
@@ -66,6 +73,9 @@ impl Simulation {
         let problem = self.attend_to_problems(cluster)?;
         if let Some(node) = nodes.clone().find(|node| self.serving(*node).is_none()) {
             return Ok(Some(format!("node {node} does not serve")));
+        }
+        if let Some(obstacle) = nodes.clone().find_map(|node| self.unfinished_repair(node)) {
+            return Ok(Some(obstacle));
         }
         while let Some(&node) = untested.last() {
             if !self.try_write_znode(ZnodeWrite::Lock, node)? {
@@ -88,44 +98,58 @@ impl Simulation {
             metadata.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
         let behind =
             partitions.find(|(_, it)| it.leader_id < 0 || it.isr_nodes.len() < it.replica_nodes.len());
-        Ok(problem.or(behind.map(|(topic, it)| format!("{:?} has {it:?}", topic.name))))
+        let obstacle = problem.or(behind.map(|(topic, it)| format!("{:?} has {it:?}", topic.name)));
+        if obstacle.is_some() || self.is_calm(cluster) {
+            return Ok(obstacle);
+        }
+        let mut findings = self.diagnose(cluster)?.into_iter();
+        let finding = findings.find(|it| it.severity != Severity::Notice && !is_judged_elsewhere(&it.cause));
+        Ok(finding.map(|it| format!("`zoolog status` says: {it}")))
     }
 
-    /// Acknowledges losses and takes the bucket over. Returns a problem that the cluster had. `await_link` judges those of links.
+    /// What a serving node must still do by itself after an upgrade or a corruption.
+    fn unfinished_repair(&self, node: usize) -> Option<String> {
+        let level = self.serving(node)?.controller()?.view().level;
+        if level < self.level_of(node / self.setup.nodes) {
+            return Some(format!("node {node} stays at cluster level {level}"));
+        }
+        let medium = self.hosts.all[node].medium.lock();
+        bit_flips::corrupt_segment(&medium)
+            .map(|path| format!("{} stays corrupt on node {node}", path.display()))
+    }
+
+    /// Acknowledges losses and takes the bucket over. Returns a problem that the cluster had.
     fn attend_to_problems(&mut self, cluster: usize) -> Result<Option<String>, Ended> {
         let mut last = None;
         for node in self.hosts.nodes_of(cluster) {
             let Some(ensemble) = self.hosts.all[node].process.as_ref().and_then(|it| it.ensemble()) else {
                 continue;
             };
-            for Problem { kind, subject, message } in ensemble.world().problems.list() {
+            let mut has_loss = false;
+            for Problem { kind, message, .. } in ensemble.world().problems.list() {
                 // A new replica cannot start from a bucket that lacks objects.
                 if kind == "bucket_bootstrap_failed" && self.clusters[cluster].may_need_take_over {
                     self.take_over_bucket(cluster)?;
                 }
-                if kind.starts_with("link_") || PAST_PROBLEMS.contains(&kind) {
+                if is_judged_elsewhere(kind) {
                     continue;
                 }
                 let (is_loss, needs_take_over) =
                     (kind.starts_with("records_"), TAKE_OVER_PROBLEMS.contains(&kind));
                 let (known, text) =
                     (&self.clusters[cluster], format!("node {node} reports {kind}: {message}"));
-                // A standby that may have missed a tombstone sets its copy aside.
-                let is_expected =
-                    known.may_report_losses || (known.link.is_some() && subject.contains("compacted"));
-                if (is_loss && !is_expected) || (needs_take_over && !known.may_need_take_over) {
+                if (is_loss && !known.may_report_losses) || (needs_take_over && !known.may_need_take_over) {
                     self.report(Check::FalseAlarm, text.clone());
                 }
-                if is_loss {
-                    // The problem outlasts its file for a moment.
-                    let _removed =
-                        ensemble.world().disk.remove_file(&Path::new(&subject).join(format!("{kind}.txt")));
-                }
+                has_loss |= is_loss;
                 if needs_take_over {
                     self.take_over_bucket(cluster)?;
                 }
                 self.problems_seen.push(text.clone());
                 last = Some(text);
+            }
+            if has_loss && self.serving(node).is_some() {
+                self.acknowledge_losses(node)?;
             }
         }
         Ok(last)
@@ -153,16 +177,22 @@ impl Simulation {
     }
 
     /// Reads everything from the cluster that orders the writes, and judges it.
-    pub(super) fn audit(&mut self, mut occasion: Occasion) -> Result<(), Ended> {
-        self.producer = None;
-        let (cluster, groups) = (self.active, Vec::from_iter(self.model.borrow().groups.iter().copied()));
-        self.settle(cluster)?;
-        let (began_ms, mut differs_since_ms) = (self.hosts.now_ms, None);
+    pub(super) fn audit(&mut self, occasion: Occasion) -> Result<(), Ended> {
+        if self.producer.take().is_some() {
+            self.changed_ms = self.hosts.now_ms;
+        }
+        self.settle(self.active)?;
+        self.abort_abandoned_transactions()?;
+        self.with_paused_applications(|simulation| simulation.read_and_judge(occasion))
+    }
+
+    fn read_and_judge(&mut self, mut occasion: Occasion) -> Result<(), Ended> {
+        let (cluster, began_ms, mut differs_since_ms) = (self.active, self.hosts.now_ms, None);
         loop {
             let mut client = self.client(cluster, READ_MS);
-            let (observed, now_ms) = (self.complete(client.observe(&groups))?, self.hosts.now_ms);
-            if let Occasion::RevertedTree(problems) = &mut occasion {
-                problems.clone_from(&self.problems_seen);
+            let (observed, now_ms) = (self.complete(client.observe_active())?, self.hosts.now_ms);
+            if let Occasion::Loss { reports, .. } = &mut occasion {
+                reports.clone_from(&self.problems_seen);
             }
             match observed {
                 Err(error) => {
@@ -174,20 +204,26 @@ impl Simulation {
                 Ok(observation) => {
                     let mut findings = self.model.borrow().judge(&observation, &occasion, now_ms);
                     findings.extend(self.judge_znodes(cluster, &occasion));
+                    findings.extend(self.judge_live_sessions(cluster));
+                    findings.extend(self.judge_replicas(&observation));
+                    findings.extend(self.judge_retention(&observation));
                     let open =
                         observation.iter().find(|(_, topic)| topic.partitions.iter().any(|it| !it.is_stable));
-                    let may_be_open = now_ms < began_ms + 3 * TRANSACTION_TIMEOUT_MS;
-                    findings.extend(open.map(|(name, _)| {
+                    let open = open.map(|(name, _)| {
                         (Check::TransactionBroken, format!("a transaction stays open in {name}"))
-                    }));
+                    });
+                    let awaited = open.or_else(|| self.judge_ended_sessions(cluster));
                     let is_confirmed = now_ms > *differs_since_ms.get_or_insert(now_ms) + CONFIRMATION_MS;
-                    if open.is_some() && may_be_open {
+                    if awaited.is_some() && now_ms < began_ms + 3 * TRANSACTION_TIMEOUT_MS {
                         differs_since_ms = None;
-                    } else if findings.is_empty() || is_confirmed {
-                        findings.into_iter().for_each(|(check, text)| self.report(check, text));
+                    } else if (findings.is_empty() && awaited.is_none()) || is_confirmed {
+                        findings
+                            .into_iter()
+                            .chain(awaited)
+                            .for_each(|(check, text)| self.report(check, text));
                         self.model.borrow_mut().adopt(&observation, &occasion, now_ms);
-                        self.adopt_znodes();
-                        return Ok(());
+                        self.adopt_znodes(&occasion);
+                        return self.check_schemas(&occasion);
                     }
                 }
             }
@@ -196,17 +232,74 @@ impl Simulation {
         }
     }
 
+    /// In a cluster that `zoolog status` calls healthy, every replica has the records on its own disk.
+    fn judge_replicas(&self, observation: &Observation) -> Option<Finding> {
+        let (model, now_ms) = (self.model.borrow(), self.hosts.now_ms);
+        for (name, incarnation) in &model.history.current {
+            let topic = &model.history.topics[incarnation];
+            let observed = model.find(observation, *incarnation).into_iter().flat_map(|it| &it.partitions);
+            for (index, (partition, observed)) in topic.partitions.iter().zip(observed).enumerate() {
+                let may_be_absent = |offset: i64, id: WriteId| {
+                    *name == TopicName::Tiered
+                        || partition.records.get(&offset) != Some(&id)
+                        || model.may_be_deleted(topic, partition, offset, now_ms)
+                        || model.may_be_compacted(topic, partition, offset)
+                        || (*name == TopicName::Compacted && model.has_unknown_successor(id))
+                };
+                for node in &observed.replicas {
+                    let stored =
+                        self.segments_on_disk(*node as usize, *name).remove(&index).unwrap_or_default();
+                    let differs = observed.records.iter().find(|(offset, (id, _))| {
+                        stored.get(offset).map_or_else(|| !may_be_absent(**offset, *id), |found| found != id)
+                    });
+                    if let Some((offset, _)) = differs {
+                        let text = format!(
+                            "the cluster is healthy, but node {node} lacks offset {offset} of {name}-{index}"
+                        );
+                        return Some((Check::StatusUntrue, text));
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    fn may_have_open_transaction(&self) -> bool {
+        self.applications.is_some() || self.has_abandoned_transactions
+    }
+
+    /// A topic whose records have all expired is empty, unless something delays its deletions.
+    fn judge_retention(&self, observation: &Observation) -> Option<Finding> {
+        let (model, cluster) = (self.model.borrow(), &self.clusters[self.active]);
+        let is_delayed = cluster.link.is_some() || cluster.may_need_take_over || self.clone.is_some();
+        let calm_ms = cluster.calm_since_ms.filter(|_| !is_delayed && !self.may_have_open_transaction())?;
+        let written_ms = self.changed_ms.max(self.transactions_until_ms) + model.clock_error_ms;
+        model.history.current.iter().find_map(|(name, incarnation)| {
+            let topic = Some(&model.history.topics[incarnation]).filter(|it| !it.is_uncertain)?;
+            let retention_ms: u64 = topic.settings.get("retention.ms")?.parse().ok()?;
+            let is_due = self.hosts.now_ms > calm_ms.max(written_ms + retention_ms) + EXPIRY_MS;
+            let has_records =
+                model.find(observation, *incarnation)?.partitions.iter().any(|it| !it.records.is_empty());
+            // A node with a wrong clock gives its records and markers timestamps in the future.
+            (is_due && has_records && *name != TopicName::Compacted && !self.has_had_wrong_clock).then(|| {
+                (Check::NotDeleted, format!("{name} keeps its records beyond retention.ms={retention_ms}"))
+            })
+        })
+    }
+
     /// The end of every run.
     pub(super) fn finish(&mut self) -> Result<(), Ended> {
         self.heal_all()?;
+        self.stop_applications()?;
         if self.link.is_paused {
-            self.run_link_command(Action::LinkResume {}, false)?;
+            self.run_link_command(Action::LinkResume {}.into())?;
         }
         if self.link.is_throttled {
-            self.run_link_command(Action::LinkThrottle { bytes_per_second: None }, false)?;
+            self.run_link_command(Action::LinkThrottle { bytes_per_second: None }.into())?;
         }
         self.await_link()?;
-        self.check()
+        self.check()?;
+        self.check_local_groups()
     }
 
     /// A failover can come at any time, so a standby must never lose what it has copied.
@@ -221,20 +314,24 @@ impl Simulation {
         Ok(())
     }
 
-    /// The records in the segments of a topic on a node's disk.
-    pub(super) fn records_on_disk(&self, node: usize, name: TopicName) -> Vec<WriteId> {
+    /// The records in the segments of a topic on a node's disk, by partition and offset.
+    fn segments_on_disk(&self, node: usize, name: TopicName) -> BTreeMap<usize, BTreeMap<i64, WriteId>> {
         let (medium, prefix) = (self.hosts.all[node].medium.lock(), format!("{name}-"));
-        let is_segment = |path: &Path| {
-            let directory = path.parent().and_then(Path::file_name).and_then(|it| it.to_str());
-            let index = directory.and_then(|it| it.strip_prefix(&prefix));
-            index.is_some_and(|it| it.parse::<u32>().is_ok())
-                && path.extension().is_some_and(|it| it == "log")
+        let partition_of = |path: &Path| -> Option<usize> {
+            let index = path.parent()?.file_name()?.to_str()?.strip_prefix(&prefix)?.parse().ok()?;
+            (path.extension()? == "log").then_some(index)
         };
-        let segments = medium.list(Path::new("/")).into_iter().filter(|(path, _)| is_segment(path));
-        segments
-            .flat_map(|(_, bytes)| entries(Bytes::copy_from_slice(bytes)))
-            .filter_map(|it| it.id())
-            .collect()
+        let mut partitions = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for (path, bytes) in medium.list(Path::new("/")) {
+            let Some(index) = partition_of(&path) else { continue };
+            let records = entries(Bytes::copy_from_slice(bytes)).into_iter();
+            partitions.entry(index).or_default().extend(records.filter_map(|it| Some((it.offset, it.id()?))));
+        }
+        partitions
+    }
+
+    pub(super) fn records_on_disk(&self, node: usize, name: TopicName) -> Vec<WriteId> {
+        self.segments_on_disk(node, name).into_values().flat_map(BTreeMap::into_values).collect()
     }
 
     /// No replica keeps a record for much longer than `local.retention.ms`, if nothing has delayed its upload.
@@ -245,9 +342,11 @@ impl Simulation {
         let Some(((retention_ms, set_ms), calm_ms)) = topic.local_retention.zip(cluster.calm_since_ms) else {
             return;
         };
-        let due_ms = self.hosts.now_ms.saturating_sub(retention_ms + UPLOAD_MS);
+        let due_ms = self.hosts.now_ms.saturating_sub(retention_ms + UPLOAD_MS + model.clock_error_ms);
         let since_ms = calm_ms.max(set_ms).max(self.transactions_until_ms);
-        if since_ms > due_ms || cluster.link.is_some() || cluster.may_need_take_over || self.clone.is_some() {
+        let is_delayed =
+            self.may_have_open_transaction() || cluster.may_need_take_over || self.clone.is_some();
+        if since_ms > due_ms || cluster.link.is_some() || is_delayed {
             return;
         }
         let is_overdue = |id: &WriteId| model.writes[id].acknowledged_ms.is_some_and(|at_ms| at_ms < due_ms);

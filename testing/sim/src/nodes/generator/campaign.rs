@@ -107,7 +107,7 @@ impl Campaign {
     /// Runs consecutive seeds, and returns whether all passed. With an injected bug it ends at the first that fails.
     pub fn run_seeds(&self, first: u64, seeds: u64) -> io::Result<bool> {
         let (mut running, mut started, mut next) = (VecDeque::new(), 0, first);
-        let (mut coverage, mut virtual_ms, mut failed, mut unfinished) = (Coverage::default(), 0, 0, 0);
+        let (mut coverage, mut virtual_ms, mut failed) = (Coverage::default(), 0, 0);
         // For each kind of violation: how many seeds show it, and the one that needs the fewest steps.
         let mut kinds = BTreeMap::<Check, (u64, u64, usize, Report)>::new();
         loop {
@@ -130,7 +130,6 @@ impl Campaign {
             }
             coverage.add(report.marks.iter().map(String::as_str));
             virtual_ms += report.virtual_ms;
-            unfinished += u64::from(report.needs_operator);
             failed += u64::from(report.violation(self.options.until).is_some());
             let relevant = report
                 .violations
@@ -149,9 +148,7 @@ impl Campaign {
             }
         }
         let (minutes, seconds) = (cpu_seconds() / 60.0, virtual_ms as f64 / 1e3);
-        println!(
-            "{started} seeds, {failed} failed, {unfinished} ended at a cluster that waits for a manual repair"
-        );
+        println!("{started} seeds, {failed} failed");
         println!(
             "{seconds:.0} virtual seconds in {minutes:.1} CPU-minutes: {:.0} seeds and {:.0} virtual seconds per CPU-minute",
             started as f64 / minutes,

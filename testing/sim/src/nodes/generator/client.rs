@@ -1,5 +1,6 @@
 //! A Kafka client of one cluster: routing, retries until a deadline, and the encoding of the workload's records.
-use super::model::{Model, WriteId};
+use super::long_running::Control;
+use super::model::{Check, Model, WriteId};
 use super::steps::Group;
 use crate::nodes::network::{SimPeers, address};
 use bytes::Bytes;
@@ -64,6 +65,12 @@ pub(super) struct Failure {
     what: String,
 }
 
+impl Failure {
+    pub(super) fn new(what: impl Into<String>, code: Option<ErrorCode>) -> Failure {
+        Failure { code, what: what.into() }
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.code {
@@ -84,12 +91,17 @@ pub(super) struct Client {
     pub(super) timeout: Duration,
     /// The node whose clock is wrong.
     pub(super) wrong_clock: Option<usize>,
-    pub(super) routes: BTreeMap<Target, usize>,
+    /// It selects the cluster for each request of a long-running application.
+    pub(super) control: Option<Rc<Control>>,
+    /// The known node of each target, by the first node of its cluster.
+    pub(super) routes: BTreeMap<(usize, Target), usize>,
     pub(super) lookups: usize,
     /// The node that got the last request.
     pub(super) last_node: usize,
     /// How many attempts have an unknown outcome.
     pub(super) unknown_outcomes: u64,
+    /// How many requests it has repeated.
+    pub(super) retries: u64,
 }
 
 impl Client {
@@ -136,7 +148,12 @@ impl Client {
             Target::Group(group) => self.find_coordinator(group.as_str(), 0).await?,
             Target::Transaction(id) => self.find_coordinator(id, 1).await?,
         };
-        usize::try_from(id).ok()
+        let node = usize::try_from(id).ok()?;
+        if !self.nodes.contains(&node) {
+            let text = format!("a client is sent to node {node} of the other cluster for {target:?}");
+            self.model.borrow_mut().report(Check::ClientDisrupted, text);
+        }
+        Some(node)
     }
 
     /// One attempt.
@@ -146,7 +163,10 @@ impl Client {
         request: Request,
         version: i16,
     ) -> Option<Response> {
-        let node = match self.routes.remove(&target) {
+        if let Some(control) = &self.control {
+            self.nodes = control.pick_cluster();
+        }
+        let node = match self.routes.remove(&(self.nodes.start, target)) {
             Some(node) => node,
             None => self.find(target).await?,
         };
@@ -160,7 +180,7 @@ impl Client {
             .network
             .note(format_args!("client {id}: {api:?} for {target:?} at node {node}: {error:?}"));
         if error == Some(ErrorCode::NONE) {
-            self.routes.insert(target, node);
+            self.routes.insert((self.nodes.start, target), node);
         }
         response
     }
@@ -186,6 +206,7 @@ impl Client {
             if is_final || !self.backs_off().await {
                 return Err(Failure { code, what: format!("{:?} for {target:?}", request.api()) });
             }
+            self.retries += 1;
         }
     }
 
@@ -270,7 +291,7 @@ pub(super) enum Content {
     Empty,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     /// The batch's last offset.
     pub(super) offset: i64,
@@ -301,7 +322,7 @@ impl Entry {
 }
 
 /// The error in the response to a request for one topic or partition.
-fn error_of(response: &Response) -> ErrorCode {
+pub(super) fn error_of(response: &Response) -> ErrorCode {
     match response {
         Response::Produce(it) => it.responses[0].partition_responses[0].error_code,
         Response::Fetch(it) => it.responses.first().map_or(it.error_code, |it| it.partitions[0].error_code),
@@ -326,6 +347,20 @@ fn error_of(response: &Response) -> ErrorCode {
         Response::DeleteRecords(it) => it.topics[0].partitions[0].error_code,
         Response::IncrementalAlterConfigs(it) => it.responses[0].error_code,
         Response::AlterPartitionReassignments(it) => it.error_code,
+        Response::DescribeConfigs(it) => it.results[0].error_code,
+        Response::ShareGroupHeartbeat(it) => it.error_code,
+        Response::ShareFetch(it) => {
+            let mut partitions = it.responses.iter().flat_map(|it| &it.partitions);
+            partitions.next().map_or(it.error_code, |it| it.error_code)
+        }
+        Response::ShareAcknowledge(it) => {
+            let mut partitions = it.responses.iter().flat_map(|it| &it.partitions);
+            partitions.next().map_or(it.error_code, |it| it.error_code)
+        }
+        Response::DescribeShareGroupOffsets(it) => {
+            let partitions = it.groups[0].topics.iter().flat_map(|it| &it.partitions);
+            partitions.map(|it| it.error_code).find(|it| it.is_error()).unwrap_or(it.groups[0].error_code)
+        }
         _ => ErrorCode::UNKNOWN_SERVER_ERROR,
     }
 }

@@ -25,7 +25,7 @@ const REJOINED: [ErrorCode; 5] = [
 ];
 
 /// A member's ID, and its generation or epoch.
-type Member = (Str, i32);
+pub(super) type Member = (Str, i32);
 
 impl Client {
     /// Reads records from the group's committed offset on. Returns the topic to which they belong, and the next offset.
@@ -106,15 +106,29 @@ impl Client {
         }
     }
 
-    async fn commit(
+    pub(super) async fn commit(
+        &mut self,
+        group: Group,
+        member: Member,
+        (incarnation, offset): (Incarnation, i64),
+        index: usize,
+    ) -> Result<(), Failure> {
+        let (name, unknown_outcomes) =
+            (self.model.borrow_mut().topic(incarnation).name, self.unknown_outcomes);
+        self.before_commit(group, incarnation, index, offset);
+        self.send_commit(group, member, (name, index), offset).await?;
+        self.after_commit(group, incarnation, index, offset, unknown_outcomes);
+        Ok(())
+    }
+
+    pub(super) async fn send_commit(
         &mut self,
         group: Group,
         (member_id, generation_id_or_member_epoch): Member,
-        (incarnation, committed_offset): (Incarnation, i64),
-        index: usize,
+        (name, index): (TopicName, usize),
+        committed_offset: i64,
     ) -> Result<(), Failure> {
-        let name = self.model.borrow_mut().topic(incarnation).name.as_str().into();
-        let partition_index = index as i32;
+        let (name, partition_index) = (name.as_str().into(), index as i32);
         let partitions =
             vec![OffsetCommitRequestPartition { partition_index, committed_offset, ..Default::default() }];
         let request = OffsetCommitRequest {
@@ -124,11 +138,7 @@ impl Client {
             topics: vec![OffsetCommitRequestTopic { name, partitions, ..Default::default() }],
             ..Default::default()
         };
-        let unknown_outcomes = self.unknown_outcomes;
-        self.before_commit(group, incarnation, index, committed_offset);
-        self.send(Target::Group(group), request, 9).await?;
-        self.after_commit(group, incarnation, index, committed_offset, unknown_outcomes);
-        Ok(())
+        self.send(Target::Group(group), request, 9).await.map(drop)
     }
 
     /// Reads records of each partition, and commits.
@@ -159,7 +169,6 @@ impl Client {
     ) -> Result<(), Failure> {
         let (target, group_id) = (Target::Group(group), Str::from(group.as_str()));
         match group {
-            Group::Manual | Group::Copier => self.commit(group, (Str::default(), -1), position, index).await,
             Group::Classic => {
                 let member = self.join_classic_group(name).await?;
                 self.commit(group, member.clone(), position, index).await?;
@@ -184,6 +193,7 @@ impl Client {
                 heartbeat.member_epoch = -1;
                 self.send(target, heartbeat, 1).await.map(drop)
             }
+            _ => self.commit(group, (Str::default(), -1), position, index).await,
         }
     }
 

@@ -5,11 +5,11 @@
 use super::model::Incarnation;
 use super::simulation::Simulation;
 use super::steps::{
-    Action, BucketFault, Group, RecoveredNodes, ResetTarget, Setup, Step, TopicName, TransactionEnd,
+    Action, BucketFault, DiskFault, Group, Placement, RecoveredNodes, ResetTarget, Setup, Step, TopicName,
+    TransactionEnd,
 };
 use crate::nodes::Mutant;
 use crate::nodes::random::SeededRandom;
-use crate::nodes::scenario::Scenario;
 use controller::ClusterLevel;
 use controller::link::LinkState;
 
@@ -40,21 +40,30 @@ enum Weight {
 impl Generator {
     pub(super) fn new(seed: u64, mutant: Option<Mutant>) -> (Setup, Generator) {
         let mut rng = SeededRandom::new(!seed).fork();
-        let needs_link =
-            mutant.is_some_and(|it| matches!(it.scenario(), Scenario::Standby | Scenario::Migration));
+        let needs_link = mutant.is_some_and(|it| it.scenario().steps().is_some());
         let two_clusters = rng.chance(700) || needs_link;
-        let lowest = if two_clusters { ClusterLevel::LINKS } else { ClusterLevel::TIERED_STORAGE };
+        let lowest = if two_clusters { ClusterLevel::LINKS } else { ClusterLevel::BASE };
+        let level = rng.between(lowest.0 as u64, ClusterLevel::LATEST.0 as u64 - 1) as i16;
+        let level = rng.chance(if two_clusters { 150 } else { 250 }).then_some(level);
+        // The fourth node is an observer.
+        let nodes = *rng.pick(if two_clusters {
+            &[1, 1, 1, 1, 1, 1, 1, 1, 1, 3]
+        } else {
+            &[1, 1, 1, 1, 1, 3, 3, 3, 3, 4]
+        });
         let setup = Setup {
             seed,
-            nodes: if rng.chance(if two_clusters { 100 } else { 450 }) { 3 } else { 1 },
+            nodes,
             two_clusters,
-            level: rng
-                .chance(150)
-                .then(|| rng.between(lowest.0 as u64, ClusterLevel::LATEST.0 as u64 - 1) as i16),
-            bucket: rng.chance(if two_clusters { 80 } else { 550 }),
+            level,
+            bucket: rng.chance(if two_clusters { 80 } else { 550 })
+                && level.is_none_or(|it| ClusterLevel(it) >= ClusterLevel::TIERED_STORAGE),
             fsync: rng.chance(400),
             two_log_dirs: rng.chance(200),
             small_segments: rng.chance(500),
+            drift: rng.chance(200),
+            skew_ms: Some(*rng.pick(&[-70_000, 70_000])).filter(|_| two_clusters && rng.chance(100)),
+            long_sessions: two_clusters && rng.chance(150),
             no_tree: two_clusters && rng.chance(550),
             poll_offsets: two_clusters && rng.chance(150),
         };
@@ -86,16 +95,21 @@ impl Generator {
         self.remaining = self.remaining.checked_sub(1)?;
         let commands = self.link_commands(simulation);
         if simulation.setup.two_clusters && self.rng.chance(SLIPS) {
-            return Some(Step {
-                action: self.rng.pick(&commands).1,
-                is_at_other_cluster: self.rng.chance(300),
-            });
+            let step = Step::from(self.rng.pick(&commands).1);
+            return Some(Step { is_at_other_cluster: self.rng.chance(300), ..step });
         }
         let is_forwarding = simulation.standby() == Some(LinkState::Forwarding);
         // Each family of actions has its chance, per mille, of meeting the other cluster, and of occurring in a seed at all.
         let families = [
             (self.applications(simulation), if is_forwarding { 500 } else { 40 }, 1_000),
+            (self.other_applications(simulation), 40, 600),
+            (
+                vec![self.local_consumer(simulation)],
+                if simulation.link.has_local_groups { 800 } else { 0 },
+                1_000,
+            ),
             (commands, 0, 1_000),
+            (self.maintenance(simulation), 400, 700),
             (self.restores(simulation), 500, if simulation.setup.two_clusters { 300 } else { 800 }),
             (self.faults(simulation), 400, if simulation.setup.nodes > 1 { 800 } else { 400 }),
         ];
@@ -120,11 +134,11 @@ impl Generator {
                 | Action::Check {}
                 | Action::Downtime { .. }
                 | Action::RandomFaults { .. }
+                | Action::StartApplications { .. }
+                | Action::MoveApplications { .. }
         );
-        Some(Step {
-            action,
-            is_at_other_cluster: simulation.setup.two_clusters && has_place && self.rng.chance(elsewhere),
-        })
+        let is_at_other_cluster = simulation.setup.two_clusters && has_place && self.rng.chance(elsewhere);
+        Some(Step { is_at_other_cluster, ..action.into() })
     }
 
     fn applications(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
@@ -157,7 +171,23 @@ impl Generator {
         let has_new_topic = has_link && model.history.current.values().any(is_new);
         let waiting = if has_new_topic || simulation.producer.is_some() { 25 } else { 8 };
         let creation = if existing.is_empty() { 150 } else { 25 * absent.len() as u64 };
+        let has_applications = simulation.applications.is_some();
+        let can_start = usable * u64::from(simulation.setup.long_sessions && !has_applications);
+        let can_move = u64::from(has_applications && simulation.standby() == Some(LinkState::Forwarding));
+        let placement = *rng.pick(&[Placement::Source, Placement::Standby, Placement::Both, Placement::Both]);
+        let sharing = has_records * if model.share_group.exists { 6 } else { 2 };
         vec![
+            (Always(4 * can_start), Action::StartApplications { topic }),
+            (Always(10 * can_move), Action::MoveApplications { to: placement }),
+            (Always(4 * u64::from(has_applications)), Action::StopApplications {}),
+            (
+                Usually(sharing),
+                Action::ConsumeShared {
+                    topic,
+                    records: *rng.pick(&[1, 5, 50]),
+                    release_first: rng.chance(300),
+                },
+            ),
             (
                 Always(creation),
                 Action::CreateTopic { topic: any(rng, &absent), partitions: *rng.pick(&[1, 1, 2]) },
@@ -191,6 +221,45 @@ impl Generator {
         ]
     }
 
+    /// The applications of sessions, the history and the schema registry.
+    fn other_applications(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
+        use Weight::Usually;
+        let (rng, model, nodes) = (&mut self.rng, simulation.model.borrow(), simulation.setup.nodes);
+        let (node, znodes) = (rng.index(nodes), u64::from(simulation.has_znodes()));
+        let has_locks = model.history.znodes.keys().any(|path| path.starts_with(super::LOCKS));
+        vec![
+            (Usually(znodes), Action::OpenSession { node, abandon: rng.chance(300) }),
+            (
+                Usually(2 * u64::from(!model.config_values.is_empty())),
+                Action::ReadHistory { node, age: rng.index(3) },
+            ),
+            (Usually(u64::from(has_locks)), Action::DeleteAndUndo { node, undo_at: rng.index(nodes) }),
+            (Usually(3), Action::RegisterSchema { node }),
+        ]
+    }
+
+    fn local_consumer(&mut self, simulation: &Simulation) -> (Weight, Action) {
+        let action =
+            Action::ConsumeLocally { topic: *self.rng.pick(&self.topics), records: *self.rng.pick(&[5, 50]) };
+        (Weight::Always(if simulation.link.has_local_groups { 8 } else { 0 }), action)
+    }
+
+    fn maintenance(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
+        use Weight::Usually;
+        let (rng, nodes) = (&mut self.rng, simulation.setup.nodes);
+        let (topic, node) = (*rng.pick(&self.topics), rng.index(nodes));
+        let can_move = u64::from(nodes > 1 && simulation.model.borrow().usable(topic).is_some());
+        vec![
+            (Usually(if simulation.is_all_calm() { 0 } else { 3 }), Action::Status {}),
+            (Usually(3 * can_move), Action::Reassign { topic, first: node, replicas: *rng.pick(&[2, 3, 3]) }),
+            (Usually(can_move), Action::ElectLeaders { topic }),
+            (
+                Usually(5 * u64::from(nodes > 3)),
+                Action::ChangeVoter { node: if rng.chance(600) { nodes - 1 } else { node } },
+            ),
+        ]
+    }
+
     fn link_commands(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
         use Weight::{Always, Usually};
         let (rng, link) = (&mut self.rng, &simulation.link);
@@ -210,13 +279,26 @@ impl Generator {
         let start = Action::LinkStart {
             delete_delay_ms: *rng.pick(&[500, 3_600_000, 3_600_000]),
             throttle: throttle.filter(|_| rng.chance(250)),
+            except: Some(*rng.pick(&self.topics)).filter(|_| rng.chance(80)),
+            local_groups: (rng.chance(200) || link.has_local_groups).then_some(true),
         };
+        let (change, is_filtered) = (rng.below(4), simulation.model.borrow().unlinked.is_some());
+        let update = Action::LinkUpdate {
+            delete_delay_ms: (change == 0).then(|| *rng.pick(&[500, 3_600_000])),
+            from: (change == 1).then(|| rng.index(simulation.setup.nodes)),
+            except: (change == 2 && !is_filtered).then(|| *rng.pick(&self.topics)),
+            all_topics: (change == 2 && is_filtered).then_some(true),
+            local_groups: (change == 3).then_some(!link.has_local_groups),
+        };
+        let accept_data_loss = rng.chance(400).then_some(true);
         // A fail-back is usually the way to a promotion.
         let has_other_history = simulation.clusters[1 - simulation.active].was_active;
         let can_switch = copies * is_connected * (1 - is_paused);
         vec![
             (Always(can_start * (2 + self.link_start_weight * is_connected)), start),
             (Always(3 * (copies + writes_back)), Action::LinkStatus {}),
+            (Usually(2 * (copies + writes_back)), update),
+            (Usually(2 * (copies + writes_back)), Action::LinkVerify { full: rng.chance(600) }),
             (Usually(4 * follows * (1 - is_paused)), Action::LinkPause {}),
             (Always(8 * is_paused * (copies + is_promoted)), Action::LinkResume {}),
             (
@@ -231,18 +313,21 @@ impl Generator {
             (Usually(forwards), Action::LinkFollow {}),
             (
                 Always(can_switch * if has_other_history { 15 } else { 4 }),
-                Action::LinkPromote { write_back: rng.chance(750) },
+                Action::LinkPromote { write_back: rng.chance(750), accept_data_loss },
             ),
-            (Always(4 * writes_back * u64::from(simulation.setup.no_tree)), Action::LinkDemote {}),
+            (
+                Always(4 * writes_back * u64::from(simulation.setup.no_tree)),
+                Action::LinkDemote { accept_data_loss },
+            ),
             (
                 Usually(
                     copies * if can_switch == 0 || link.has_accident || link.is_throttled { 7 } else { 1 },
                 ),
-                Action::LinkFailover {},
+                Action::LinkFailover { dry_run: rng.chance(100).then_some(true) },
             ),
             (
                 Always(is_promoted * (12 - 10 * writes_back * u64::from(simulation.setup.no_tree))),
-                Action::LinkFinalize {},
+                Action::LinkFinalize { accept_data_loss },
             ),
         ]
     }
@@ -263,11 +348,18 @@ impl Generator {
         let on = *rng.pick(&[RecoveredNodes::One, RecoveredNodes::One, RecoveredNodes::All]);
         let recover = if rng.chance(400) { RecoveredNodes::None } else { on };
         let node = rng.index(setup.nodes);
+        let nodes = Some(rng.between(1, 2) as usize).filter(|_| setup.nodes > 1 && rng.chance(500));
+        let is_free = |name: &TopicName| !simulation.model.borrow().history.current.contains_key(name);
+        let stray = simulation.stray_topics.keys().copied().find(is_free);
         vec![
             (Usually(backups), Action::BackUp {}),
             (
                 Always(3 * has_backup),
-                Action::Restore { only_znodes: rng.chance(400) && !setup.two_clusters, recover },
+                Action::Restore { only_znodes: rng.chance(400) && !setup.two_clusters, recover, nodes },
+            ),
+            (
+                Always(20 * stray.iter().count() as u64),
+                Action::RestoreTopic { topic: stray.unwrap_or(self.topics[0]) },
             ),
             (
                 Usually(has_timelines * u64::from(!setup.two_clusters || rng.chance(300))),
@@ -298,7 +390,10 @@ impl Generator {
         let active = &simulation.hosts.all[simulation.hosts.nodes_of(simulation.active)];
         let is_down = active.iter().filter(|host| host.stays_down).count() * 2 > setup.nodes;
         let healing = if is_down { 40 } else { 6 * u64::from(!simulation.is_all_calm()) };
-        let fault = *rng.pick(&[BucketFault::Slow, BucketFault::Unreliable, BucketFault::Down]);
+        let fault =
+            *rng.pick(&[BucketFault::Slow, BucketFault::Unreliable, BucketFault::Down, BucketFault::Hanging]);
+        use DiskFault::{Fsync, Hanging, Power, Slow, Write};
+        let disk_fault = *rng.pick(&[Write, Write, Fsync, Fsync, Power, Power, Slow, Hanging]);
         vec![
             (Always(healing), Action::Heal {}),
             (Usually(1), Action::Kill { node }),
@@ -316,6 +411,8 @@ impl Generator {
             (Usually(is_replicated), Action::Isolate { node }),
             (Usually(5 * can_cut), Action::CutLink { node: rng.chance(600 * is_replicated).then_some(node) }),
             (Usually(1), Action::FillDisk { node }),
+            (Usually(2 + 2 * is_replicated), Action::BreakDisk { node, fault: disk_fault }),
+            (Usually(is_replicated), Action::FlipBits { node, running: rng.chance(500) }),
             (
                 Usually(6 * is_replicated * u64::from(simulation.wrong_clock.is_none())),
                 Action::SetClock { node, days: *rng.pick(&[-30, 30, 30]) },

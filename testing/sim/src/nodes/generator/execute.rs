@@ -3,8 +3,9 @@ use super::client::{Client, Failure};
 use super::model::Check;
 use super::producers::TRANSACTION_TIMEOUT_MS;
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
-use super::steps::{Action, Step, TopicName, TransactionEnd};
+use super::steps::{Action, Group, Step, TopicName, TransactionEnd};
 use super::znodes::ZnodeWrite;
+use controller::ClusterLevel;
 use controller::link::LinkState;
 use kafka_wire::ErrorCode;
 
@@ -38,17 +39,19 @@ impl Simulation {
         if cluster >= self.cluster_count() {
             return skipped();
         }
-        let outcome = self.dispatch(step.action, cluster)?;
+        let outcome = self.dispatch(step, cluster)?;
         if outcome != SKIPPED {
+            (0..self.hosts.all.len()).for_each(|node| self.check_whole_transactions(node));
             self.inspect_standby()?;
             self.check_local_retention();
         }
         Ok(outcome)
     }
 
-    fn dispatch(&mut self, action: Action, cluster: usize) -> Outcome {
+    fn dispatch(&mut self, step: Step, cluster: usize) -> Outcome {
         use Action::*;
-        let size = self.setup.nodes;
+        let (action, size) = (step.action, self.setup.nodes);
+        self.stop_applications_before(action)?;
         let of_cluster = |node: usize| cluster * size + node % size;
         match action {
             CreateTopic { .. }
@@ -62,6 +65,7 @@ impl Simulation {
             | DeleteKeys { .. }
             | StartProducer { .. }
             | Consume { .. }
+            | ConsumeShared { .. }
             | ResetOffsets { .. }
             | Transact { .. }
             | RunPipeline { .. } => {
@@ -71,9 +75,19 @@ impl Simulation {
             }
             CompareAndSet { node } => self.use_znodes(ZnodeWrite::CompareAndSet, of_cluster(node)),
             TakeLock { node } => self.use_znodes(ZnodeWrite::Lock, of_cluster(node)),
+            OpenSession { node, abandon } => self.open_session(of_cluster(node), abandon),
+            ReadHistory { node, age } => self.read_history(of_cluster(node), age),
+            DeleteAndUndo { node, undo_at } => self.delete_and_undo(of_cluster(node), of_cluster(undo_at)),
+            RegisterSchema { node } => self.register_schema(of_cluster(node)),
+            ConsumeLocally { topic, records } => self.consume_locally(cluster, topic, records),
+            StartApplications { topic } => self.start_applications(topic),
+            MoveApplications { to } => self.move_applications(to),
+            StopApplications {} => self.stop_applications(),
 
             LinkStatus {} => self.await_link(),
+            LinkVerify { full } => self.run_verification(full),
             LinkStart { .. }
+            | LinkUpdate { .. }
             | LinkPause {}
             | LinkResume {}
             | LinkThrottle { .. }
@@ -81,11 +95,18 @@ impl Simulation {
             | LinkForward {}
             | LinkFollow {}
             | LinkPromote { .. }
-            | LinkDemote {}
-            | LinkFailover {}
-            | LinkFinalize {} => self.run_link_command(action, cluster != self.active),
+            | LinkDemote { .. }
+            | LinkFailover { .. }
+            | LinkFinalize { .. } => self.run_link_command(step),
+            Status {} => self.run_status(cluster),
+            Reassign { topic, first, replicas } => self.reassign(cluster, topic, first, replicas),
+            ElectLeaders { topic } => self.elect_leaders(cluster, topic),
+            ChangeVoter { node } => self.change_voter(of_cluster(node)),
             BackUp {} => self.back_up(cluster),
-            Restore { only_znodes, recover } => self.restore(only_znodes, recover),
+            Restore { only_znodes, recover, nodes } => {
+                self.restore(only_znodes, recover, nodes.unwrap_or(size))
+            }
+            RestoreTopic { topic } => self.restore_topic(topic),
             Recover { on } => self.recover(cluster, on),
             StartClone { same_address } => self.start_clone(same_address),
             DeleteTopicOnClone { topic } => self.delete_topic_on_clone(topic),
@@ -102,6 +123,8 @@ impl Simulation {
             | Isolate { node }
             | FillDisk { node }
             | SetClock { node, .. } => self.inject_at_node(action, of_cluster(node)),
+            BreakDisk { node, fault } => self.break_disk(of_cluster(node), fault),
+            FlipBits { node, running } => self.flip_bits(of_cluster(node), running),
             KillCluster {} => self.stop_cluster(cluster, false).and_then(|()| done(cluster)),
             RestartCluster { clean, except } => self.restart_cluster(cluster, clean, except.map(of_cluster)),
             CutLink { node } => self.cut_link(node.map(of_cluster), cluster),
@@ -129,6 +152,7 @@ impl Simulation {
             | Produce { topic, .. }
             | StartProducer { topic }
             | Consume { topic, .. }
+            | ConsumeShared { topic, .. }
             | ResetOffsets { topic, .. }
             | Transact { topic, .. } => topic,
             RunPipeline { output, .. } => output,
@@ -136,6 +160,20 @@ impl Simulation {
         };
         let model = self.model.clone();
         let usable = |name: TopicName| model.borrow().usable(name);
+        let (other, required_level) = match action {
+            Transact { and: other, .. } | RunPipeline { input: other, .. } => {
+                (other, ClusterLevel::TRANSACTIONS)
+            }
+            ConsumeShared { .. } | Consume { group: Group::Kip848, .. } => (name, ClusterLevel::TRANSACTIONS),
+            _ if name == TopicName::Tiered => (name, ClusterLevel::TIERED_STORAGE),
+            _ => (name, ClusterLevel::BASE),
+        };
+        // The standby serves no share group, and has its own topics outside the link.
+        let is_local = matches!(action, ConsumeShared { .. })
+            || model.borrow().unlinked.is_some_and(|it| [name, other].contains(&it));
+        if self.level() < required_level || (cluster != self.active && is_local) {
+            return skipped();
+        }
         if cluster != self.active && self.standby() != Some(LinkState::Forwarding) {
             return match (action, usable(name), self.standby()) {
                 (Produce { .. }, Some((incarnation, _)), Some(LinkState::Following)) => {
@@ -165,6 +203,20 @@ impl Simulation {
         let Some(topic @ (id, count)) = usable(name) else { return skipped() };
         self.link.has_accident |=
             matches!(action, DeleteTopic { .. } | RecreateTopic { .. } | DeleteRecords { .. });
+        if self.standby() == Some(LinkState::Following) {
+            let now_ms = self.hosts.now_ms;
+            // A clock that runs too fast shortens the delay.
+            let due_ms = now_ms + self.link.delete_delay_ms * 9 / 10;
+            match action {
+                DeleteRecords { .. } | SetRetention { .. } => {
+                    model.borrow_mut().begin_delete_delay(id, now_ms, due_ms)
+                }
+                DeleteTopic { .. } | RecreateTopic { .. } => {
+                    model.borrow_mut().begin_delete_delay(id, now_ms, u64::MAX)
+                }
+                _ => {}
+            }
+        }
         if matches!(action, Transact { end: TransactionEnd::LeaveOpen, .. }) {
             self.transactions_until_ms = self.hosts.now_ms + 2 * TRANSACTION_TIMEOUT_MS;
         }
@@ -208,6 +260,12 @@ impl Simulation {
             }
             Consume { group, records, .. } => {
                 self.attempt(cluster, true, async |it| it.consume(group, name, count, records).await)
+            }
+            // Only without faults do all leaders learn at once where the group starts.
+            ConsumeShared { records, release_first, .. }
+                if self.is_calm(cluster) || model.borrow().share_group.is_configured =>
+            {
+                self.attempt(cluster, true, async |it| it.consume_shared(topic, records, release_first).await)
             }
             // A member of an earlier step can still be in the group.
             ResetOffsets { group, to, .. } => {

@@ -40,7 +40,7 @@ impl Simulation {
             Action::SetClock { days, .. } if self.wrong_clock.is_none() && self.setup.nodes >= 3 => {
                 let by_ms = days * 24 * HOUR_MS as i64;
                 self.move_clock(node, by_ms);
-                self.wrong_clock = Some((node, by_ms));
+                (self.wrong_clock, self.has_had_wrong_clock) = (Some((node, by_ms)), true);
                 // It could not know which node to blame.
                 self.producer = None;
             }
@@ -55,7 +55,7 @@ impl Simulation {
         self.hosts.all[node].process.iter().for_each(|process| process.jump_wall(by_ms));
     }
 
-    fn stop_nodes(&mut self, nodes: &[usize], is_clean: bool) -> Result<(), Ended> {
+    pub(super) fn stop_nodes(&mut self, nodes: &[usize], is_clean: bool) -> Result<(), Ended> {
         for node in nodes {
             self.hosts.all[*node].stays_down = true;
             self.hosts.all[*node].process.iter().filter(|_| is_clean).for_each(Process::stop);
@@ -121,6 +121,7 @@ impl Simulation {
             BucketFault::Slow => Health::Slow,
             BucketFault::Unreliable => Health::Unreliable,
             BucketFault::Down => Health::Down,
+            BucketFault::Hanging => Health::Hanging,
         });
         done(cluster)
     }
@@ -137,23 +138,9 @@ impl Simulation {
         (0..self.cluster_count()).try_for_each(|cluster| self.stop_cluster(cluster, true))?;
         self.hosts.advance(hours * HOUR_MS).map_err(|panic| self.fail(Check::Crash, panic))?;
         self.downtime_ms += hours * HOUR_MS;
+        // Set-aside files expire.
+        self.model.borrow_mut().forget_losses();
         self.heal_all().map(|()| "all nodes run again".to_owned())
-    }
-
-    /// The other replicas have everything before a node gets an empty disk, and it catches up before the next step.
-    pub(super) fn replace_disk(&mut self, node: usize) -> Outcome {
-        let cluster = node / self.setup.nodes;
-        if self.setup.nodes < 3 {
-            return skipped();
-        }
-        self.settle(cluster)?;
-        self.disturb(cluster);
-        self.stop_nodes(&[node], false)?;
-        self.hosts.all[node].medium.lock().replace();
-        self.start_nodes(&[node])?;
-        self.wait(START_MS)?;
-        self.settle(cluster)?;
-        done(cluster)
     }
 
     /// Ends the faults within a cluster. A cut of the link stays.
@@ -169,6 +156,7 @@ impl Simulation {
             self.move_clock(node, -by_ms);
         }
         self.hosts.buckets[cluster].set_health(Health::Healthy);
+        self.restart_after_disk_errors(cluster);
         for host in &mut self.hosts.all[nodes] {
             (host.stays_down, host.starts_at_ms) = (false, 0);
             host.paused_until_ms = host.paused_until_ms.map(|_| now_ms);

@@ -1,11 +1,12 @@
 //! Compares what consumers can read with the model, and then makes it the basis of the next comparison.
 //!
 //! Invariant: an acknowledged record may be absent only if its deletion was requested, a fault has destroyed every copy, or a failover
-//! or a revert has reported its loss. What the product says is evidence only of what the operator was told.
+//! or a restore has reported its loss. What the product says is evidence only of what the operator was told.
 use super::model::{Check, Finding, Incarnation, Model, NO_OFFSET, Outcome, Partition, Topic, WriteId};
 use super::observation::{Observation, ObservedPartition, ObservedTopic, Visibility};
 use super::steps::{Group, TopicName};
 use controller::link::{FailoverReport, OffsetReason};
+use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the operator knew at a failover.
@@ -23,17 +24,37 @@ pub(super) struct Failover {
 pub(super) enum Occasion {
     /// Nothing that may lose data or bring it back.
     Steady,
-    /// A promotion, a demotion or a restore. Deleted topics may return, as the manual says.
+    /// A promotion, a demotion or a restore of everything. Deleted topics may return, as the manual says.
     Switch,
     Failover(Box<Failover>),
-    /// The znodes were restored without the partitions. It has the problems that the nodes have reported since.
-    RevertedTree(Vec<String>),
+    /// Some nodes or directories were restored, or the operator has accepted a loss in a switch.
+    Loss {
+        /// The problems and messages that the operator has seen since.
+        reports: Vec<String>,
+        /// Older writes are in the backup too.
+        backup_ms: u64,
+    },
+}
+
+impl Occasion {
+    /// Whether the operator was told of a loss in this topic.
+    pub(super) fn reports(&self, topic: &str) -> bool {
+        match self {
+            Occasion::Loss { reports, .. } => reports.iter().any(|it| it.contains(topic)),
+            _ => false,
+        }
+    }
 }
 
 impl Failover {
-    fn names_partition(&self, name: TopicName, index: usize) -> bool {
+    pub(super) fn names_partition(&self, topic: &str, index: usize) -> bool {
         let mut incomplete = self.report.incomplete_partitions.iter();
-        incomplete.any(|it| it.topic == name.as_str() && it.partition as usize == index)
+        incomplete.any(|it| it.topic == topic && it.partition as usize == index)
+    }
+
+    /// Where the report says that a partition's copy ends.
+    fn end_offset(&self, name: TopicName, index: usize) -> Option<i64> {
+        *self.report.end_offsets.get(name.as_str())?.get(index)?
     }
 
     fn warns_of(&self, name: TopicName) -> bool {
@@ -42,9 +63,7 @@ impl Failover {
 
     /// Whether the operator is told to take a group back.
     fn names_group(&self, group: Group) -> bool {
-        let report = serde_json::to_value(&self.report).unwrap_or_default();
-        let mut offsets = report["group_offsets"].as_array().into_iter().flatten();
-        offsets.any(|it| it["group"] == group.as_str() && it["is_applied"] == false)
+        self.report.group_offsets.iter().any(|it| it.group == group.as_str() && !it.is_applied)
     }
 
     /// Whether the operator is told that a group's offset may belong to another topic with this name.
@@ -55,7 +74,8 @@ impl Failover {
         })
     }
 
-    fn covers(&self, sent_ms: u64) -> bool {
+    /// Whether a write is in the time window of the report.
+    pub(super) fn covers(&self, sent_ms: u64) -> bool {
         sent_ms as i64 >= self.began_ms as i64 - self.report.lag_ms
     }
 }
@@ -69,18 +89,22 @@ impl Model {
     }
 
     /// Its records identify a topic, because a write-back gives it another ID.
-    fn identify(&self, name: TopicName, observed: &ObservedTopic) -> Option<Incarnation> {
+    pub(super) fn identify(&self, name: TopicName, observed: &ObservedTopic) -> Option<Incarnation> {
         let by_id = self.topic_ids.get(&observed.id).or(self.history.current.get(&name));
         self.owners(observed).last().or(by_id).copied()
     }
 
-    fn find<'a>(&self, observation: &'a Observation, incarnation: Incarnation) -> Option<&'a ObservedTopic> {
+    pub(super) fn find<'a>(
+        &self,
+        observation: &'a Observation,
+        incarnation: Incarnation,
+    ) -> Option<&'a ObservedTopic> {
         let name = self.history.topics[&incarnation].name;
         observation.get(&name).filter(|it| self.identify(name, it) == Some(incarnation))
     }
 
     /// The records that must exist, and that an observation lacks.
-    fn missing(
+    pub(super) fn missing(
         &self,
         topic: &Topic,
         partition: &Partition,
@@ -89,11 +113,19 @@ impl Model {
     ) -> Vec<(i64, WriteId)> {
         let records = partition.records.iter().map(|(offset, id)| (*offset, *id));
         let absent = records.filter(|(offset, id)| !observed.is_some_and(|it| it.has(*offset, *id)));
-        let is_required = |offset: i64| {
+        let is_replaced = |offset: i64, id: WriteId| {
+            let mut later = observed.into_iter().flat_map(|it| it.records.range(offset + 1..));
+            topic.name == TopicName::Compacted
+                && later.any(|(_, (other, visibility))| {
+                    *visibility == Visibility::Visible && self.writes[other].key == self.writes[&id].key
+                })
+        };
+        let is_required = |offset: i64, id: WriteId| {
             !self.may_be_deleted(topic, partition, offset, now_ms)
                 && !self.may_be_compacted(topic, partition, offset)
+                && !is_replaced(offset, id)
         };
-        absent.filter(|(offset, _)| is_required(*offset)).collect()
+        absent.filter(|(offset, id)| is_required(*offset, *id)).collect()
     }
 
     /// Judges the cluster that orders the writes.
@@ -103,25 +135,35 @@ impl Model {
             self.judge_losses(*incarnation, observation, occasion, now_ms, &mut findings);
         }
         let failover = if let Occasion::Failover(it) = occasion { Some(&**it) } else { None };
-        if failover.is_some_and(|it| !it.is_of_one_history) {
-            return findings;
-        }
+        let has_other_history = failover.is_some_and(|it| !it.is_of_one_history);
         for (name, observed) in observation {
+            self.judge_records(*name, observed, &mut findings);
             let Some(incarnation) = self.identify(*name, observed) else { continue };
             let current = self.history.current.get(name);
-            if current != Some(&incarnation) && failover.is_none() {
+            if current != Some(&incarnation) && (failover.is_none() || self.unlinked == Some(*name)) {
                 let is_uncertain = current.is_some_and(|it| self.history.topics[it].is_uncertain);
                 if matches!(occasion, Occasion::Steady) && !is_uncertain {
                     findings.push((Check::DeletedDataReturns, format!("the deleted topic {name} exists")));
                 }
                 continue;
             }
-            let Some(topic) = self.history.topics.get(&incarnation) else { continue };
-            self.judge_content(topic, observed, &mut findings);
-            judge_groups(topic, observed, occasion, &mut findings);
+            let Some(topic) = self.history.topics.get(&incarnation).filter(|_| !has_other_history) else {
+                continue;
+            };
+            if !occasion.reports(name.as_str()) {
+                self.judge_content(topic, observed, &mut findings);
+                self.judge_share_group(topic, observed, occasion, now_ms, &mut findings);
+                judge_groups(topic, observed, occasion, &mut findings);
+            }
+            if matches!(occasion, Occasion::Steady | Occasion::Switch) && !topic.is_uncertain {
+                findings.extend(judge_settings(topic, observed, false));
+            }
+            if matches!(occasion, Occasion::Steady) {
+                judge_changes(topic, observed, &mut findings);
+            }
         }
-        if !matches!(occasion, Occasion::RevertedTree(_)) {
-            self.judge_transactions(observation, failover, now_ms, &mut findings);
+        if !has_other_history {
+            self.judge_transactions(observation, occasion, now_ms, &mut findings);
         }
         findings
     }
@@ -136,7 +178,7 @@ impl Model {
     ) {
         let (topic, found) = (&self.history.topics[&incarnation], self.find(observation, incarnation));
         let name = topic.name;
-        if topic.is_uncertain && found.is_none() {
+        if topic.may_be_absent && found.is_none() {
             return;
         }
         let count = observation.get(&name).map_or(0, |it| it.partitions.len());
@@ -154,13 +196,19 @@ impl Model {
                 format!("{name}-{index} {extent}, and lacks {} records from offset {first}", missing.len());
             match occasion {
                 Occasion::Failover(failover) => {
-                    let copied_end =
+                    let last =
                         observed.map_or(0, |it| it.records.keys().last().map_or(it.start, |it| it + 1));
+                    let copied_end = failover.end_offset(name, index).filter(|_| observed.is_some());
+                    // The source may have compacted a record because of a later one that was not copied.
+                    let was_copied = |(offset, id): &(i64, WriteId)| {
+                        (*offset < last.max(copied_end.unwrap_or(0)) || partition.copied.contains(offset))
+                            && !(name == TopicName::Compacted && self.has_unknown_successor(*id))
+                    };
                     // The standby cannot name a partition of which it has never heard.
-                    let is_reported = failover.warns_of(name)
-                        || failover.names_partition(name, index)
-                        || (observed.is_none() && failover.covers(self.writes[&id].sent_ms));
-                    if first < copied_end && failover.is_of_one_history {
+                    let is_reported = failover.names_partition(name.as_str(), index)
+                        || (observed.is_none()
+                            && (failover.warns_of(name) || failover.covers(self.writes[&id].sent_ms)));
+                    if failover.is_of_one_history && missing.iter().any(was_copied) {
                         findings.push((Check::RecordLost, format!("after a failover, {text}")));
                     } else if !is_reported {
                         let text =
@@ -168,10 +216,11 @@ impl Model {
                         findings.push((Check::LossNotReported, text));
                     }
                 }
-                Occasion::RevertedTree(problems) => {
-                    if !problems.iter().any(|it| it.contains(name.as_str()) || it.contains("reverted")) {
-                        findings
-                            .push((Check::LossNotReported, format!("after a revert of the znodes, {text}")));
+                Occasion::Loss { backup_ms, .. } => {
+                    if self.writes[&id].acknowledged_ms.is_some_and(|at_ms| at_ms < *backup_ms) {
+                        findings.push((Check::RecordLost, format!("{text}, which the backup has")));
+                    } else if !occasion.reports(name.as_str()) {
+                        findings.push((Check::LossNotReported, text));
                     }
                 }
                 Occasion::Steady | Occasion::Switch => findings.push((Check::RecordLost, text)),
@@ -179,28 +228,38 @@ impl Model {
         }
     }
 
-    /// Each record is the one that was acknowledged at its offset, and no deleted key is back.
-    fn judge_content(&self, topic: &Topic, observed: &ObservedTopic, findings: &mut Vec<Finding>) {
-        let name = topic.name;
+    /// What holds in any history: each record occurs once, in its own topic, and at the offset that was acknowledged.
+    pub(super) fn judge_records(
+        &self,
+        name: TopicName,
+        observed: &ObservedTopic,
+        findings: &mut Vec<Finding>,
+    ) {
         if self.owners(observed).len() > 1 {
-            findings.push((
-                Check::TopicsMixed,
-                format!("{name} has records of a deleted topic and of its successor"),
-            ));
+            let text = format!("{name} has records of a deleted topic and of its successor");
+            findings.push((Check::TopicsMixed, text));
         }
+        for (index, observed) in observed.partitions.iter().enumerate() {
+            let mut ids = BTreeSet::new();
+            for (offset, (id, _)) in &observed.records {
+                if !ids.insert(id) || self.writes[id].offset.is_some_and(|it| it != *offset) {
+                    let text = format!("{name}-{index} has record {id} at a second offset, {offset}");
+                    findings.push((Check::RecordsDiffer, text));
+                }
+            }
+        }
+    }
+
+    /// Each record is the one that was acknowledged at its offset, and no deleted key is back.
+    pub(super) fn judge_content(&self, topic: &Topic, observed: &ObservedTopic, findings: &mut Vec<Finding>) {
+        let name = topic.name;
         for (index, (partition, observed)) in topic.partitions.iter().zip(&observed.partitions).enumerate() {
-            let (mut ids, mut last_of_key) = (BTreeSet::new(), BTreeMap::new());
+            let mut last_of_key = BTreeMap::new();
             for (&offset, &(id, visibility)) in &observed.records {
                 if let Some(other) = partition.records.get(&offset).filter(|other| **other != id) {
                     let text =
                         format!("offset {offset} of {name}-{index} has record {id} instead of {other}");
                     findings.push((Check::RecordsDiffer, text));
-                }
-                if !ids.insert(id) {
-                    findings.push((
-                        Check::RecordsDiffer,
-                        format!("{name}-{index} has record {id} again at {offset}"),
-                    ));
                 }
                 if visibility == Visibility::Visible && name == TopicName::Compacted {
                     last_of_key.insert(self.writes[&id].key, (offset, id));
@@ -251,10 +310,14 @@ impl Model {
     fn judge_transactions(
         &self,
         observation: &Observation,
-        failover: Option<&Failover>,
+        occasion: &Occasion,
         now_ms: u64,
         findings: &mut Vec<Finding>,
     ) {
+        let failover = if let Occasion::Failover(it) = occasion { Some(&**it) } else { None };
+        // A partition can lose a marker, and a coordinator its decision.
+        let mut topics = TopicName::ALL.iter().map(|it| it.as_str()).chain([TRANSACTIONS_TOPIC]);
+        let has_reported_loss = topics.any(|topic| occasion.reports(topic));
         for (number, parts) in self.transaction_parts(observation, now_ms) {
             let Some(transaction) = self.history.transactions.get(&number) else { continue };
             let visible = parts.iter().filter(|it| **it == Some(Visibility::Visible)).count();
@@ -262,6 +325,7 @@ impl Model {
             let is_valid = match (transaction.outcome, failover) {
                 (Outcome::Torn, _) => true,
                 (Outcome::Aborted, _) => visible == 0,
+                _ if has_reported_loss => true,
                 (Outcome::Committed, None) => !parts.iter().flatten().any(|it| *it != Visibility::Visible),
                 (Outcome::Unknown, None) => visible == 0 || is_whole,
                 (_, Some(failover)) => {
@@ -290,78 +354,39 @@ impl Model {
         }
     }
 
-    /// Judges a cluster whose link claims to have everything that was acknowledged before `as_of_ms`.
-    pub(super) fn judge_complete_copy(
-        &self,
-        observation: &Observation,
-        as_of_ms: u64,
-        now_ms: u64,
-    ) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        for (name, incarnation) in &self.history.current {
-            let (topic, found) = (&self.history.topics[incarnation], self.find(observation, *incarnation));
-            if topic.is_uncertain || topic.changed_ms > as_of_ms {
+    /// Notes what the old cluster must set aside when it follows the one that has taken over in a failover.
+    fn note_lost_records(&mut self, observation: &Observation, now_ms: u64) {
+        let mut lost = BTreeMap::new();
+        for incarnation in self.history.current.values() {
+            let topic = &self.history.topics[incarnation];
+            // Uploaded records stay in the bucket, and a topic that was never copied stays as it is.
+            let Some(found) =
+                self.find(observation, *incarnation).filter(|_| topic.name != TopicName::Tiered)
+            else {
                 continue;
-            }
-            found.into_iter().for_each(|found| self.judge_content(topic, found, &mut findings));
-            for (index, partition) in topic.partitions.iter().enumerate() {
-                let mut missing =
-                    self.missing(topic, partition, found.and_then(|it| it.partitions.get(index)), now_ms);
-                missing
-                    .retain(|(_, id)| self.writes[id].acknowledged_ms.is_some_and(|at_ms| at_ms < as_of_ms));
-                if let Some((first, _)) = missing.first() {
-                    let count = missing.len();
-                    let text = format!(
-                        "there is no lag, but the copy of {name}-{index} lacks {count} records from {first}"
-                    );
-                    findings.push((Check::StatusUntrue, text));
-                }
+            };
+            for (partition, observed) in topic.partitions.iter().zip(&found.partitions) {
+                let missing = self.missing(topic, partition, Some(observed), now_ms).into_iter();
+                let kept = missing.filter(|(_, id)| !topic.is_uncertain && !self.has_unknown_successor(*id));
+                lost.extend(kept.map(|(_, id)| (id, self.expiry_ms(topic, id))));
             }
         }
-        findings
-    }
-
-    /// Checks that a standby still has what it had, or a later record of the same key, and notes what it has now.
-    pub(super) fn judge_standby(&mut self, observation: &Observation, now_ms: u64) {
-        for (name, incarnation) in self.history.current.clone() {
-            let found = self.find(observation, incarnation);
-            for index in 0..self.history.topics[&incarnation].partitions.len() {
-                let topic = &self.history.topics[&incarnation];
-                let (partition, observed) =
-                    (&topic.partitions[index], found.and_then(|it| it.partitions.get(index)));
-                let has = |offset: i64, id: WriteId| observed.is_some_and(|it| it.has(offset, id));
-                let is_replaced = |offset: i64, id: WriteId| {
-                    let mut later = self.successors(partition, offset, id);
-                    name == TopicName::Compacted
-                        && (self.writes[&id].is_tombstone
-                            || self.outcome_of(id).is_some_and(|it| it != Outcome::Committed)
-                            || self.has_unknown_successor(id)
-                            || later.any(|(offset, id)| has(offset, id) || self.writes[&id].is_tombstone))
-                };
-                let records = partition.records.iter().map(|(offset, id)| (*offset, *id));
-                let (copied, absent): (Vec<_>, Vec<_>) = records.partition(|(offset, id)| has(*offset, *id));
-                let lost = absent.iter().filter(|(offset, id)| {
-                    partition.copied.contains(offset)
-                        && !topic.is_uncertain
-                        && !self.may_be_deleted(topic, partition, *offset, now_ms)
-                        && !is_replaced(*offset, *id)
-                });
-                let lost: Vec<i64> = lost.map(|(offset, _)| *offset).collect();
-                if !lost.is_empty() {
-                    let text = format!(
-                        "the standby no longer has offsets {lost:?} of {name}-{index}, or later values"
-                    );
-                    self.report(Check::CopyShrinks, text);
-                }
-                self.partition(incarnation, index).copied =
-                    copied.into_iter().map(|(offset, _)| offset).collect();
-            }
-        }
+        self.lost_records = lost;
     }
 
     /// Makes an observation of the cluster that orders the writes the basis of the next comparison.
     pub(super) fn adopt(&mut self, observation: &Observation, occasion: &Occasion, now_ms: u64) {
-        let is_lossy = matches!(occasion, Occasion::Failover(_) | Occasion::RevertedTree(_));
+        let is_lossy = matches!(occasion, Occasion::Failover(_) | Occasion::Loss { .. });
+        if !matches!(occasion, Occasion::Steady) {
+            self.forget_losses();
+            self.config_values.clear();
+            self.share_group.confirmed.clear();
+            self.share_group.is_configured = false;
+            self.partitions().for_each(|it| (it.start_min, it.replicas) = (0, None));
+        }
+        if matches!(occasion, Occasion::Failover(it) if it.is_of_one_history) {
+            self.note_lost_records(observation, now_ms);
+        }
         let mut current = BTreeMap::new();
         for (name, observed) in observation {
             let incarnation = self.identify(*name, observed).unwrap_or_else(|| self.next_id());
@@ -371,7 +396,8 @@ impl Model {
             current.insert(*name, incarnation);
             let topic = self.topic(incarnation);
             topic.partitions.resize_with(observed.partitions.len(), Partition::default);
-            topic.is_uncertain = false;
+            (topic.is_uncertain, topic.may_be_absent) = (false, false);
+            topic.settings.clone_from(&observed.settings);
             topic.local_retention.take_if(|_| is_lossy || has_returned);
             for (index, observed) in observed.partitions.iter().enumerate() {
                 self.adopt_partition(incarnation, index, observed, is_lossy || has_returned, now_ms);
@@ -414,6 +440,8 @@ impl Model {
         if is_lossy {
             partition.deleted_below = observed.start;
         }
+        partition.share_start = observed.share_start.unwrap_or(0);
+        partition.share_since_ms.take_if(|_| observed.share_start.is_none());
         for (group, committed) in &observed.committed {
             let position = partition.groups.entry(*group).or_default();
             if is_lossy {
@@ -422,6 +450,34 @@ impl Model {
             (position.committed, position.reached) = (*committed, position.reached.max(*committed));
             position.since_ms.take_if(|_| *committed == NO_OFFSET);
             position.pending.clear();
+        }
+    }
+}
+
+/// A standby keeps a longer retention during its delete delay.
+pub(super) fn judge_settings(topic: &Topic, observed: &ObservedTopic, is_standby: bool) -> Option<Finding> {
+    let duration = |value: &str| value.parse().unwrap_or(u64::MAX);
+    topic.settings.iter().find_map(|(key, expected)| {
+        let found = observed.settings.get(key).map_or("", String::as_str);
+        let is_delayed = is_standby && key.ends_with("retention.ms") && duration(found) > duration(expected);
+        (found != expected && !is_delayed)
+            .then(|| (Check::SettingLost, format!("{} has {key}={found} instead of {expected}", topic.name)))
+    })
+}
+
+/// Acknowledged deletions of records and reassignments have taken effect.
+fn judge_changes(topic: &Topic, observed: &ObservedTopic, findings: &mut Vec<Finding>) {
+    for (index, (partition, observed)) in topic.partitions.iter().zip(&observed.partitions).enumerate() {
+        let (name, start_min) = (topic.name, partition.start_min);
+        if observed.start < start_min {
+            let text =
+                format!("{name}-{index} starts at {}, but was deleted up to {start_min}", observed.start);
+            findings.push((Check::NotDeleted, text));
+        }
+        if let Some(replicas) = partition.replicas.as_ref().filter(|it| **it != observed.replicas) {
+            let text =
+                format!("{name}-{index} has the replicas {:?} instead of {replicas:?}", observed.replicas);
+            findings.push((Check::SettingLost, text));
         }
     }
 }
@@ -438,10 +494,10 @@ fn judge_groups(topic: &Topic, observed: &ObservedTopic, occasion: &Occasion, fi
                     position.reached.min(observed.end).max(observed.start),
                     found == NO_OFFSET && position.since_ms.is_some_and(|ms| ms < failover.offsets_copied_ms),
                 ),
-                Occasion::RevertedTree(_) => continue,
+                _ if occasion.reports(OFFSETS_TOPIC) => (position.reached, false),
                 // A link that polls offsets deletes none, so a former source keeps those that a failover has lost.
                 Occasion::Switch if position.committed == NO_OFFSET => (position.reached, false),
-                Occasion::Steady | Occasion::Switch => {
+                Occasion::Steady | Occasion::Switch | Occasion::Loss { .. } => {
                     (position.reached, found != position.committed && !position.pending.contains(&found))
                 }
             };

@@ -2,13 +2,14 @@
 //!
 //! Invariant: after a command the operator waits for a lasting state, and a cluster that has taken over the writes is judged at once.
 use super::client::Target;
-use super::execute::{Outcome, skipped};
+use super::execute::{ATTEMPT_MS, Outcome, skipped};
 use super::judge::{Failover, Occasion};
 use super::model::Check;
 use super::simulation::{CLUSTER_NAMES, Ended, KnownLink, Simulation};
-use super::steps::Action;
+use super::steps::{Action, Group, Step, TopicName};
 use crate::nodes::network::address;
-use controller::link::{LinkState, LinkStatus};
+use controller::link::{LinkRecord, LinkState, LinkStatus};
+use ensemble::ZNODES_TOPIC;
 use kafka_wire::Response;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
 use serde_json::{Value, json};
@@ -20,11 +21,12 @@ const PAUSE_TIMEOUT_MS: u64 = 3_000;
 const UNKNOWN_COMMAND_MS: u64 = 12_000;
 /// After this time in a transitional state, the operator ends all faults.
 const TRANSITION_MS: u64 = 4_000;
-const TIMEOUT_MS: u64 = 60_000;
-/// How old the status may be: topics are polled every 2 s, and a response of the source counts for 2 s.
-const STATUS_AGE_MS: u64 = 4_500;
+pub(super) const TIMEOUT_MS: u64 = 60_000;
+/// How often the operator tries a command during faults, and in all.
+const ATTEMPTS_WITH_FAULTS: u32 = 3;
+const ATTEMPTS: u32 = 10;
 
-enum Reply {
+pub(super) enum Reply {
     Done(Value),
     Refused(String),
     NotSent,
@@ -38,27 +40,13 @@ fn is_lasting(state: LinkState) -> bool {
     )
 }
 
-/// Whether the status names something that only the operator can resolve.
-fn waits_for_operator(status: &LinkStatus) -> bool {
-    let mut partitions = status.partitions.iter();
-    !status.held_topics.is_empty()
-        || status.tree.as_ref().is_some_and(|it| it.stopped.is_some())
-        || partitions.any(|it| it.stopped.is_some() || it.write_back_lost.is_some() || it.has_stray_write)
-}
-
-fn claims_no_lag(status: &LinkStatus) -> bool {
-    let has_tree =
-        |it: &controller::link::TreeStatus| it.is_complete && it.lag_records == Some(0) && it.lag_ms < 1_000;
-    status.lag_records == Some(0)
-        && status.lag_ms < 1_000
-        && status.errors.is_empty()
-        && !status.link.is_paused
-        && !waits_for_operator(status)
-        && (status.link.state == LinkState::Promoted || status.tree.as_ref().is_none_or(has_tree))
+/// The value of `--topics` that selects all but one.
+fn topic_filter(except: TopicName) -> String {
+    TopicName::ALL.iter().filter(|it| **it != except).map(|it| it.as_str()).collect::<Vec<_>>().join("|")
 }
 
 impl Simulation {
-    fn send_link_request(&mut self, cluster: usize, request: &Value) -> Result<Reply, Ended> {
+    pub(super) fn send_link_request(&mut self, cluster: usize, request: &Value) -> Result<Reply, Ended> {
         let sent = AlterPartitionReassignmentsRequest {
             link_request_json: request.to_string().into(),
             ..Default::default()
@@ -84,79 +72,160 @@ impl Simulation {
     }
 
     /// The outer `None` means that there was no response, and the inner one that there is no link.
-    fn link_status(&mut self, cluster: usize) -> Result<Option<Option<LinkStatus>>, Ended> {
+    pub(super) fn link_status(&mut self, cluster: usize) -> Result<Option<Option<LinkStatus>>, Ended> {
         let Reply::Done(json) = self.send_link_request(cluster, &json!({"action": "status"}))? else {
             return Ok(None);
         };
         Ok(Some(serde_json::from_value(json).expect("the response is a status")))
     }
 
-    fn link_request(&self, action: Action) -> Value {
+    fn link_request(&self, action: Action, cluster: usize) -> Value {
+        let sources = self.hosts.nodes_of(1 - cluster);
+        let local_group = |is_named: bool| if is_named { Group::LOCAL[cluster].as_str() } else { "" };
         match action {
-            Action::LinkStart { delete_delay_ms, throttle } => {
-                let servers: Vec<String> =
-                    self.hosts.nodes_of(self.active).map(|it| address(it).to_string()).collect();
-                json!({
-                    "action": "start",
-                    "source": servers.join(","),
-                    "delete_delay_ms": delete_delay_ms,
-                    "throttle_bytes_per_second": throttle,
-                    "no_tree": self.setup.no_tree,
-                    "poll_offsets": self.setup.poll_offsets,
-                    "failback": self.clusters[1 - self.active].was_active,
-                })
-            }
+            Action::LinkStart { delete_delay_ms, throttle, except, local_groups } => json!({
+                "action": "start",
+                "source": sources.map(|it| address(it).to_string()).collect::<Vec<_>>().join(","),
+                "delete_delay_ms": delete_delay_ms,
+                "throttle_bytes_per_second": throttle,
+                "topic_filter": except.map(topic_filter),
+                "local_groups": local_groups.filter(|it| *it).map(local_group),
+                "no_tree": self.setup.no_tree,
+                "poll_offsets": self.setup.poll_offsets,
+                "failback": self.clusters[cluster].was_active,
+            }),
+            Action::LinkUpdate { delete_delay_ms, from, except, all_topics, local_groups } => json!({
+                "action": "update",
+                "delete_delay_ms": delete_delay_ms,
+                "source": from.map(|it| address(sources.start + it % sources.len()).to_string()),
+                "topic_filter": except.map(topic_filter).or(all_topics.filter(|it| *it).map(|_| String::new())),
+                "local_groups": local_groups.map(local_group),
+            }),
             Action::LinkThrottle { bytes_per_second } => {
                 json!({"action": "throttle", "bytes_per_second": bytes_per_second})
             }
             Action::LinkRelease { topic } => json!({"action": "release", "topic": topic}),
-            Action::LinkPromote { write_back } => json!({
+            Action::LinkPromote { write_back, .. } => json!({
                 "action": "promote",
                 "quiet_ms": 300,
                 "pause_timeout_ms": PAUSE_TIMEOUT_MS,
                 "no_write_back": !write_back,
             }),
-            Action::LinkDemote {} => json!({"action": "demote", "pause_timeout_ms": PAUSE_TIMEOUT_MS}),
-            Action::LinkFailover {} => json!({"action": "failover", "dry_run": false}),
+            Action::LinkDemote { .. } => json!({"action": "demote", "pause_timeout_ms": PAUSE_TIMEOUT_MS}),
+            Action::LinkFailover { dry_run } => {
+                json!({"action": "failover", "dry_run": dry_run == Some(true)})
+            }
             Action::LinkPause {} => json!({"action": "pause"}),
             Action::LinkResume {} => json!({"action": "resume"}),
             Action::LinkForward {} => json!({"action": "forward"}),
             Action::LinkFollow {} => json!({"action": "follow"}),
-            Action::LinkFinalize {} => json!({"action": "finalize"}),
+            Action::LinkFinalize { .. } => json!({"action": "finalize"}),
             _ => unreachable!("{action:?} is no command of a link"),
         }
     }
 
-    pub(super) fn run_link_command(&mut self, action: Action, is_at_wrong_cluster: bool) -> Outcome {
-        let is_start = matches!(action, Action::LinkStart { .. });
-        if !self.setup.two_clusters || (is_start && is_at_wrong_cluster) {
+    pub(super) fn run_link_command(&mut self, step: Step) -> Outcome {
+        let Step { action, is_at_other_cluster, is_repeated } = step;
+        if !self.setup.two_clusters || (matches!(action, Action::LinkStart { .. }) && is_at_other_cluster) {
             return skipped();
         }
         let is_for_active = match action {
-            Action::LinkDemote {} | Action::LinkFinalize {} => true,
-            Action::LinkStart { .. } | Action::LinkPromote { .. } | Action::LinkFailover {} => false,
+            Action::LinkDemote { .. } | Action::LinkFinalize { .. } => true,
+            Action::LinkStart { .. } | Action::LinkPromote { .. } | Action::LinkFailover { .. } => false,
             _ => self.standby().is_none(),
         };
-        let cluster = self.active ^ usize::from(is_for_active == is_at_wrong_cluster);
-        // The manual has the operator move the source's clients first.
+        let cluster = self.active ^ usize::from(is_for_active == is_at_other_cluster);
+        let mut attempt = 0;
+        loop {
+            attempt += 1;
+            let outcome = self.try_link_command(action, cluster)?;
+            if !is_repeated || self.has_effect(action, cluster) {
+                return Ok(outcome);
+            }
+            match attempt {
+                ATTEMPTS => return Err(self.fail(Check::NoProgress, format!("without any fault, {outcome}"))),
+                ATTEMPTS_WITH_FAULTS => self.heal_all()?,
+                _ => self.wait(500)?,
+            }
+        }
+    }
+
+    fn has_effect(&self, action: Action, cluster: usize) -> bool {
+        let state = self.clusters[cluster].link;
+        match action {
+            Action::LinkStart { .. } | Action::LinkFollow {} => state == Some(LinkState::Following),
+            Action::LinkForward {} | Action::LinkDemote { .. } => state == Some(LinkState::Forwarding),
+            Action::LinkPromote { .. } => state == Some(LinkState::Promoted),
+            Action::LinkFailover { dry_run } => dry_run == Some(true) || state == Some(LinkState::FailedOver),
+            Action::LinkFinalize { .. } => state.is_none(),
+            Action::LinkPause {} => self.link.is_paused,
+            Action::LinkResume {} => !self.link.is_paused,
+            _ => true,
+        }
+    }
+
+    /// Does what the manual requires before a command, and notes what the command permits.
+    fn prepare_link_command(&mut self, action: Action, cluster: usize) -> Result<(), Ended> {
+        use Action::*;
+        self.prepare_applications(action, cluster)?;
         let active = self.active;
         self.producer.take_if(|(at, _)| match action {
-            Action::LinkPromote { .. } => *at == active,
-            _ => action == Action::LinkFailover {},
+            LinkPromote { .. } => *at == active,
+            _ => matches!(action, LinkFailover { .. }),
         });
-        if is_start || matches!(action, Action::LinkRelease { .. } | Action::LinkDemote {}) {
-            self.clusters[cluster].may_report_losses |= self.clusters[cluster].was_active || !is_start;
-            self.model.borrow_mut().forget_copies();
+        if matches!(action, LinkStart { .. } | LinkPromote { .. } | LinkFailover { .. }) {
+            self.sessions.iter_mut().for_each(|session| session.since_ms = None);
         }
-        let (mut request, began_ms) = (self.link_request(action), self.hosts.now_ms);
-        let mut reply = self.send_link_request(cluster, &request)?;
-        // A fail-back loses only what the active cluster no longer has, so the operator accepts that.
-        if is_start && matches!(&reply, Reply::Refused(message) if message.contains("--accept-data-loss")) {
-            request["accept_data_loss"] = true.into();
-            reply = self.send_link_request(cluster, &request)?;
+        let (known, mut model) = (&mut self.clusters[cluster], self.model.borrow_mut());
+        match action {
+            LinkStart { .. } => {
+                known.may_report_losses |= known.was_active;
+                model.forget_copies();
+            }
+            LinkRelease { .. } | LinkDemote { .. } => {
+                known.may_report_losses = true;
+                model.forget_copies();
+                model.forget_losses();
+            }
+            LinkUpdate { delete_delay_ms: Some(_), .. } | LinkForward {} | LinkPromote { .. } => {
+                model.end_delete_delay()
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn try_link_command(&mut self, action: Action, cluster: usize) -> Outcome {
+        use Action::*;
+        self.prepare_link_command(action, cluster)?;
+        let (mut request, began_ms) = (self.link_request(action, cluster), self.hosts.now_ms);
+        let (mut reply, before) = (self.send_link_request(cluster, &request)?, self.clusters[cluster].link);
+        let mut accepted_loss = None;
+        if let Reply::Refused(message) = &reply {
+            let accepts = match action {
+                // A fail-back loses only what the active cluster no longer has.
+                LinkStart { .. } => message.contains("--accept-data-loss"),
+                LinkPromote { accept_data_loss, .. }
+                | LinkDemote { accept_data_loss }
+                | LinkFinalize { accept_data_loss } => {
+                    accept_data_loss == Some(true) && message.contains("would lose data")
+                }
+                _ => false,
+            };
+            if accepts {
+                (accepted_loss, request["accept_data_loss"]) = (Some(message.clone()), true.into());
+                self.clusters
+                    .iter_mut()
+                    .for_each(|it| it.may_report_losses |= !matches!(action, LinkStart { .. }));
+                reply = self.send_link_request(cluster, &request)?;
+            }
         }
         let text = match reply {
-            Reply::NotSent => return Ok(format!("{} is unreachable", CLUSTER_NAMES[cluster])),
+            Reply::NotSent => {
+                self.await_restart()?;
+                return Ok(format!("{} is unreachable", CLUSTER_NAMES[cluster]));
+            }
+            Reply::Done(_) if accepted_loss.is_some() => "done with --accept-data-loss".to_owned(),
             Reply::Done(_) => "done".to_owned(),
             Reply::Refused(message) => format!("refused: {}", message.chars().take(160).collect::<String>()),
             Reply::Unknown => {
@@ -165,15 +234,25 @@ impl Simulation {
                 "no response".to_owned()
             }
         };
-        let state = self.read_link_state(cluster, began_ms)?;
+        let state = self.read_link_state(cluster, began_ms, accepted_loss)?;
+        if action == (LinkFailover { dry_run: Some(true) }) && self.clusters[cluster].link != before {
+            self.report(super::Check::StandbyAcceptsWrite, format!("a dry run has made the link {state}"));
+        }
+        self.await_restart()?;
         Ok(format!("{} is {state}; {text}", CLUSTER_NAMES[cluster]))
     }
 
-    /// Waits for the result of a command that began at this time, and returns the name of the state.
-    pub(super) fn read_link_state(&mut self, cluster: usize, began_ms: u64) -> Result<&'static str, Ended> {
+    /// Waits for the result of a command that began at this time, and returns the name of the state. `accepted_loss` is the refusal
+    /// that the operator has overridden.
+    pub(super) fn read_link_state(
+        &mut self,
+        cluster: usize,
+        began_ms: u64,
+        accepted_loss: Option<String>,
+    ) -> Result<&'static str, Ended> {
         let status = self.lasting_status(cluster)?;
         let state = status.as_ref().map_or("without a link", |it| it.link.state.as_str());
-        self.follow_change(cluster, status, began_ms).map(|()| state)
+        self.follow_change(cluster, status, began_ms, accepted_loss).map(|()| state)
     }
 
     fn lasting_status(&mut self, cluster: usize) -> Result<Option<LinkStatus>, Ended> {
@@ -203,6 +282,7 @@ impl Simulation {
         cluster: usize,
         status: Option<LinkStatus>,
         began_ms: u64,
+        accepted_loss: Option<String>,
     ) -> Result<(), Ended> {
         let record = status.map(|it| it.link);
         let before = std::mem::replace(&mut self.clusters[cluster].link, record.as_ref().map(|it| it.state));
@@ -217,8 +297,7 @@ impl Simulation {
             };
         }
         if record.state != LinkState::FailedOver {
-            (self.link.is_paused, self.link.writes_back) = (record.is_paused, record.writes_back);
-            self.link.is_throttled = record.throttle_bytes_per_second.is_some();
+            self.note_settings(cluster, &record);
         }
         if record.state.is_mirror() == was_mirror || (!was_mirror && cluster != self.active) {
             return Ok(());
@@ -226,70 +305,64 @@ impl Simulation {
         self.active = 1 - self.active;
         self.clusters[self.active].was_active = true;
         self.changed_ms = self.hosts.now_ms;
-        self.model.borrow_mut().forget_copies();
+        self.follow_switch();
+        {
+            let mut model = self.model.borrow_mut();
+            let unlinked = model.unlinked;
+            model.history.current.retain(|name, _| Some(*name) != unlinked);
+        }
+        self.link.is_of_one_history &= accepted_loss.is_none();
         let KnownLink { is_of_one_history, offsets_copied_ms, .. } = self.link;
-        self.audit(match record.failover.filter(|_| record.state == LinkState::FailedOver) {
-            Some(report) => Occasion::Failover(Box::new(Failover {
+        let has_failed_over = record.state == LinkState::FailedOver;
+        self.has_abandoned_transactions &= !has_failed_over;
+        let occasion = match (record.failover.filter(|_| has_failed_over), accepted_loss) {
+            (Some(report), _) => Occasion::Failover(Box::new(Failover {
                 report,
                 began_ms,
                 is_of_one_history,
                 offsets_copied_ms,
             })),
-            None => Occasion::Switch,
-        })
+            (None, Some(message)) => {
+                self.problems_seen = vec![message.replace("/app-", ZNODES_TOPIC)];
+                Occasion::Loss { reports: Vec::new(), backup_ms: 0 }
+            }
+            (None, None) => Occasion::Switch,
+        };
+        self.audit(occasion)?;
+        self.model.borrow_mut().forget_copies();
+        self.check_local_groups()?;
+        if has_failed_over { self.check_fencing() } else { Ok(()) }
     }
 
-    /// `zoolog link status --wait`. Without faults the link must catch up or name an obstacle, and a claim of no lag must be true.
-    pub(super) fn await_link(&mut self) -> Outcome {
-        let passive = 1 - self.active;
-        let cluster = match (self.standby(), self.clusters[self.active].link) {
-            (Some(_), _) => passive,
-            (None, Some(LinkState::Promoted)) if self.link.writes_back => self.active,
-            _ => return skipped(),
+    fn note_settings(&mut self, cluster: usize, record: &LinkRecord) {
+        let (link, mut model) = (&mut self.link, self.model.borrow_mut());
+        (link.is_paused, link.writes_back) = (record.is_paused, record.writes_back);
+        (link.is_throttled, link.delete_delay_ms) =
+            (record.throttle_bytes_per_second.is_some(), record.delete_delay_ms);
+        let had_local_groups = std::mem::replace(&mut link.has_local_groups, record.local_groups.is_some());
+        // The copy of the source's offsets replaces those of any other group.
+        if record.state.is_mirror()
+            && !link.has_local_groups
+            && (had_local_groups || self.clusters[cluster].was_active)
+        {
+            model.local_groups[cluster].committed.clear();
+        }
+        let unlinked = TopicName::ALL.into_iter().find(|it| record.topic_filter == Some(topic_filter(*it)));
+        link.has_accident |= std::mem::replace(&mut model.unlinked, unlinked) != unlinked;
+    }
+
+    /// No transactional producer of the old cluster can write after a failover.
+    fn check_fencing(&mut self) -> Result<(), Ended> {
+        let Some(incarnation) = self.model.borrow().history.current.values().next().copied() else {
+            return Ok(());
         };
-        if self.producer.take().is_some() {
-            self.changed_ms = self.hosts.now_ms;
+        let mut client = self.client(self.active, ATTEMPT_MS);
+        if let Some(name) = self.complete(client.find_unfenced_producer(incarnation))? {
+            self.report(
+                Check::TransactionBroken,
+                format!("the failover has not fenced the producer of {name}"),
+            );
         }
-        let calm_ms = self.clusters.iter().filter_map(|it| it.calm_since_ms).max().unwrap_or(0);
-        let as_of_ms = self.changed_ms.max(calm_ms).max(self.link_restored_ms) + 1;
-        self.wait((as_of_ms + STATUS_AGE_MS).saturating_sub(self.hosts.now_ms))?;
-        let must_catch_up = self.is_all_calm() && !self.link.is_paused && !self.link.is_throttled;
-        let end_ms = self.hosts.now_ms + TIMEOUT_MS;
-        let status = loop {
-            let status = self.link_status(cluster)?.flatten();
-            let is_waiting = status.as_ref().is_some_and(waits_for_operator);
-            self.link.has_accident = is_waiting;
-            match status {
-                Some(status) if claims_no_lag(&status) => break status,
-                _ if is_waiting => return Ok("the link waits for the operator".to_owned()),
-                _ if !must_catch_up => return Ok("the link is behind".to_owned()),
-                status if self.hosts.now_ms > end_ms => {
-                    let shown = status.map(|it| (it.lag_records, it.lag_ms, it.errors, it.tree));
-                    return Err(self.fail(
-                        Check::NoRecovery,
-                        format!("without any fault, the link stays behind: {shown:?}"),
-                    ));
-                }
-                _ => self.wait(1_000)?,
-            }
-        };
-        // A request for the source's topics takes longer to time out than the status takes to age.
-        if !self.is_all_calm() {
-            return Ok("no lag".to_owned());
-        }
-        let mut client = self.client(passive, TIMEOUT_MS / 10);
-        let observation = self.complete(client.observe(&[]))?;
-        let observation = observation
-            .map_err(|error| self.fail(Check::StatusUntrue, format!("there is no lag, but {error}")))?;
-        let mut findings = self.model.borrow().judge_complete_copy(&observation, as_of_ms, self.hosts.now_ms);
-        if status.link.state.is_mirror() {
-            findings.extend(self.judge_znodes(passive, &Occasion::Steady));
-            self.link.is_of_one_history = true;
-            self.link.offsets_copied_ms = if status.link.copies_coordinators { as_of_ms } else { 0 };
-        }
-        findings
-            .into_iter()
-            .for_each(|(check, text)| self.report(check, format!("at {}, {text}", CLUSTER_NAMES[passive])));
-        Ok("no lag".to_owned())
+        Ok(())
     }
 }

@@ -4,9 +4,11 @@
 //! |---|---|
 //! | `steps`, `draw` | What a run consists of, and how a seed selects it |
 //! | `simulation`, `execute` | The clusters, and the execution of a step |
-//! | `client`, `topics`, `producers`, `consumers`, `znodes` | Applications |
-//! | `links`, `restores`, `faults` | Operators and faults |
-//! | `model`, `observation`, `judge`, `audit` | What must exist, what exists, their comparison, and when it is made |
+//! | `client`, `topics`, `producers`, `consumers`, `shares`, `local_groups`, `long_running` | Kafka applications |
+//! | `znodes`, `sessions`, `undo`, `schemas` | Other applications |
+//! | `links`, `link_status`, `status`, `maintenance`, `restores` | Operators |
+//! | `faults`, `disks` | Faults |
+//! | `model`, `observation`, `judge`, `copies`, `audit` | What must exist, what exists, their comparison, and when it is made |
 //! | `campaign`, `shrink` | Many seeds, and the reduction of a failing one |
 //!
 //! Invariant: the steps are drawn from their own random numbers, so the list of a run replays it exactly.
@@ -14,28 +16,41 @@ mod audit;
 pub mod campaign;
 mod client;
 mod consumers;
+mod copies;
+mod disks;
 mod draw;
 mod execute;
 mod faults;
 mod judge;
+mod link_status;
 mod links;
+mod local_groups;
+mod long_running;
+mod maintenance;
 mod model;
 mod observation;
 mod producers;
 mod restores;
+mod schemas;
+mod sessions;
+mod shares;
 mod shrink;
 mod simulation;
+mod status;
 mod steps;
 mod topics;
+mod undo;
 mod znodes;
 
 pub use model::Check;
 pub use steps::StepList;
+pub(super) use znodes::LOCKS;
 
-use super::Mutant;
+use super::random::SeededRandom;
+use super::{Clean, Mutant};
 use draw::Generator;
 use serde::{Deserialize, Serialize};
-use simulation::{Ended, Simulation};
+use simulation::Simulation;
 use std::collections::BTreeSet;
 
 /// Where the steps of a run come from.
@@ -72,11 +87,12 @@ pub struct Report {
     /// The step list, with the outcome of each step as a comment.
     listing: String,
     violations: Vec<Violation>,
-    /// Whether it ended early because a cluster waited for a manual repair, and said so.
-    needs_operator: bool,
     virtual_ms: u64,
     /// The hash of everything that happened.
     trace: u64,
+    events: u64,
+    /// How many records were sent.
+    writes: u64,
     marks: BTreeSet<String>,
 }
 
@@ -100,17 +116,32 @@ pub fn run(source: Source, options: Options) -> Report {
         };
         steps += 1;
         let outcome = simulation.execute(step);
-        let (Ok(text) | Err(Ended(text))) = &outcome;
+        let text = outcome.as_deref().unwrap_or("failed");
         report.listing += &format!("{step:58} # {:5.1} s: {text}\n", simulation.hosts.now_ms as f64 / 1e3);
         report.add_violations(&simulation, steps);
         result = outcome.map(drop);
     }
-    report.needs_operator = result.is_err() && simulation.needs_operator;
     report.add_violations(&simulation, steps);
-    (report.virtual_ms, report.trace) =
-        (simulation.hosts.now_ms - simulation.downtime_ms, simulation.hosts.network.trace().0);
+    (report.trace, report.events) = simulation.hosts.network.trace();
+    report.virtual_ms = simulation.hosts.now_ms - simulation.downtime_ms;
+    report.writes = simulation.model.borrow().writes.len() as u64;
     report.marks = base::marks::reached().into_iter().map(str::to_owned).collect();
     report
+}
+
+/// Runs the steps of a scenario. The seed selects the size of the clusters, fsync and the errors of the clocks. A failure is the whole
+/// list, with the outcome of each step.
+pub(super) fn run_scenario(steps: &str, seed: u64, options: &super::Options) -> Result<Clean, String> {
+    let (mut list, mut rng) = (steps.parse::<StepList>()?, SeededRandom::new(!seed));
+    let setup = &mut list.setup;
+    (setup.seed, setup.nodes) = (seed, options.nodes.unwrap_or(*rng.pick(&[1, 3, 3])));
+    (setup.fsync, setup.drift) = (setup.nodes == 1 || rng.chance(400), rng.chance(400));
+    setup.skew_ms = Some(rng.below(200_000) as i64 - 100_000).filter(|_| rng.chance(500));
+    let report = run(Source::List(list), Options { mutant: options.mutant, loud: options.loud, until: None });
+    match report.violations.is_empty() && !report.listing.contains(execute::SKIPPED) {
+        true => Ok(Clean { trace: report.trace, events: report.events, writes: report.writes }),
+        false => Err(report.listing),
+    }
 }
 
 impl Report {

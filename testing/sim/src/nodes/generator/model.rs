@@ -23,6 +23,10 @@ pub enum Check {
     TopicLost,
     ZnodeLost,
     OffsetLost,
+    SchemaLost,
+    SettingLost,
+    NotSetAside,
+    NotDeleted,
     LossNotReported,
     OutputLost,
     RecordsDiffer,
@@ -38,6 +42,7 @@ pub enum Check {
     StatusUntrue,
     FalseAlarm,
     DiskNotFreed,
+    ClientDisrupted,
     NoProgress,
     NoRecovery,
     Crash,
@@ -61,6 +66,8 @@ pub(super) struct Write {
     pub(super) transaction: Option<usize>,
     pub(super) sent_ms: u64,
     pub(super) acknowledged_ms: Option<u64>,
+    /// The offset that was acknowledged.
+    pub(super) offset: Option<i64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,9 +113,19 @@ pub(super) struct Partition {
     pub(super) records: BTreeMap<i64, WriteId>,
     /// DeleteRecords was requested up to here.
     pub(super) deleted_below: i64,
+    /// It was acknowledged up to here.
+    pub(super) start_min: i64,
     /// The offsets that were read from the standby.
     pub(super) copied: BTreeSet<i64>,
+    /// The deleted offsets that the standby must still have, and until when.
+    pub(super) delayed: BTreeMap<i64, u64>,
     pub(super) groups: BTreeMap<Group, Position>,
+    /// The share group's start offset at the last check.
+    pub(super) share_start: i64,
+    /// When the share group's first acknowledgement was confirmed.
+    pub(super) share_since_ms: Option<u64>,
+    /// The target of the last reassignment, if that was acknowledged.
+    pub(super) replicas: Option<BTreeSet<i32>>,
 }
 
 #[derive(Clone, Debug)]
@@ -119,10 +136,45 @@ pub(super) struct Topic {
     pub(super) retention_ms: Option<u64>,
     /// The longest `local.retention.ms` that was acknowledged, and since when one has been set.
     pub(super) local_retention: Option<(u64, u64)>,
+    /// The values that were acknowledged, and that no request may have changed since.
+    pub(super) settings: BTreeMap<String, String>,
     /// When it was last created or configured.
     pub(super) changed_ms: u64,
-    /// Whether a request that creates, grows or deletes it may still take effect. Applications then leave it alone until the next check.
+    /// Whether a request that changes it may still take effect. Applications then leave it alone until the next check.
     pub(super) is_uncertain: bool,
+    /// Whether that request creates or deletes it.
+    pub(super) may_be_absent: bool,
+}
+
+/// The last acknowledged value of a znode. Values only grow.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Znode {
+    pub(super) value: WriteId,
+    pub(super) zxid: i64,
+    pub(super) sent_ms: u64,
+}
+
+/// What a group that stays with one cluster has done there.
+#[derive(Default)]
+pub(super) struct LocalGroup {
+    /// The records that it has read, or that were deleted when it passed them.
+    pub(super) passed: BTreeSet<WriteId>,
+    /// The last record that it has committed in each partition, with its offset.
+    pub(super) committed: BTreeMap<(TopicName, usize), (i64, WriteId)>,
+    /// Whether one of its commits may still arrive.
+    pub(super) has_delayed_commit: bool,
+}
+
+/// What the share group has done.
+#[derive(Default)]
+pub(super) struct ShareGroup {
+    pub(super) exists: bool,
+    /// Whether the active cluster is known to start it at the first record.
+    pub(super) is_configured: bool,
+    /// The records for which an accept was sent.
+    pub(super) accepted: BTreeSet<WriteId>,
+    /// Those whose accept the active cluster has confirmed.
+    pub(super) confirmed: BTreeSet<WriteId>,
 }
 
 /// What the cluster that orders the writes must contain. A restore returns to an earlier value.
@@ -132,8 +184,9 @@ pub(super) struct History {
     pub(super) topics: BTreeMap<Incarnation, Topic>,
     pub(super) current: BTreeMap<TopicName, Incarnation>,
     pub(super) transactions: BTreeMap<usize, Transaction>,
-    /// The last acknowledged value of each znode, with its zxid. Values only grow.
-    pub(super) znodes: BTreeMap<String, (WriteId, i64)>,
+    pub(super) znodes: BTreeMap<String, Znode>,
+    /// The number in the name of the schema that has each ID, and when it was sent.
+    pub(super) schemas: BTreeMap<i64, (WriteId, u64)>,
 }
 
 /// A kind of number that must never have two meanings.
@@ -143,6 +196,7 @@ pub(super) enum Number {
     Zxid,
     ZnodeVersion,
     Sequence,
+    SchemaId,
 }
 
 #[derive(Default)]
@@ -152,16 +206,34 @@ pub(super) struct Model {
     pub(super) topic_ids: BTreeMap<Uuid, Incarnation>,
     /// The records whose every copy a fault has destroyed.
     pub(super) destroyed: BTreeSet<WriteId>,
-    /// The groups that an application has used.
+    /// The records that have lost their object, and that only some disks have.
+    pub(super) endangered: BTreeSet<WriteId>,
+    /// The records that a failover has lost and that the old cluster must set aside, each with the time when it may expire.
+    pub(super) lost_records: BTreeMap<WriteId, u64>,
+    /// The same for znodes.
+    pub(super) lost_znodes: BTreeSet<String>,
+    /// The topic that the link's `--topics` does not select.
+    pub(super) unlinked: Option<TopicName>,
+    /// The groups that an application has used at the active cluster.
     pub(super) groups: BTreeSet<Group>,
-    /// The highest number of each kind that was issued.
-    pub(super) numbers: BTreeMap<Number, i64>,
-    pub(super) producer_ids: BTreeSet<i64>,
+    pub(super) local_groups: [LocalGroup; 2],
+    pub(super) share_group: ShareGroup,
+    /// The last producer ID and epoch of each transactional ID, and whether it uses transaction version 2.
+    pub(super) transactional_producers: BTreeMap<&'static str, (i64, i16, bool)>,
+    /// The values that the compare-and-set has written since the last switch or restore.
+    pub(super) config_values: Vec<Znode>,
+    pub(super) numbers: BTreeMap<Number, BTreeSet<i64>>,
+    /// How far a node's clock can be from the true time, unless a step has set it.
+    pub(super) clock_error_ms: u64,
     pub(super) findings: Vec<Finding>,
     last_id: usize,
 }
 
 impl Model {
+    pub(super) fn new(clock_error_ms: u64) -> Model {
+        Model { clock_error_ms, ..Model::default() }
+    }
+
     /// A number for a write, a transaction or an incarnation.
     pub(super) fn next_id(&mut self) -> usize {
         self.last_id += 1;
@@ -192,7 +264,7 @@ impl Model {
     /// A producer was told a record's offset.
     pub(super) fn acknowledge(&mut self, id: WriteId, index: usize, offset: i64, now_ms: u64) {
         let write = self.writes.get_mut(&id).expect("it was sent");
-        write.acknowledged_ms = Some(now_ms);
+        (write.acknowledged_ms, write.offset) = (Some(now_ms), Some(offset));
         let incarnation = write.topic;
         if let Some(other) = self.partition(incarnation, index).records.insert(offset, id) {
             let name = self.topic(incarnation).name;
@@ -203,17 +275,17 @@ impl Model {
         }
     }
 
-    /// Checks that a number is new. All kinds except producer IDs must also rise.
-    pub(super) fn issue(&mut self, kind: Number, number: i64) {
-        let highest = self.numbers.get(&kind).copied().unwrap_or(i64::MIN);
-        self.numbers.insert(kind, highest.max(number));
-        let is_new =
-            if kind == Number::ProducerId { self.producer_ids.insert(number) } else { number > highest };
-        if !is_new {
-            self.report(
-                Check::NumberReused,
-                format!("{kind:?} {number} was issued after {highest} had been"),
-            );
+    /// The highest number of a kind that was issued.
+    pub(super) fn highest(&self, kind: Number) -> Option<i64> {
+        self.numbers.get(&kind)?.last().copied()
+    }
+
+    /// Checks that a number is new, and above one that had been issued before it was requested.
+    pub(super) fn issue(&mut self, kind: Number, number: i64, above: Option<i64>) {
+        if !self.numbers.entry(kind).or_default().insert(number) {
+            self.report(Check::NumberReused, format!("{kind:?} {number} was issued twice"));
+        } else if let Some(above) = above.filter(|it| number < *it) {
+            self.report(Check::NumberReused, format!("{kind:?} {number} was issued after {above} had been"));
         }
     }
 
@@ -242,8 +314,14 @@ impl Model {
     ) -> bool {
         let id = partition.records[&offset];
         offset < partition.deleted_below
-            || topic.retention_ms.is_some_and(|ms| self.writes[&id].sent_ms + ms <= now_ms)
+            || self.expiry_ms(topic, id) <= now_ms
             || self.destroyed.contains(&id)
+    }
+
+    /// From when on retention may delete a record.
+    pub(super) fn expiry_ms(&self, topic: &Topic, id: WriteId) -> u64 {
+        let expiry = |ms: u64| (self.writes[&id].sent_ms + ms).saturating_sub(self.clock_error_ms);
+        topic.retention_ms.map_or(u64::MAX, expiry)
     }
 
     /// Whether a record's key has a write that was never acknowledged, and so may be anywhere in the log.
@@ -254,19 +332,53 @@ impl Model {
         self.writes.iter().any(|(other, it)| *other != id && is_rival(it))
     }
 
-    /// Whether compaction may have removed a record.
+    /// Whether compaction may have removed a record. An unacknowledged record can also replace it, but is then in the log itself.
     pub(super) fn may_be_compacted(&self, topic: &Topic, partition: &Partition, offset: i64) -> bool {
         let id = partition.records[&offset];
-        let mut later = self.successors(partition, offset, id);
+        let (write, mut later) = (&self.writes[&id], self.successors(partition, offset, id));
+        let may_delete_key = |it: &Write| {
+            it.is_tombstone && it.acknowledged_ms.is_none() && (it.topic, it.key) == (write.topic, write.key)
+        };
         topic.name == TopicName::Compacted
-            && (self.writes[&id].is_tombstone
+            && (write.is_tombstone
                 || self.outcome_of(id).is_some_and(|outcome| outcome != Outcome::Committed)
                 || later.any(|(_, other)| self.outcome_of(other) != Some(Outcome::Aborted))
-                || self.has_unknown_successor(id))
+                || self.writes.values().any(may_delete_key))
     }
 
+    pub(super) fn partitions(&mut self) -> impl Iterator<Item = &mut Partition> {
+        self.history.topics.values_mut().flat_map(|topic| &mut topic.partitions)
+    }
+
+    /// The standby may lose anything that it has.
     pub(super) fn forget_copies(&mut self) {
-        let partitions = self.history.topics.values_mut().flat_map(|topic| &mut topic.partitions);
-        partitions.for_each(|partition| partition.copied.clear());
+        self.partitions().for_each(|partition| partition.copied.clear());
+        self.end_delete_delay();
+    }
+
+    /// The standby may apply the source's deletions at once.
+    pub(super) fn end_delete_delay(&mut self) {
+        self.partitions().for_each(|partition| partition.delayed.clear());
+    }
+
+    /// Precedes a request that may delete records of a topic at the source. The standby must keep its copies until this time.
+    pub(super) fn begin_delete_delay(&mut self, incarnation: Incarnation, now_ms: u64, until_ms: u64) {
+        for index in 0..self.history.topics[&incarnation].partitions.len() {
+            let topic = &self.history.topics[&incarnation];
+            let partition = &topic.partitions[index];
+            let copied = partition.records.iter().filter(|(offset, _)| partition.copied.contains(offset));
+            let kept = copied.filter(|(offset, _)| !self.may_be_deleted(topic, partition, **offset, now_ms));
+            let kept: Vec<_> =
+                kept.map(|(offset, id)| (*offset, until_ms.min(self.expiry_ms(topic, *id)))).collect();
+            for (offset, until_ms) in kept {
+                self.partition(incarnation, index).delayed.entry(offset).or_insert(until_ms);
+            }
+        }
+    }
+
+    /// The old cluster may no longer have what a failover has lost.
+    pub(super) fn forget_losses(&mut self) {
+        self.lost_records.clear();
+        self.lost_znodes.clear();
     }
 }

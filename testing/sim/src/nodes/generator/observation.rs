@@ -1,9 +1,13 @@
 //! Everything that a consumer can read from a cluster.
-use super::client::{Client, Content, EARLIEST, Failure, entries};
+use super::client::{Client, Content, EARLIEST, Entry, Failure, Target, entries};
 use super::model::WriteId;
 use super::steps::{Group, TopicName};
-use kafka_wire::ErrorCode;
-use std::collections::BTreeMap;
+use super::topics::TOPIC_RESOURCE;
+use kafka_wire::messages::describe_configs::DescribeConfigsResource;
+use kafka_wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
+use kafka_wire::messages::{DescribeConfigsRequest, DescribeShareGroupOffsetsRequest};
+use kafka_wire::{ErrorCode, Response};
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 /// After this many empty responses below the high watermark, the rest of a log counts as a gap.
@@ -23,6 +27,10 @@ pub(super) struct ObservedPartition {
     pub(super) start: i64,
     pub(super) end: i64,
     pub(super) records: BTreeMap<i64, (WriteId, Visibility)>,
+    /// All batches, including the markers.
+    pub(super) batches: BTreeMap<i64, Entry>,
+    pub(super) replicas: BTreeSet<i32>,
+    pub(super) share_start: Option<i64>,
     /// Whether a `read_committed` consumer reaches the end.
     pub(super) is_stable: bool,
     pub(super) committed: BTreeMap<Group, i64>,
@@ -38,6 +46,8 @@ impl ObservedPartition {
 pub(super) struct ObservedTopic {
     pub(super) id: Uuid,
     pub(super) partitions: Vec<ObservedPartition>,
+    /// Those that the model knows. It is empty if they were not read.
+    pub(super) settings: BTreeMap<String, String>,
 }
 
 pub(super) type Observation = BTreeMap<TopicName, ObservedTopic>;
@@ -55,11 +65,78 @@ impl Client {
             let mut partitions = Vec::new();
             for index in 0..topic.partitions.len() {
                 let read = self.observe_partition(name.as_str(), index, groups).await;
-                partitions.push(read.map_err(|failure| failure.to_string())?);
+                let described = topic.partitions.iter().filter(|it| it.partition_index as usize == index);
+                let replicas = described.flat_map(|it| it.replica_nodes.iter().copied()).collect();
+                partitions
+                    .push(ObservedPartition { replicas, ..read.map_err(|failure| failure.to_string())? });
             }
-            observation.insert(name, ObservedTopic { id: topic.topic_id, partitions });
+            observation
+                .insert(name, ObservedTopic { id: topic.topic_id, partitions, settings: BTreeMap::new() });
         }
         Ok(observation)
+    }
+
+    /// Also reads the topics' settings.
+    pub(super) async fn observe_with_settings(&mut self, groups: &[Group]) -> Result<Observation, String> {
+        let mut observation = self.observe(groups).await?;
+        for (name, observed) in &mut observation {
+            observed.settings = self.read_settings(*name).await.map_err(|failure| failure.to_string())?;
+        }
+        Ok(observation)
+    }
+
+    /// Reads everything from the cluster that orders the writes.
+    pub(super) async fn observe_active(&mut self) -> Result<Observation, String> {
+        let groups = Vec::from_iter(self.model.borrow().groups.iter().copied());
+        let mut observation = self.observe_with_settings(&groups).await?;
+        if self.model.borrow().share_group.exists {
+            self.read_share_offsets(&mut observation).await.map_err(|failure| failure.to_string())?;
+        }
+        Ok(observation)
+    }
+
+    async fn read_settings(&mut self, name: TopicName) -> Result<BTreeMap<String, String>, Failure> {
+        let keys: BTreeSet<String> = {
+            let model = self.model.borrow();
+            let topics = model.history.topics.values().filter(|topic| topic.name == name);
+            topics
+                .flat_map(|topic| topic.settings.keys().cloned())
+                .chain(["retention.ms".to_owned()])
+                .collect()
+        };
+        let resources = vec![DescribeConfigsResource {
+            resource_type: TOPIC_RESOURCE,
+            resource_name: name.as_str().into(),
+            configuration_keys: Some(keys.into_iter().map(Into::into).collect()),
+        }];
+        let request = DescribeConfigsRequest { resources, ..Default::default() };
+        let Response::DescribeConfigs(response) = self.send(Target::Controller, request, 4).await? else {
+            unreachable!()
+        };
+        let configs = response.results.into_iter().flat_map(|it| it.configs);
+        Ok(configs.map(|it| (it.name.to_string(), it.value.unwrap_or_default().to_string())).collect())
+    }
+
+    async fn read_share_offsets(&mut self, observation: &mut Observation) -> Result<(), Failure> {
+        let group =
+            DescribeShareGroupOffsetsRequestGroup { group_id: Group::Share.as_str().into(), topics: None };
+        let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
+        let described = match self.send(Target::Group(Group::Share), request, 1).await {
+            Ok(Response::DescribeShareGroupOffsets(it)) => it.groups.into_iter().flat_map(|it| it.topics),
+            Err(failure) if failure.code != Some(ErrorCode::GROUP_ID_NOT_FOUND) => return Err(failure),
+            _ => return Ok(()),
+        };
+        for topic in described {
+            let Some(observed) = observation.values_mut().find(|it| it.id == topic.topic_id) else {
+                continue;
+            };
+            for partition in topic.partitions.iter().filter(|it| it.start_offset >= 0) {
+                if let Some(observed) = observed.partitions.get_mut(partition.partition_index as usize) {
+                    observed.share_start = Some(partition.start_offset);
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn observe_partition(
@@ -89,6 +166,7 @@ impl Client {
                 entries(data.records.unwrap_or_default().to_bytes()).iter().filter(|it| it.offset >= first)
             {
                 offset = entry.offset + 1;
+                observed.batches.insert(entry.offset, *entry);
                 match entry.content {
                     Content::Record { id, is_transactional: false } => {
                         observed.records.insert(entry.offset, (id, Visibility::Visible));

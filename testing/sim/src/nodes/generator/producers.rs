@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub(super) const TRANSACTION_TIMEOUT_MS: u64 = 4_000;
+/// That of the long-running applications, whose transactions must outlast any fault.
+const LONG_TRANSACTION_TIMEOUT_MS: u64 = 600_000;
 /// How many keys each partition has.
 const KEYS: u64 = 12;
 const VALUE: [u8; 100] = [b'x'; 100];
@@ -24,7 +26,7 @@ const TIMESTAMP_ERROR_MS_MAX: u64 = 60_000;
 const STEADY_INTERVAL: Duration = Duration::from_millis(150);
 
 #[derive(Default)]
-struct Producer {
+pub(super) struct Producer {
     transactional_id: Option<&'static str>,
     is_v2: bool,
     id: i64,
@@ -39,9 +41,11 @@ impl Client {
         transactional_id: Option<&'static str>,
         target: Target,
     ) -> Result<Producer, Failure> {
+        let timeout_ms =
+            if self.control.is_some() { LONG_TRANSACTION_TIMEOUT_MS } else { TRANSACTION_TIMEOUT_MS };
         let request = InitProducerIdRequest {
             transactional_id: transactional_id.map(Into::into),
-            transaction_timeout_ms: TRANSACTION_TIMEOUT_MS as i32,
+            transaction_timeout_ms: timeout_ms as i32,
             ..Default::default()
         };
         match self.send(target, request, 4).await? {
@@ -55,17 +59,21 @@ impl Client {
         }
     }
 
-    async fn init_idempotent(&mut self) -> Result<Producer, Failure> {
+    pub(super) async fn init_idempotent(&mut self) -> Result<Producer, Failure> {
         let producer = self.init(None, Target::Controller).await?;
-        self.model.borrow_mut().issue(Number::ProducerId, producer.id);
+        self.model.borrow_mut().issue(Number::ProducerId, producer.id, None);
         Ok(producer)
     }
 
-    async fn init_transactional(&mut self, name: &'static str, version: u8) -> Result<Producer, Failure> {
+    pub(super) async fn init_transactional(
+        &mut self,
+        name: &'static str,
+        version: u8,
+    ) -> Result<Producer, Failure> {
         Ok(Producer { is_v2: version == 2, ..self.init(Some(name), Target::Transaction(name)).await? })
     }
 
-    async fn write(
+    pub(super) async fn write(
         &mut self,
         producer: &mut Producer,
         incarnation: Incarnation,
@@ -89,8 +97,15 @@ impl Client {
         // The multiplication spreads consecutive writes over the keys, whatever the number of partitions.
         let key = ((id as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) % KEYS;
         let transaction = producer.transaction;
-        let write =
-            Write { topic: incarnation, key, is_tombstone, transaction, sent_ms, acknowledged_ms: None };
+        let write = Write {
+            topic: incarnation,
+            key,
+            is_tombstone,
+            transaction,
+            sent_ms,
+            acknowledged_ms: None,
+            offset: None,
+        };
         self.model.borrow_mut().writes.insert(id, write);
 
         let sequence = producer.sequences.entry((incarnation, index)).or_default();
@@ -127,7 +142,8 @@ impl Client {
         let result = &response.responses[0].partition_responses[0];
         self.model.borrow_mut().acknowledge(id, index, result.base_offset, self.now_ms());
         let error_ms = result.log_append_time_ms.abs_diff(timestamp);
-        if name == TopicName::Stamped && result.log_append_time_ms >= 0 && error_ms > TIMESTAMP_ERROR_MS_MAX {
+        let error_ms_max = TIMESTAMP_ERROR_MS_MAX + self.model.borrow().clock_error_ms;
+        if name == TopicName::Stamped && result.log_append_time_ms >= 0 && error_ms > error_ms_max {
             self.report_timestamp(format!("stamps {name}-{index} with a time that is {error_ms} ms off"));
         }
         Ok(())
@@ -160,6 +176,20 @@ impl Client {
         self.write(&mut Producer { id: -1, epoch: -1, ..Producer::default() }, incarnation, 0, false).await
     }
 
+    /// Tries to write with the last ID and epoch of each transactional producer. Returns one that succeeds.
+    pub(super) async fn find_unfenced_producer(&mut self, incarnation: Incarnation) -> Option<&'static str> {
+        let producers = std::mem::take(&mut self.model.borrow_mut().transactional_producers);
+        for (name, (id, epoch, is_v2)) in producers {
+            let mut producer =
+                Producer { transactional_id: Some(name), is_v2, id, epoch, ..Producer::default() };
+            producer.transaction = Some(self.model.borrow_mut().next_id());
+            if self.write(&mut producer, incarnation, 0, false).await.is_ok() {
+                return Some(name);
+            }
+        }
+        None
+    }
+
     /// Writes until the future is dropped or a request fails.
     pub(super) async fn produce_steadily(mut self, (incarnation, partitions): (Incarnation, usize)) {
         let Ok(mut producer) = self.init_idempotent().await else { return };
@@ -171,7 +201,7 @@ impl Client {
         }
     }
 
-    fn begin(&self, producer: &mut Producer, input: Option<(Incarnation, usize, i64)>) {
+    pub(super) fn begin(&self, producer: &mut Producer, input: Option<(Incarnation, usize, i64)>) {
         let mut model = self.model.borrow_mut();
         let (number, producer_id) = (model.next_id(), producer.id);
         model
@@ -179,6 +209,8 @@ impl Client {
             .transactions
             .insert(number, Transaction { producer_id, outcome: Outcome::Aborted, input });
         producer.transaction = Some(number);
+        let name = producer.transactional_id.expect("the producer is transactional");
+        model.transactional_producers.insert(name, (producer.id, producer.epoch, producer.is_v2));
     }
 
     fn set_outcome(&self, producer: &Producer, outcome: Outcome) {
@@ -187,7 +219,7 @@ impl Client {
         transaction.expect("it has begun").outcome = outcome;
     }
 
-    async fn end(&mut self, producer: &mut Producer, committed: bool) -> Result<(), Failure> {
+    pub(super) async fn end(&mut self, producer: &mut Producer, committed: bool) -> Result<(), Failure> {
         let id = producer.transactional_id.expect("the producer is transactional");
         let request = EndTxnRequest {
             transactional_id: id.into(),

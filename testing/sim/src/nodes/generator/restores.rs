@@ -2,16 +2,18 @@
 use super::client::entries;
 use super::execute::{Outcome, done, skipped};
 use super::judge::Occasion;
-use super::model::{History, Number, WriteId};
+use super::model::{Check, History, NO_OFFSET, Number, WriteId};
 use super::simulation::{Ended, Simulation};
 use super::steps::{RecoveredNodes, TopicName};
 use crate::nodes::bucket::{Objects, SEGMENTS};
 use crate::nodes::damage::ZNODES;
 use crate::nodes::disk::Medium;
+use crate::nodes::network::address;
 use crate::nodes::node::DATA;
 use crate::nodes::process::{Process, Start};
 use base::Mutex;
 use controller::ClusterLevel;
+use health::{LossAction, TopicRestore};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
@@ -27,6 +29,7 @@ pub(super) struct Backup {
     cluster: usize,
     disks: Vec<Medium>,
     history: History,
+    taken_ms: u64,
 }
 
 impl Simulation {
@@ -45,45 +48,130 @@ impl Simulation {
         if !self.has_timelines() || (cluster != self.active && self.standby().is_none()) {
             return skipped();
         }
-        self.check()?;
-        self.settle(cluster)?;
-        let hosts = &self.hosts.all[self.hosts.nodes_of(cluster)];
-        let disks = hosts.iter().map(|host| host.medium.lock().clone()).collect();
-        self.backup = Some(Backup { cluster, disks, history: self.model.borrow().history.clone() });
-        done(cluster)
+        self.with_paused_applications(|simulation| {
+            simulation.check()?;
+            simulation.settle(cluster)?;
+            let hosts = &simulation.hosts.all[simulation.hosts.nodes_of(cluster)];
+            let disks: Vec<Medium> = hosts.iter().map(|host| host.medium.lock().clone()).collect();
+            if disks.iter().any(|disk| disk.flipped_files().next().is_some()) {
+                return skipped();
+            }
+            let (history, taken_ms) = (simulation.model.borrow().history.clone(), simulation.hosts.now_ms);
+            simulation.backup = Some(Backup { cluster, disks, history, taken_ms });
+            done(cluster)
+        })
     }
 
-    pub(super) fn restore(&mut self, only_znodes: bool, recover: RecoveredNodes) -> Outcome {
-        let Some(Backup { cluster, disks, history }) = self.backup.clone() else { return skipped() };
+    /// Restores the first `count` nodes of the backup's cluster.
+    pub(super) fn restore(&mut self, only_znodes: bool, recover: RecoveredNodes, count: usize) -> Outcome {
+        let Some(Backup { cluster, disks, history, taken_ms }) = self.backup.clone() else {
+            return skipped();
+        };
         let (nodes, identity) = (self.hosts.nodes_of(cluster), Path::new(DATA).join("meta.properties"));
         let mut pairs = self.hosts.all[nodes.clone()].iter().zip(&disks);
         let has_new_disk =
             pairs.any(|(host, disk)| host.medium.lock().list(&identity) != disk.list(&identity));
-        if only_znodes && (has_new_disk || self.setup.two_clusters) {
+        let is_whole = count >= nodes.len() && !only_znodes;
+        // The other voters outvote one old node, unless it gets a new timeline.
+        let loses_nothing = count == 1 && nodes.len() >= 3 && recover == RecoveredNodes::None;
+        // If every replica of a partition goes back, no node can report the loss.
+        let can_lose_all_replicas = count < nodes.len() && (self.has_reassigned || nodes.len() > 3);
+        if !is_whole
+            && (has_new_disk || (!loses_nothing && (self.setup.two_clusters || can_lose_all_replicas)))
+        {
             return skipped();
         }
         self.check()?;
         self.settle(cluster)?;
         self.stop_cluster(cluster, true)?;
-        for (host, disk) in self.hosts.all[nodes].iter().zip(disks) {
+        self.give_up_single_copies();
+        for (host, disk) in self.hosts.all[nodes.clone()].iter().zip(disks).take(count) {
             match only_znodes {
                 true => host.medium.lock().copy_directory(&disk, &Path::new(DATA).join(ZNODES)),
                 false => host.medium.lock().restore_medium(disk),
             }
         }
+        if loses_nothing {
+            self.start_after_recovery(cluster, recover)?;
+            return self.check().and_then(|()| done(cluster));
+        }
+        let before = self.model.borrow().history.current.clone();
         if cluster == self.active {
-            self.rewind_model(history, only_znodes, recover);
+            self.rewind_model((count >= nodes.len()).then_some(history), only_znodes, recover);
         }
         self.model.borrow_mut().forget_copies();
+        self.model.borrow_mut().local_groups[cluster].committed.clear();
         (self.link.is_of_one_history, self.link.offsets_copied_ms) = (false, 0);
-        self.may_need_operator = only_znodes;
         self.start_after_recovery(cluster, recover)?;
-        self.audit(if only_znodes { Occasion::RevertedTree(Vec::new()) } else { Occasion::Switch })?;
-        self.may_need_operator = false;
+        self.audit(if is_whole {
+            Occasion::Switch
+        } else {
+            Occasion::Loss { reports: Vec::new(), backup_ms: taken_ms }
+        })?;
+        if only_znodes && count >= nodes.len() {
+            let current = self.model.borrow().history.current.clone();
+            // Of a tiered topic, only the local segments remain.
+            let lost = before
+                .into_iter()
+                .filter(|(name, it)| current.get(name) != Some(it) && *name != TopicName::Tiered);
+            self.stray_topics = lost.collect();
+        }
         done(cluster)
     }
 
-    fn rewind_model(&mut self, earlier: History, only_znodes: bool, recover: RecoveredNodes) {
+    /// `zoolog loss restore`, which must bring back all records of a topic that a restore of the znodes has removed.
+    pub(super) fn restore_topic(&mut self, name: TopicName) -> Outcome {
+        let is_free = !self.model.borrow().history.current.contains_key(&name);
+        let Some(incarnation) = self.stray_topics.get(&name).copied().filter(|_| is_free) else {
+            return skipped();
+        };
+        self.stray_topics.remove(&name);
+        self.settle(0)?;
+        let (kafka, nodes, model) = (self.command_client(0), self.hosts.nodes_of(0), self.model.clone());
+        let configs = model.borrow_mut().topic(incarnation).settings.clone().into_iter().collect();
+        let mut restore =
+            TopicRestore { topic: name.to_string(), configs, allow_missing: true, ..Default::default() };
+        let result = self.complete(async {
+            for node in nodes {
+                for stray in kafka.at(address(node)).losses().await?.stray_partitions {
+                    let id = stray.topic_id.as_deref().and_then(log::id::parse_id);
+                    if stray.topic == name.as_str()
+                        && id.is_some_and(|id| model.borrow().topic_ids.get(&id) == Some(&incarnation))
+                    {
+                        restore.topic_id = stray.topic_id;
+                        restore.replicas.push((stray.partition, node as i32));
+                    }
+                }
+            }
+            let count = restore.replicas.iter().map(|(index, _)| *index as usize + 1).max().unwrap_or(0);
+            if count > 0 {
+                kafka.at(address(0)).resolve_losses(&LossAction::Restore(restore)).await?;
+            }
+            Ok::<usize, client::Error>(count)
+        })?;
+        let count =
+            result.map_err(|error| self.fail(Check::NoProgress, format!("without any fault, {error}")))?;
+        {
+            let mut model = model.borrow_mut();
+            let partitions = &mut model.topic(incarnation).partitions;
+            // A directory without records may have no topic ID.
+            while partitions.len() > count && partitions.pop_if(|it| it.records.is_empty()).is_some() {}
+            if partitions.is_empty() {
+                return Ok("the topic had no records".to_owned());
+            }
+            for partition in partitions {
+                partition.groups.values_mut().for_each(|position| _ = position.pending.insert(NO_OFFSET));
+                partition.share_since_ms = None;
+            }
+            model.share_group.confirmed.clear();
+            model.history.current.insert(name, incarnation);
+        }
+        self.changed_ms = self.hosts.now_ms;
+        self.check().and_then(|()| done(0))
+    }
+
+    /// `earlier` is absent if some nodes keep their state, so that either history can remain.
+    fn rewind_model(&mut self, earlier: Option<History>, only_znodes: bool, recover: RecoveredNodes) {
         let (model, now_ms) = (&mut *self.model.borrow_mut(), self.hosts.now_ms);
         // The bucket is not restored, so what was deleted from it on request stays deleted.
         let mut deleted = Vec::new();
@@ -99,15 +187,15 @@ impl Simulation {
             }
         }
         model.destroyed.extend(deleted);
-        match only_znodes {
-            true => model.history.znodes = earlier.znodes,
-            false => model.history = earlier,
+        match earlier {
+            Some(earlier) if only_znodes => model.history.znodes = earlier.znodes,
+            Some(earlier) => model.history = earlier,
+            None => {}
         }
         // As the manual says, versions and sequence numbers continue from the backup, and without a new timeline all numbers do.
         model.numbers.retain(|kind, _| {
             recover != RecoveredNodes::None && matches!(kind, Number::Zxid | Number::ProducerId)
         });
-        model.producer_ids.retain(|_| recover != RecoveredNodes::None);
     }
 
     /// Forces a new quorum although no data is lost.
@@ -120,7 +208,6 @@ impl Simulation {
         self.stop_cluster(cluster, true)?;
         self.start_after_recovery(cluster, on)?;
         self.check()?;
-        self.may_need_operator = false;
         done(cluster)
     }
 
@@ -134,13 +221,12 @@ impl Simulation {
             RecoveredNodes::One => &nodes[..1],
             RecoveredNodes::All => &nodes[..],
         };
-        self.may_need_operator |= recovered.len() > 1;
         recovered.iter().for_each(|node| self.hosts.all[*node].begins_timeline = true);
         self.start_nodes(recovered)?;
         self.start_nodes(&nodes)?;
         self.wait(DETECTION_MS)?;
         self.settle(cluster)?;
-        self.read_link_state(cluster, self.hosts.now_ms).map(drop)
+        self.read_link_state(cluster, self.hosts.now_ms, None).map(drop)
     }
 
     /// Starts a volume snapshot of a running standalone node, in another network.
@@ -224,13 +310,12 @@ impl Simulation {
         self.backup.take_if(|_| !destroyed.is_empty());
         let disks: Vec<_> =
             self.hosts.nodes_of(0).map(|node| self.records_on_disk(node, TopicName::Tiered)).collect();
-        let count = destroyed.len();
-        destroyed.retain(|id| !disks.iter().all(|disk| disk.contains(id)));
-        let text = format!(
-            "{count} records leave the bucket, and {} of them are not on every disk",
-            destroyed.len()
-        );
-        self.model.borrow_mut().destroyed.extend(destroyed);
+        let (count, mut model) = (destroyed.len(), self.model.borrow_mut());
+        model.endangered.extend(destroyed.iter().filter(|id| !disks.iter().all(|disk| disk.contains(id))));
+        destroyed.retain(|id| !disks.iter().any(|disk| disk.contains(id)));
+        let text =
+            format!("{count} records leave the bucket, and {} of them are on no disk", destroyed.len());
+        model.destroyed.extend(destroyed);
         Ok(text)
     }
 }

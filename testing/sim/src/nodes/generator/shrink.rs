@@ -3,7 +3,7 @@ use super::steps::{Action, Setup, Step, StepList};
 use std::io;
 
 /// Removes one feature each.
-const SIMPLIFICATIONS: [fn(&mut Setup); 8] = [
+const SIMPLIFICATIONS: [fn(&mut Setup); 11] = [
     |setup| setup.nodes = 1,
     |setup| setup.two_clusters = false,
     |setup| setup.bucket = false,
@@ -12,6 +12,9 @@ const SIMPLIFICATIONS: [fn(&mut Setup); 8] = [
     |setup| setup.two_log_dirs = false,
     |setup| setup.small_segments = false,
     |setup| setup.poll_offsets = false,
+    |setup| setup.drift = false,
+    |setup| setup.skew_ms = None,
+    |setup| setup.long_sessions = false,
 ];
 
 /// `failing_steps` runs a list. If that shows the violation, it returns how many steps had begun.
@@ -47,8 +50,7 @@ pub(super) fn shrink(
             {
                 // The step may matter only for the time that it takes.
                 let mut candidate = list.clone();
-                candidate.steps[start] =
-                    Step { action: Action::Wait { ms: 3_000 }, is_at_other_cluster: false };
+                candidate.steps[start] = Step::from(Action::Wait { ms: 3_000 });
                 adopts(&mut list, candidate)?;
             }
             end = start.min(list.steps.len());

@@ -1,11 +1,14 @@
 //! The clusters of a generated run, what the operator knows about them, and the passing of time.
 //!
-//! Invariant: one step runs at a time. Only faults, a steady producer and a clone continue beside later steps.
+//! Invariant: one step runs at a time. Only faults, a steady producer, the long-running applications, sessions and a clone continue
+//! beside later steps.
 use super::Options;
 use super::client::Client;
-use super::model::{Check, Model};
+use super::long_running::Applications;
+use super::model::{Check, Incarnation, Model};
 use super::restores::Backup;
-use super::steps::Setup;
+use super::sessions::Session;
+use super::steps::{Setup, TopicName};
 use crate::nodes::bucket::Objects;
 use crate::nodes::hosts::{Exit, Hosts};
 use crate::nodes::network::{Network, NetworkConditions, Run, SimPeers};
@@ -17,7 +20,7 @@ use controller::ClusterLevel;
 use controller::link::LinkState;
 use futures_util::future::LocalBoxFuture;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
@@ -26,6 +29,10 @@ use std::time::Duration;
 /// The true time at the start. Zxids and producer IDs depend on the clock only after 2024.
 pub(super) const EPOCH_MS: i64 = WALL_MS + 100_000_000_000;
 pub(super) const CLUSTER_NAMES: [&str; 2] = ["east", "west"];
+/// The most by which a clock runs too fast or too slow, per mille. It is corrected every second, as by NTP.
+const DRIFT_MAX: u64 = 30;
+/// How far a clock can be off before that.
+const CLOCK_ERROR_MS: u64 = 100;
 
 /// Idle nodes cost CPU time for each timer, so these are longer than in the scripted scenarios.
 const SETTINGS: [(&str, &str); 24] = [
@@ -48,7 +55,7 @@ const SETTINGS: [(&str, &str); 24] = [
     ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "1000"),
     ("group.initial.rebalance.delay.ms", "0"),
     ("group.min.session.timeout.ms", "1000"),
-    ("group.consumer.session.timeout.ms", "1000"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
     ("share.coordinator.state.topic.prune.interval.ms", "300000"),
     ("remote.log.manager.task.interval.ms", "400"),
     ("remote.backup.interval.ms", "5000"),
@@ -56,8 +63,8 @@ const SETTINGS: [(&str, &str); 24] = [
     ("remote.log.sweep.interval.ms", "86400000"),
 ];
 
-/// The run cannot continue, for this reason.
-pub(super) struct Ended(pub(super) String);
+/// The run cannot continue after the violation that was just reported.
+pub(super) struct Ended;
 
 /// What the simulator knows about a cluster from its own actions and from the operator's commands.
 #[derive(Default)]
@@ -71,6 +78,8 @@ pub(super) struct Cluster {
     pub(super) may_report_losses: bool,
     /// Whether a step has given it a reason to require a take-over of its bucket.
     pub(super) may_need_take_over: bool,
+    /// The node that may have lost records since the cluster was last healthy.
+    pub(super) degraded_node: Option<usize>,
 }
 
 /// What the simulator knows about the link that copies from the active cluster or writes back to the other one.
@@ -79,6 +88,8 @@ pub(super) struct KnownLink {
     pub(super) is_paused: bool,
     pub(super) is_throttled: bool,
     pub(super) writes_back: bool,
+    pub(super) has_local_groups: bool,
+    pub(super) delete_delay_ms: u64,
     /// Whether an application has deleted a topic or records since the link began, or the status has named an obstacle.
     pub(super) has_accident: bool,
     /// See [`super::judge::Failover`].
@@ -89,6 +100,11 @@ pub(super) struct KnownLink {
 pub(super) struct Simulation {
     /// The cluster that a steady producer uses, and its task. It is dropped before the clients' runtime.
     pub(super) producer: Option<(usize, LocalBoxFuture<'static, ()>)>,
+    /// They are dropped before that runtime too.
+    pub(super) applications: Option<Applications>,
+    /// Whether they were ended in the middle of their work.
+    pub(super) has_abandoned_transactions: bool,
+    pub(super) sessions: Vec<Session>,
     pub(super) setup: Setup,
     pub(super) hosts: Hosts,
     pub(super) model: Rc<RefCell<Model>>,
@@ -106,11 +122,17 @@ pub(super) struct Simulation {
     pub(super) clone: Option<Process>,
     /// The node whose clock is wrong, and by how much.
     pub(super) wrong_clock: Option<(usize, i64)>,
+    pub(super) has_had_wrong_clock: bool,
     /// The problems that the operator has seen since the last restore.
     pub(super) problems_seen: Vec<String>,
-    /// Whether the operator has made a mistake after which a cluster may wait for a manual repair.
-    pub(super) may_need_operator: bool,
-    pub(super) needs_operator: bool,
+    /// The topics that a restore of the znodes has removed, and whose directories remain.
+    pub(super) stray_topics: BTreeMap<TopicName, Incarnation>,
+    /// Whether a partition may have fewer replicas than there are nodes.
+    pub(super) has_reassigned: bool,
+    /// The nodes that may exit or take a replica offline, because a write or an fsync fails.
+    pub(super) failing_disks: BTreeSet<usize>,
+    /// The node whose files have flipped bits.
+    pub(super) corrupt_node: Option<usize>,
     /// When an application last changed something.
     pub(super) changed_ms: u64,
     /// Until when a transaction may be open.
@@ -127,8 +149,13 @@ fn plan_of(setup: &Setup, rng: &mut SeededRandom) -> Plan {
     plan.faults = vec![Kill, DieWriting, Stop, Pause, CutOneWay, Isolate, CutOff];
     plan.fault_every_ms = 500;
     plan.fair = NetworkConditions::fair((1, rng.between(1, 6)));
-    plan.faulty =
-        NetworkConditions { late_per_mille: 20, late_ms: 400, reset_per_mille: 10, ..plan.fair.clone() };
+    plan.faulty = NetworkConditions {
+        late_per_mille: 20,
+        late_ms: 400,
+        reset_per_mille: 10,
+        again_per_mille: 50,
+        ..plan.fair.clone()
+    };
     let settings = &mut plan.settings;
     (settings.voters, settings.has_two_clusters) = (setup.nodes - (setup.nodes + 1) % 2, setup.two_clusters);
     (settings.durable, settings.election_ms, settings.tick_ms) = (setup.fsync, 500, 500);
@@ -137,8 +164,28 @@ fn plan_of(setup: &Setup, rng: &mut SeededRandom) -> Plan {
     let tiering = TieringSettings::of(rng, plan.scenario);
     settings.tiering = setup.bucket.then_some(tiering);
     settings.overrides = SETTINGS.to_vec();
+    let session_timeout_ms = if setup.long_sessions { "60000" } else { "1000" };
+    settings.overrides.push(("group.consumer.session.timeout.ms", session_timeout_ms));
+    settings.wall_skew_ms[setup.nodes..].iter_mut().for_each(|ms| *ms += setup.skew_ms.unwrap_or(0));
+    for drift in settings.drift_per_mille.iter_mut().filter(|_| setup.drift) {
+        *drift = rng.between(0, 2 * DRIFT_MAX) as i64 - DRIFT_MAX as i64;
+    }
     settings.overrides.extend(setup.two_log_dirs.then_some(("log.dirs", "/data,/data2")));
     plan
+}
+
+/// Starts `work` in a node's process. The result is `None` if the process ends first, or after this time.
+pub(super) fn run_in<T: Send + 'static>(
+    process: &Process,
+    ms: u64,
+    work: impl Future<Output = T> + Send + 'static,
+) -> LocalBoxFuture<'static, Option<T>> {
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    process.spawn(async move {
+        // The client may have given up.
+        let _gone = sender.send(work.await);
+    });
+    Box::pin(async move { tokio::time::timeout(Duration::from_millis(ms), receiver).await.ok()?.ok() })
 }
 
 impl Simulation {
@@ -149,11 +196,15 @@ impl Simulation {
         let mut hosts = Hosts::new(plan, rng, network);
         let level = setup.level.map_or(ClusterLevel::LATEST, ClusterLevel);
         hosts.all.iter_mut().for_each(|host| host.level = level);
+        let model = Model::new(CLOCK_ERROR_MS + setup.skew_ms.unwrap_or(0).unsigned_abs());
         Simulation {
             producer: None,
+            applications: None,
+            has_abandoned_transactions: false,
+            sessions: Vec::new(),
             setup,
             hosts,
-            model: Rc::default(),
+            model: Rc::new(RefCell::new(model)),
             clusters: [Cluster { was_active: true, ..Cluster::default() }, Cluster::default()],
             active: 0,
             link: KnownLink::default(),
@@ -163,9 +214,12 @@ impl Simulation {
             bucket_backup: None,
             clone: None,
             wrong_clock: None,
+            has_had_wrong_clock: false,
             problems_seen: Vec::new(),
-            may_need_operator: false,
-            needs_operator: false,
+            stray_topics: BTreeMap::new(),
+            has_reassigned: false,
+            failing_disks: BTreeSet::new(),
+            corrupt_node: None,
             changed_ms: 0,
             transactions_until_ms: 0,
             downtime_ms: 0,
@@ -175,6 +229,15 @@ impl Simulation {
 
     pub(super) fn cluster_count(&self) -> usize {
         1 + usize::from(self.setup.two_clusters)
+    }
+
+    /// The level of the cluster that orders the writes.
+    pub(super) fn level(&self) -> ClusterLevel {
+        self.level_of(self.active)
+    }
+
+    pub(super) fn level_of(&self, cluster: usize) -> ClusterLevel {
+        self.hosts.all[self.hosts.nodes_of(cluster)].iter().map(|host| host.level).min().unwrap_or_default()
     }
 
     pub(super) fn is_calm(&self, cluster: usize) -> bool {
@@ -203,11 +266,18 @@ impl Simulation {
     /// Reports a violation after which the run cannot continue.
     pub(super) fn fail(&self, check: Check, text: String) -> Ended {
         self.report(check, text);
-        Ended("failed".to_owned())
+        Ended
     }
 
     fn step(&mut self) -> Result<(), Ended> {
+        let second = self.hosts.now_ms / 1_000;
         self.hosts.step_to_next_packet().map_err(|panic| self.fail(Check::Crash, panic))?;
+        if self.setup.drift && self.hosts.now_ms / 1_000 > second {
+            for (host, drift) in self.hosts.all.iter().zip(&self.hosts.plan.settings.drift_per_mille) {
+                host.process.iter().for_each(|process| process.jump_wall(-drift));
+            }
+        }
+        self.poll_applications();
         if let Some(clone) = &mut self.clone {
             crate::nodes::trace::set_running(self.hosts.now_ms, self.hosts.all.len());
             clone.advance(self.hosts.now_ms);
@@ -216,15 +286,18 @@ impl Simulation {
             self.producer = self.poll(producer.1.as_mut()).is_pending().then_some(producer);
         }
         let Some(Exit { node, reason, restarts }) = self.hosts.exits.pop() else { return Ok(()) };
-        if restarts && self.clusters[node / self.setup.nodes].may_report_losses {
+        if self.corrupt_node == Some(node) {
+            self.hosts.all[node].medium.lock().replace();
             return Ok(());
         }
-        let text = format!("node {node} exits: {reason}");
-        self.needs_operator = self.may_need_operator;
-        Err(if self.needs_operator { Ended(text) } else { self.fail(Check::Crash, text) })
+        let is_diverged = restarts && self.clusters[node / self.setup.nodes].may_report_losses;
+        if is_diverged || self.failing_disks.contains(&node) {
+            return Ok(());
+        }
+        Err(self.fail(Check::Crash, format!("node {node} exits: {reason}")))
     }
 
-    fn poll<F: Future + ?Sized>(&self, future: Pin<&mut F>) -> Poll<F::Output> {
+    pub(super) fn poll<F: Future + ?Sized>(&self, future: Pin<&mut F>) -> Poll<F::Output> {
         let _entered = self.hosts.clients.handle().enter();
         future.poll(&mut Context::from_waker(Waker::noop()))
     }
@@ -260,10 +333,12 @@ impl Simulation {
             deadline_ms: self.hosts.now_ms + ms,
             timeout: Duration::from_millis(2_500),
             wrong_clock: self.wrong_clock.map(|(node, _)| node),
+            control: None,
             routes: BTreeMap::new(),
             lookups: self.clients as usize,
             last_node: 0,
             unknown_outcomes: 0,
+            retries: 0,
         }
     }
 }

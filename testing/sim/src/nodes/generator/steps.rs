@@ -9,6 +9,8 @@ use std::str::FromStr;
 
 /// The flag of [`Step::is_at_other_cluster`].
 const OTHER_CLUSTER: &str = "other-cluster";
+/// The flag of [`Step::is_repeated`].
+const UNTIL_DONE: &str = "until-done";
 
 /// The features of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +28,12 @@ pub(super) struct Setup {
     pub(super) fsync: bool,
     pub(super) two_log_dirs: bool,
     pub(super) small_segments: bool,
+    /// Whether each node's clock runs up to 3 % too fast or too slow.
+    pub(super) drift: bool,
+    /// How far the clocks of the second cluster are ahead of the first one's.
+    pub(super) skew_ms: Option<i64>,
+    /// Whether the sessions of KIP-848 members last a minute instead of a second. Long-running applications need that.
+    pub(super) long_sessions: bool,
     /// Options of every link.
     pub(super) no_tree: bool,
     pub(super) poll_offsets: bool,
@@ -69,11 +77,21 @@ pub(super) enum Group {
     Kip848,
     /// In the transactions of the exactly-once pipeline.
     Copier,
+    /// The KIP-848 member among the long-running applications.
+    Member,
+    Share,
+    /// These only ever use one cluster, whose link names them in `--local-groups`.
+    LocalEast,
+    LocalWest,
 }
 
 impl Group {
+    /// The local group of each cluster.
+    pub(super) const LOCAL: [Group; 2] = [Group::LocalEast, Group::LocalWest];
+
     pub(super) fn as_str(self) -> &'static str {
-        ["manual", "classic", "kip848", "copier"][self as usize]
+        ["manual", "classic", "kip848", "copier", "member", "sharers", "local-east", "local-west"]
+            [self as usize]
     }
 }
 
@@ -108,68 +126,269 @@ pub(super) enum BucketFault {
     Slow,
     Unreliable,
     Down,
+    Hanging,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum DiskFault {
+    /// The next write fails.
+    Write,
+    /// The next fsync fails, and loses the file's unflushed pages.
+    Fsync,
+    /// The node loses its power, and with it unflushed pages.
+    Power,
+    /// Each call on a partition's file is slow.
+    Slow,
+    /// The next such call takes seconds.
+    Hanging,
+}
+
+/// Where the long-running applications send their requests while a link forwards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Placement {
+    Source,
+    Standby,
+    /// Each request goes to either.
+    Both,
 }
 
 /// What an application or an operator does, or a fault. `node` counts within a cluster. README.md describes each.
+///
+/// A field that is added to a variant must be optional, so that the stored lists stay valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", rename_all_fields = "kebab-case", deny_unknown_fields)]
 pub(super) enum Action {
-    CreateTopic { topic: TopicName, partitions: i32 },
-    GrowTopic { topic: TopicName },
-    DeleteTopic { topic: TopicName },
-    RecreateTopic { topic: TopicName },
-    DeleteRecords { topic: TopicName, percent: i64 },
-    SetRetention { topic: TopicName, ms: u64 },
-    SetLocalRetention { ms: u64 },
-    Produce { topic: TopicName, records: u64 },
-    DeleteKeys { keys: u64 },
-    StartProducer { topic: TopicName },
-    Consume { topic: TopicName, group: Group, records: usize },
-    ResetOffsets { topic: TopicName, group: Group, to: ResetTarget },
-    Transact { topic: TopicName, and: TopicName, end: TransactionEnd, version: u8 },
-    RunPipeline { input: TopicName, output: TopicName, transactions: u64, version: u8 },
-    CompareAndSet { node: usize },
-    TakeLock { node: usize },
+    CreateTopic {
+        topic: TopicName,
+        partitions: i32,
+    },
+    GrowTopic {
+        topic: TopicName,
+    },
+    DeleteTopic {
+        topic: TopicName,
+    },
+    RecreateTopic {
+        topic: TopicName,
+    },
+    DeleteRecords {
+        topic: TopicName,
+        percent: i64,
+    },
+    SetRetention {
+        topic: TopicName,
+        ms: u64,
+    },
+    SetLocalRetention {
+        ms: u64,
+    },
+    Produce {
+        topic: TopicName,
+        records: u64,
+    },
+    DeleteKeys {
+        keys: u64,
+    },
+    StartProducer {
+        topic: TopicName,
+    },
+    Consume {
+        topic: TopicName,
+        group: Group,
+        records: usize,
+    },
+    ResetOffsets {
+        topic: TopicName,
+        group: Group,
+        to: ResetTarget,
+    },
+    Transact {
+        topic: TopicName,
+        and: TopicName,
+        end: TransactionEnd,
+        version: u8,
+    },
+    RunPipeline {
+        input: TopicName,
+        output: TopicName,
+        transactions: u64,
+        version: u8,
+    },
+    CompareAndSet {
+        node: usize,
+    },
+    TakeLock {
+        node: usize,
+    },
+    OpenSession {
+        node: usize,
+        abandon: bool,
+    },
+    ReadHistory {
+        node: usize,
+        age: usize,
+    },
+    DeleteAndUndo {
+        node: usize,
+        undo_at: usize,
+    },
+    RegisterSchema {
+        node: usize,
+    },
+    ConsumeShared {
+        topic: TopicName,
+        records: i32,
+        release_first: bool,
+    },
+    ConsumeLocally {
+        topic: TopicName,
+        records: usize,
+    },
+    StartApplications {
+        topic: TopicName,
+    },
+    MoveApplications {
+        to: Placement,
+    },
+    StopApplications {},
 
-    LinkStart { delete_delay_ms: u64, throttle: Option<u64> },
+    LinkStart {
+        delete_delay_ms: u64,
+        throttle: Option<u64>,
+        except: Option<TopicName>,
+        local_groups: Option<bool>,
+    },
+    LinkUpdate {
+        delete_delay_ms: Option<u64>,
+        from: Option<usize>,
+        except: Option<TopicName>,
+        all_topics: Option<bool>,
+        local_groups: Option<bool>,
+    },
+    LinkVerify {
+        full: bool,
+    },
     LinkStatus {},
     LinkPause {},
     LinkResume {},
-    LinkThrottle { bytes_per_second: Option<u64> },
-    LinkRelease { topic: TopicName },
+    LinkThrottle {
+        bytes_per_second: Option<u64>,
+    },
+    LinkRelease {
+        topic: TopicName,
+    },
     LinkForward {},
     LinkFollow {},
-    LinkPromote { write_back: bool },
-    LinkDemote {},
-    LinkFailover {},
-    LinkFinalize {},
+    LinkPromote {
+        write_back: bool,
+        accept_data_loss: Option<bool>,
+    },
+    LinkDemote {
+        accept_data_loss: Option<bool>,
+    },
+    LinkFailover {
+        dry_run: Option<bool>,
+    },
+    LinkFinalize {
+        accept_data_loss: Option<bool>,
+    },
+    Status {},
+    Reassign {
+        topic: TopicName,
+        first: usize,
+        replicas: usize,
+    },
+    ElectLeaders {
+        topic: TopicName,
+    },
+    ChangeVoter {
+        node: usize,
+    },
     BackUp {},
-    Restore { only_znodes: bool, recover: RecoveredNodes },
-    Recover { on: RecoveredNodes },
-    StartClone { same_address: bool },
-    DeleteTopicOnClone { topic: TopicName },
+    Restore {
+        only_znodes: bool,
+        recover: RecoveredNodes,
+        nodes: Option<usize>,
+    },
+    RestoreTopic {
+        topic: TopicName,
+    },
+    Recover {
+        on: RecoveredNodes,
+    },
+    StartClone {
+        same_address: bool,
+    },
+    DeleteTopicOnClone {
+        topic: TopicName,
+    },
     BackUpBucket {},
     RestoreBucket {},
-    Upgrade { node: usize },
-    ReplaceDisk { node: usize },
+    Upgrade {
+        node: usize,
+    },
+    ReplaceDisk {
+        node: usize,
+    },
 
-    Kill { node: usize },
-    Stop { node: usize },
-    Start { node: usize },
+    Kill {
+        node: usize,
+    },
+    Stop {
+        node: usize,
+    },
+    Start {
+        node: usize,
+    },
     KillCluster {},
-    RestartCluster { clean: bool, except: Option<usize> },
-    Pause { node: usize, ms: u64 },
-    Isolate { node: usize },
-    CutLink { node: Option<usize> },
-    FillDisk { node: usize },
-    SetClock { node: usize, days: i64 },
-    BreakBucket { fault: BucketFault },
-    LoseSegment { age: usize },
-    RandomFaults { ms: u64 },
+    RestartCluster {
+        clean: bool,
+        except: Option<usize>,
+    },
+    Pause {
+        node: usize,
+        ms: u64,
+    },
+    Isolate {
+        node: usize,
+    },
+    CutLink {
+        node: Option<usize>,
+    },
+    FillDisk {
+        node: usize,
+    },
+    BreakDisk {
+        node: usize,
+        fault: DiskFault,
+    },
+    FlipBits {
+        node: usize,
+        running: bool,
+    },
+    SetClock {
+        node: usize,
+        days: i64,
+    },
+    BreakBucket {
+        fault: BucketFault,
+    },
+    LoseSegment {
+        age: usize,
+    },
+    RandomFaults {
+        ms: u64,
+    },
     Heal {},
 
-    Wait { ms: u64 },
-    Downtime { hours: u64 },
+    Wait {
+        ms: u64,
+    },
+    Downtime {
+        hours: u64,
+    },
     Check {},
 }
 
@@ -179,6 +398,14 @@ pub(super) struct Step {
     pub(super) action: Action,
     /// Applications and faults usually meet the cluster that orders the writes, and a link command the cluster for which it is meant.
     pub(super) is_at_other_cluster: bool,
+    /// The operator repeats a link command, and ends the faults if necessary. It must then take effect.
+    pub(super) is_repeated: bool,
+}
+
+impl From<Action> for Step {
+    fn from(action: Action) -> Step {
+        Step { action, is_at_other_cluster: false, is_repeated: false }
+    }
 }
 
 /// A whole run.
@@ -226,6 +453,7 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut words = words_of(&self.action);
         words.extend(self.is_at_other_cluster.then(|| OTHER_CLUSTER.to_owned()));
+        words.extend(self.is_repeated.then(|| UNTIL_DONE.to_owned()));
         f.pad(&words.join(" "))
     }
 }
@@ -250,10 +478,15 @@ impl FromStr for StepList {
             return Err("the setup needs `nodes=1` or more".to_owned());
         }
         let step = |line: &str| {
-            let mut words = line.split_whitespace().filter(|word| *word != OTHER_CLUSTER);
+            let mut words =
+                line.split_whitespace().filter(|word| ![OTHER_CLUSTER, UNTIL_DONE].contains(word));
             let name = words.next().unwrap_or_default().to_owned();
             let action = parsed(line, Value::Object(Map::from_iter([(name, fields_of(words))])))?;
-            Ok(Step { action, is_at_other_cluster: line.contains(OTHER_CLUSTER) })
+            Ok(Step {
+                action,
+                is_at_other_cluster: line.contains(OTHER_CLUSTER),
+                is_repeated: line.contains(UNTIL_DONE),
+            })
         };
         Ok(StepList { setup, steps: lines.map(step).collect::<Result<_, String>>()? })
     }

@@ -18,17 +18,20 @@ const TIMEOUT_MS: i32 = 2_000;
 /// `retention.ms` of [`TopicName::Expiring`].
 const RETENTION_MS: u64 = 6_000;
 /// The resource type of a topic's configuration.
-const TOPIC_RESOURCE: i8 = 2;
+pub(super) const TOPIC_RESOURCE: i8 = 2;
 
 impl Topic {
     pub(super) fn new(name: TopicName, partitions: usize, now_ms: u64) -> Topic {
+        let pair = |it: CreatableTopicConfig| (it.name.to_string(), it.value.unwrap_or_default().to_string());
         Topic {
             name,
             partitions: vec![Partition::default(); partitions],
             retention_ms: (name == TopicName::Expiring).then_some(RETENTION_MS),
             local_retention: None,
+            settings: configs(name, false).into_iter().map(pair).collect(),
             changed_ms: now_ms,
             is_uncertain: false,
+            may_be_absent: false,
         }
     }
 }
@@ -97,8 +100,10 @@ impl Client {
         }
         // An attempt that failed with NOT_CONTROLLER can have taken effect.
         let exists = result.as_ref().is_err_and(|it| it.code == Some(ErrorCode::TOPIC_ALREADY_EXISTS));
-        model.topic(incarnation).is_uncertain |= exists;
-        if result.is_ok() || model.topic(incarnation).is_uncertain {
+        let topic = model.topic(incarnation);
+        topic.is_uncertain |= exists;
+        topic.may_be_absent = topic.is_uncertain && result.is_err();
+        if result.is_ok() || topic.is_uncertain {
             model.history.current.insert(name, incarnation);
         }
         result.map(drop)
@@ -110,8 +115,10 @@ impl Client {
         let request = DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() };
         let result = self.change(incarnation, Target::Controller, request.into(), 5).await;
         let mut model = self.model.borrow_mut();
-        model.topic(incarnation).is_uncertain |= result.is_err();
-        if !model.topic(incarnation).is_uncertain {
+        let topic = model.topic(incarnation);
+        topic.is_uncertain |= result.is_err();
+        topic.may_be_absent = topic.is_uncertain;
+        if !topic.is_uncertain {
             model.history.current.remove(&name);
         }
         result.map(drop)
@@ -147,6 +154,9 @@ impl Client {
             let topics = vec![DeleteRecordsTopic { name: name.into(), partitions }];
             let request = DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS };
             self.change(incarnation, Target::Leader(name, index), request.into(), 2).await?;
+            let mut model = self.model.borrow_mut();
+            let start_min = &mut model.partition(incarnation, index).start_min;
+            *start_min = offset.max(*start_min);
         }
         Ok(())
     }
@@ -183,7 +193,11 @@ impl Client {
         let resources = vec![AlterConfigsResource { resource_type: TOPIC_RESOURCE, resource_name, configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
         let result = self.change(incarnation, Target::Controller, request.into(), 1).await;
-        self.model.borrow_mut().topic(incarnation).changed_ms = self.now_ms();
+        let mut model = self.model.borrow_mut();
+        let topic = model.topic(incarnation);
+        topic.changed_ms = self.now_ms();
+        topic.settings.remove(key);
+        topic.settings.extend(result.is_ok().then(|| (key.to_owned(), ms.to_string())));
         result.map(drop)
     }
 }

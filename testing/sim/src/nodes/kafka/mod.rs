@@ -16,7 +16,9 @@ mod transactor;
 pub(super) use agent::{Agent, FIRST_CLIENT, create as create_topic, topic_config};
 pub(super) use checker::check;
 pub(super) use prober::{PROBER, Prober};
-pub(super) use share_consumer::{ACCEPT, RELEASE, mutate_acknowledgements};
+pub(super) use share_consumer::{
+    ACCEPT, RELEASE, configuration as share_configuration, mutate_acknowledgements,
+};
 pub(super) use tally::Tally;
 
 /// The topic of the workload.

@@ -256,7 +256,7 @@ impl ShareConsumer {
 }
 
 /// The group starts at the first record, and has a high delivery limit so that faults don't make it discard records.
-fn configuration() -> Request {
+pub(in crate::nodes) fn configuration() -> Request {
     let config = |(name, value): (&str, &str)| AlterableConfig {
         name: name.into(),
         config_operation: 0,

@@ -177,6 +177,9 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     let brokers = options.mutant.map(Mutant::needs_brokers).or(options.brokers).or(for_tiering);
     let without_brokers = (brokers == Some(false)).then_some(Scenario::Mixed);
     let scenario = options.scenario.or(options.mutant.map(Mutant::scenario)).or(without_brokers);
+    if let Some(steps) = scenario.and_then(Scenario::steps) {
+        return super::generator::run_scenario(steps, seed, options);
+    }
     let mut plan = scenario.unwrap_or(Scenario::of_seed(seed)).plan(&mut rng.fork(), options.nodes, brokers);
     let is_tiered = options.tiered.unwrap_or(is_tiered_seed(seed) && options.mutant.is_none());
     if plan.agents.is_some()
@@ -188,10 +191,8 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     }
     let network = Network::new(rng.fork(), plan.faulty.clone(), options.mutant, Trace::new(options.loud));
     network.note(format_args!("{plan:?}"));
-    match plan.scenario {
-        Scenario::BucketHistory => return super::bucket_history::run(plan, options.mutant, rng, &network),
-        Scenario::Standby | Scenario::Migration => return super::link::run(plan, rng, &network),
-        _ => {}
+    if plan.scenario == Scenario::BucketHistory {
+        return super::bucket_history::run(plan, options.mutant, rng, &network);
     }
     let mut simulation = Simulation::new(plan, options.mutant, rng, network.clone());
     match simulation.plan.scenario {
@@ -219,7 +220,8 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
 impl Simulation {
     fn new(plan: Plan, mutant: Option<Mutant>, mut rng: SeededRandom, network: Arc<Network>) -> Simulation {
         let machine = |&level: &ClusterLevel| Machine { level, next_level: level, ..Machine::default() };
-        let machines = plan.levels.iter().map(machine).collect();
+        let machines: Vec<Machine> = plan.levels.iter().map(machine).collect();
+        machines.iter().zip(1..).for_each(|(machine, identity)| machine.medium.lock().identity = identity);
         let clients = (0..plan.clients)
             .map(|client| Client::new(client, network.clone(), rng.fork(), plan.nodes, plan.think_ms))
             .collect();

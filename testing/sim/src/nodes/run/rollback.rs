@@ -1,8 +1,8 @@
 //! Any subset of the nodes returns to an earlier state or to an empty disk, with or without a new timeline, while the voters change.
 //!
 //! Acknowledged writes can be lost here, so the ledger and the usual clients do not apply. Invariants, once all nodes run again:
-//! they converge to equal trees and logs without an operator; an acknowledged write that was still on a disk is in the tree or in a
-//! file that was set aside; and its loss is reported if that disk showed it as committed.
+//! they converge to equal trees and logs without an operator; an acknowledged znode or record that was still on a disk is served or
+//! in a file that was set aside; and its loss is reported, for a znode if that disk showed it as committed.
 use super::super::damage::{self, ZNODES};
 use super::super::disk::Medium;
 use super::super::kafka::PARTITIONS;
@@ -30,11 +30,14 @@ struct Rollback {
 }
 
 /// What the disks contained after a revert.
+#[derive(Default)]
 struct Evidence {
     /// The acknowledged znodes that were on a disk.
     stored: BTreeSet<String>,
     /// Those that a disk showed as committed.
     committed: BTreeSet<String>,
+    /// The acknowledged records that were in a partition's segments.
+    records: BTreeSet<String>,
     /// How many znodes and records had been acknowledged.
     counts: (usize, usize),
 }
@@ -150,9 +153,13 @@ impl Simulation {
     fn evidence(&self, run: &Rollback) -> Evidence {
         let acknowledged = run.acknowledged.lock();
         let counts = (acknowledged.znodes.len(), acknowledged.records.len());
-        let mut evidence = Evidence { stored: BTreeSet::new(), committed: BTreeSet::new(), counts };
+        let mut evidence = Evidence { counts, ..Evidence::default() };
         for machine in &self.machines {
             let medium = machine.medium.lock();
+            let logs: Vec<Vec<u8>> = (0..PARTITIONS).filter_map(|it| log_of(&medium, it)).collect();
+            let records = names_in(logs.iter().map(Vec::as_slice), RECORD);
+            let values = acknowledged.records.iter().map(|(value, _)| value);
+            evidence.records.extend(values.filter(|value| records.contains(*value)).cloned());
             let committed_end = damage::committed_end(&medium).max(damage::snapshot_end(&medium));
             let files = damage::files(&medium, ZNODES, "log").into_iter().chain(damage::files(
                 &medium,
@@ -267,10 +274,9 @@ impl Simulation {
             true => names_in(logs.iter().map(Vec::as_slice), RECORD),
             false => on_disks(RECORD),
         };
-        match acknowledged.records[evidence.counts.1..].iter().find(|(value, _)| !kept.contains(value)) {
-            Some((value, _)) => {
-                Err(format!("{value} was acknowledged after the revert, and is lost silently"))
-            }
+        let later = acknowledged.records[evidence.counts.1..].iter().map(|(value, _)| value);
+        match evidence.records.iter().chain(later).find(|value| !kept.contains(*value)) {
+            Some(value) => Err(format!("the acknowledged {value} is lost without a report or a copy")),
             None => Ok(()),
         }
     }

@@ -1,0 +1,115 @@
+//! A consumer that stays with one cluster, also while that is a standby, where `--local-groups` names its group.
+//!
+//! Invariant: its progress is judged by the identity of the records, because a fail-back gives its offsets to other records.
+use super::client::{Client, Failure};
+use super::execute::{ATTEMPT_MS, Outcome, PROGRESS_MS, done, skipped};
+use super::model::{Check, WriteId};
+use super::observation::Observation;
+use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
+use super::steps::{Group, TopicName};
+use kafka_wire::Str;
+
+impl Simulation {
+    /// Whether a cluster coordinates its local group.
+    fn serves_local_group(&self, cluster: usize) -> bool {
+        let is_named = self.standby().is_some() && self.link.has_local_groups;
+        self.setup.two_clusters && (cluster == self.active || is_named)
+    }
+
+    /// Reads a cluster, and checks the offsets of its local group. A held topic cannot be read while the link forwards.
+    fn observe_local_group(&mut self, cluster: usize) -> Result<Option<Observation>, Ended> {
+        let (group, mut client) = (Group::LOCAL[cluster], self.client(cluster, ATTEMPT_MS));
+        let Ok(observation) = self.complete(client.observe(&[group]))? else { return Ok(None) };
+        let mut findings = Vec::new();
+        let model = self.model.borrow();
+        let known = &model.local_groups[cluster];
+        for (name, topic) in &observation {
+            for (index, observed) in topic.partitions.iter().enumerate() {
+                let found = observed.committed[&group];
+                let text = format!("{group:?} has offset {found} in {name}-{index}");
+                let is_skipped =
+                    |id: &WriteId| model.writes[id].acknowledged_ms.is_some() && !known.passed.contains(id);
+                if let Some((offset, _)) = observed.records.range(..found).find(|(_, (id, _))| is_skipped(id))
+                {
+                    findings.push((Check::GroupSkips, format!("{text}, but has not read offset {offset}")));
+                }
+                let last =
+                    known.committed.get(&(*name, index)).filter(|(offset, id)| observed.has(*offset, *id));
+                if let Some((offset, _)) =
+                    last.filter(|(offset, _)| found <= *offset && !known.has_delayed_commit)
+                {
+                    findings.push((Check::OffsetLost, format!("{text}, but has committed {}", offset + 1)));
+                }
+            }
+        }
+        drop(model);
+        findings.into_iter().for_each(|(check, text)| self.report(check, text));
+        Ok(Some(observation))
+    }
+
+    pub(super) fn check_local_groups(&mut self) -> Result<(), Ended> {
+        for cluster in 0..self.cluster_count() {
+            let is_used = !self.model.borrow().local_groups[cluster].passed.is_empty();
+            if is_used && self.serves_local_group(cluster) && self.is_calm(cluster) {
+                self.observe_local_group(cluster)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn consume_locally(&mut self, cluster: usize, name: TopicName, records: usize) -> Outcome {
+        // During faults, a deposed coordinator or leader can show an older state.
+        if !self.serves_local_group(cluster) || !self.is_calm(cluster) {
+            return skipped();
+        }
+        let observation = self.observe_local_group(cluster)?;
+        let Some(observation) = observation.filter(|it| it.contains_key(&name)) else { return skipped() };
+        // The standby can delete or replace its copy at any moment.
+        let mut client = self.client(cluster, if cluster == self.active { PROGRESS_MS } else { ATTEMPT_MS });
+        let Err(failure) = self.complete(client.commit_locally(cluster, &observation, name, records))? else {
+            return done(cluster);
+        };
+        let text = format!("at {}, {failure}", CLUSTER_NAMES[cluster]);
+        if cluster == self.active || !self.link.has_accident {
+            self.report(Check::NoProgress, format!("without any fault {text}"));
+        }
+        Ok(text)
+    }
+}
+
+impl Client {
+    /// Commits the next observed records of each partition.
+    async fn commit_locally(
+        &mut self,
+        cluster: usize,
+        observation: &Observation,
+        name: TopicName,
+        records: usize,
+    ) -> Result<(), Failure> {
+        let (group, topic) = (Group::LOCAL[cluster], &observation[&name]);
+        for (index, observed) in topic.partitions.iter().enumerate() {
+            let read = observed.records.range(observed.committed[&group]..).take(records);
+            let read: Vec<(i64, WriteId)> = read.map(|(offset, (id, _))| (*offset, *id)).collect();
+            let Some(&(last, id)) = read.last() else { continue };
+            {
+                let model = &mut *self.model.borrow_mut();
+                let known = model.identify(name, topic).and_then(|it| model.history.topics.get(&it));
+                let sent = known
+                    .and_then(|it| it.partitions.get(index))
+                    .into_iter()
+                    .flat_map(|it| it.records.range(..last));
+                let deleted =
+                    sent.filter(|(offset, _)| !observed.records.contains_key(offset)).map(|(_, id)| *id);
+                let local = &mut model.local_groups[cluster];
+                local.passed.extend(read.iter().map(|(_, id)| *id).chain(deleted));
+                local.committed.remove(&(name, index));
+            }
+            let result = self.send_commit(group, (Str::default(), -1), (name, index), last + 1).await;
+            let local = &mut self.model.borrow_mut().local_groups[cluster];
+            local.has_delayed_commit |= self.unknown_outcomes > 0;
+            result?;
+            local.committed.insert((name, index), (last, id));
+        }
+        Ok(())
+    }
+}

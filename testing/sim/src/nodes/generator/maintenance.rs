@@ -1,0 +1,77 @@
+//! The operator's changes of replicas, leaders and voters. They continue beside the later steps.
+use super::execute::{Outcome, done, skipped};
+use super::model::Check;
+use super::simulation::Simulation;
+use super::steps::TopicName;
+use crate::nodes::network::address;
+use std::collections::BTreeMap;
+
+impl Simulation {
+    /// Moves all partitions of a topic to consecutive nodes.
+    pub(super) fn reassign(
+        &mut self,
+        cluster: usize,
+        name: TopicName,
+        first: usize,
+        count: usize,
+    ) -> Outcome {
+        let (nodes, usable) = (self.hosts.nodes_of(cluster), self.model.borrow().usable(name));
+        let Some((incarnation, partitions)) = usable.filter(|_| nodes.len() >= 3) else { return skipped() };
+        // `min.insync.replicas` is 2.
+        let target: Vec<i32> =
+            nodes.cycle().skip(first).take(count.clamp(2, 3)).map(|it| it as i32).collect();
+        let targets: BTreeMap<i32, _> = (0..partitions as i32).map(|it| (it, Some(target.clone()))).collect();
+        self.has_reassigned = true;
+        self.give_up_single_copies();
+        let kafka = self.command_client(cluster);
+        let result =
+            self.complete(kafka.on_controller(async |it| it.reassign(name.as_str(), &targets).await))?;
+        if cluster == self.active {
+            let (mut model, is_certain) = (self.model.borrow_mut(), result.is_ok() && self.is_calm(cluster));
+            let topic = model.topic(incarnation);
+            topic.local_retention.iter_mut().for_each(|(_, since_ms)| *since_ms = self.hosts.now_ms);
+            for partition in &mut topic.partitions {
+                partition.replicas = is_certain.then(|| target.iter().copied().collect());
+            }
+        }
+        let Err(error) = result else { return done(cluster) };
+        if cluster == self.active && self.is_calm(cluster) {
+            self.report(Check::NoProgress, format!("without any fault, a reassignment gets: {error}"));
+        }
+        Ok(error.to_string())
+    }
+
+    /// Elects the preferred leaders of a topic.
+    pub(super) fn elect_leaders(&mut self, cluster: usize, name: TopicName) -> Outcome {
+        let usable = self.model.borrow().usable(name);
+        let Some((_, count)) = usable.filter(|_| self.setup.nodes > 1) else { return skipped() };
+        let (kafka, partitions) = (self.command_client(cluster), Vec::from_iter(0..count as i32));
+        let election =
+            kafka.on_controller(async |it| it.elect_leaders(name.as_str(), &partitions, false).await);
+        self.complete(election)?.map_or_else(|error| Ok(error.to_string()), |_| done(cluster))
+    }
+
+    /// Promotes an observer, or takes the vote from one of more than three voters. A configured voter then joins again by itself.
+    pub(super) fn change_voter(&mut self, node: usize) -> Outcome {
+        let cluster = node / self.setup.nodes;
+        if self.setup.nodes <= 3 {
+            return skipped();
+        }
+        // A restore across changes of the voters can leave two quorums.
+        self.backup = None;
+        self.disturb(cluster);
+        let kafka = self.command_client(cluster);
+        let result = self.complete(async {
+            let Some(quorum) = kafka.quorum().await? else { return Ok("unchanged") };
+            let voters = quorum.replicas.iter().filter(|it| it.is_voter).count();
+            match quorum.replicas.iter().filter(|it| it.id == node as i32).max_by_key(|it| it.last_fetch_ms) {
+                Some(it) if !it.is_voter => {
+                    kafka.add_voter(it, "PEERS", &address(node)).await.map(|()| "a voter")
+                }
+                Some(it) if voters > 3 => kafka.remove_voter(it).await.map(|()| "an observer"),
+                _ => Ok("unchanged"),
+            }
+        })?;
+        Ok(result.map_or_else(|error| error.to_string(), |role| format!("node {node} is {role}")))
+    }
+}

@@ -1,0 +1,112 @@
+//! A client of the schema registry. Each schema is new, so it must get a new ID, and that ID must keep its meaning.
+use super::execute::{ATTEMPT_MS, Outcome, PROGRESS_MS, done, skipped};
+use super::judge::Occasion;
+use super::model::{Check, Number};
+use super::simulation::{Ended, Simulation, run_in};
+use controller::ClusterLevel;
+use registry::{Access, Request};
+use security::authorizer::AclOperation;
+use serde_json::{Value, json};
+use std::net::IpAddr;
+
+/// A client of a cluster without an authorizer.
+struct Anonymous;
+
+impl registry::Client for Anonymous {
+    fn is_allowed(&self, _: AclOperation, _: Option<&str>) -> bool {
+        true
+    }
+
+    fn log_denial(&self, _: AclOperation, _: Option<&str>) {}
+
+    fn audited_as(&self) -> Option<(String, IpAddr)> {
+        None
+    }
+}
+
+impl Simulation {
+    /// The error is the HTTP status, or 0 without a response, and the message.
+    fn call_registry(
+        &mut self,
+        node: usize,
+        request: Result<Request, registry::Error>,
+        ms: u64,
+    ) -> Result<Result<Value, (u16, String)>, Ended> {
+        let request = request.expect("the route exists");
+        let call = self.serving(node).and_then(|process| {
+            let registry = process.kafka()?.registry()?;
+            Some(run_in(process, ms, async move { registry.handle(request, &Access::new(Anonymous)).await }))
+        });
+        let response = call.map(|call| self.complete(call)).transpose()?.flatten();
+        Ok(match response {
+            Some(Ok(body)) => Ok(serde_json::from_str(&body).expect("the response is JSON")),
+            Some(Err(error)) => Err((error.error_code.status(), error.message)),
+            None => Err((0, "no response".to_owned())),
+        })
+    }
+
+    pub(super) fn register_schema(&mut self, node: usize) -> Outcome {
+        let cluster = node / self.setup.nodes;
+        if cluster != self.active || self.level() < ClusterLevel::ELIGIBLE_LEADERS {
+            return skipped();
+        }
+        let (number, sent_ms) = (self.model.borrow_mut().next_id(), self.hosts.now_ms);
+        let schema = json!({"type": "fixed", "name": format!("schema_{number}_"), "size": 1});
+        let body = json!({"schema": schema.to_string()}).to_string();
+        let request = Request::new("POST", &format!("/subjects/subject-{number}/versions"), body.into());
+        let result =
+            self.call_registry(node, request, if self.is_calm(cluster) { PROGRESS_MS } else { ATTEMPT_MS })?;
+        self.changed_ms = self.hosts.now_ms;
+        match result {
+            Ok(response) => {
+                let (id, mut model) =
+                    (response["id"].as_i64().expect("it has an ID"), self.model.borrow_mut());
+                let above = model.highest(Number::SchemaId);
+                model.issue(Number::SchemaId, id, above);
+                model.history.schemas.insert(id, (number, sent_ms));
+                done(cluster)
+            }
+            Err((_, message)) => {
+                if self.is_calm(cluster) {
+                    self.report(
+                        Check::NoProgress,
+                        format!("without any fault, a new schema gets: {message}"),
+                    );
+                }
+                Ok(message)
+            }
+        }
+    }
+
+    /// Looks up every ID at the cluster that orders the writes, and gives up those that are lost.
+    pub(super) fn check_schemas(&mut self, occasion: &Occasion) -> Result<(), Ended> {
+        let (schemas, nodes) =
+            (self.model.borrow().history.schemas.clone(), self.hosts.nodes_of(self.active));
+        for ((id, (number, sent_ms)), node) in schemas.into_iter().zip(nodes.cycle()) {
+            let request = Request::new("GET", &format!("/schemas/ids/{id}"), Default::default());
+            let may_be_lost = match occasion {
+                Occasion::Failover(failover) => {
+                    failover.names_partition(registry::TOPIC, 0) || failover.covers(sent_ms)
+                }
+                _ => occasion.reports(registry::TOPIC),
+            };
+            match self.call_registry(node, request, 2 * PROGRESS_MS)? {
+                Ok(found) if found.to_string().contains(&format!("schema_{number}_")) => continue,
+                Ok(found) => {
+                    self.report(Check::NumberReused, format!("schema ID {id} is {found}, and was {number}"))
+                }
+                Err((404, _)) if may_be_lost => {}
+                Err((_, message)) => {
+                    self.report(Check::SchemaLost, format!("for ID {id}, node {node} says: {message}"))
+                }
+            }
+            self.model.borrow_mut().history.schemas.remove(&id);
+        }
+        // As the manual says, a registry that was never copied starts at 1.
+        let mut model = self.model.borrow_mut();
+        if model.history.schemas.is_empty() || matches!(occasion, Occasion::Loss { .. }) {
+            model.numbers.remove(&Number::SchemaId);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,119 @@
+//! ZooKeeper clients with an ephemeral znode each, which must exist exactly as long as their sessions.
+use super::execute::{ATTEMPT_MS, Outcome, done, skipped};
+use super::model::{Check, Finding};
+use super::simulation::{Simulation, run_in};
+use super::znodes::{creation, identities};
+use ensemble::{Closed, ConnectParams, Identities, Subscriber, WatchEvent};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tree::{CreateMode, Request, SessionId, Zxid};
+
+const PREFIX: &str = "/app-session-";
+const TIMEOUT_MS: i32 = 2_000;
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(400);
+
+/// A client's connection.
+#[derive(Default)]
+struct Connection {
+    is_closed: AtomicBool,
+}
+
+impl Subscriber for Connection {
+    fn identities(&self) -> Identities {
+        identities()
+    }
+
+    fn event(&self, _: &WatchEvent) {}
+
+    fn closed(&self, _: Closed) {
+        self.is_closed.store(true, Relaxed);
+    }
+}
+
+pub(super) struct Session {
+    path: String,
+    cluster: usize,
+    /// It exists while the client sends heartbeats.
+    heartbeats: Weak<()>,
+    /// Since when the session must last, unless a fault has followed.
+    pub(super) since_ms: Option<u64>,
+}
+
+impl Simulation {
+    pub(super) fn open_session(&mut self, node: usize, abandons: bool) -> Outcome {
+        let cluster = node / self.setup.nodes;
+        let found = self.serving(node).and_then(|process| Some((process, process.ensemble()?)));
+        let Some((process, ensemble)) = found.filter(|_| cluster == self.active && self.has_znodes()) else {
+            return skipped();
+        };
+        let (path, heartbeats) = (format!("{PREFIX}{}", self.model.borrow_mut().next_id()), Arc::new(()));
+        let request = Request::Op(creation(&path, None, CreateMode::Ephemeral));
+        let mut session = Session { path, cluster, heartbeats: Arc::downgrade(&heartbeats), since_ms: None };
+        let opening = run_in(process, ATTEMPT_MS, async move {
+            let (connection, password) = (Arc::new(Connection::default()), Vec::new());
+            let params = ConnectParams {
+                session: SessionId(0),
+                password,
+                timeout_ms: TIMEOUT_MS,
+                last_zxid_seen: Zxid(0),
+            };
+            let session = ensemble.connect(params, connection.clone()).await.ok()?.session;
+            ensemble.write(Some(session.id()), &identities(), request).await.ok()?;
+            drop(tokio::spawn(async move {
+                let _heartbeats = heartbeats;
+                while !abandons && !connection.is_closed.load(Relaxed) {
+                    session.touch();
+                    tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+                }
+            }));
+            Some(())
+        });
+        let is_open = self.complete(opening)?.flatten().is_some();
+        session.since_ms = (is_open && !abandons).then_some(self.hosts.now_ms);
+        self.sessions.push(session);
+        if !is_open && self.is_calm(cluster) {
+            self.report(Check::NoProgress, format!("without any fault, node {node} opens no session"));
+        }
+        if is_open { done(cluster) } else { Ok(format!("node {node} does not accept it")) }
+    }
+
+    /// The ephemeral znodes on a node.
+    fn ephemerals_at(&self, node: usize) -> Vec<String> {
+        let paths = |tree: &tree::Tree| -> Vec<String> {
+            let children = tree.get("/").into_iter().flat_map(|root| root.child_nodes());
+            children.map(|it| it.path().to_string()).filter(|path| path.starts_with(PREFIX)).collect()
+        };
+        let ensemble = self.serving(node).and_then(|process| process.ensemble());
+        ensemble.map(|it| it.read(|view| paths(view.tree()))).unwrap_or_default()
+    }
+
+    /// A session that has met no fault still has its znode.
+    pub(super) fn judge_live_sessions(&self, cluster: usize) -> Option<Finding> {
+        let calm_ms = self.clusters[cluster].calm_since_ms?;
+        let live = |it: &&Session| it.cluster == cluster && it.since_ms.is_some_and(|ms| ms >= calm_ms);
+        self.hosts.nodes_of(cluster).find_map(|node| {
+            let paths = self.ephemerals_at(node);
+            let lost = self.sessions.iter().filter(live).find(|it| !paths.contains(&it.path))?;
+            Some((
+                Check::ZnodeLost,
+                format!("node {node} lacks {}, whose client sends heartbeats", lost.path),
+            ))
+        })
+    }
+
+    /// An ephemeral znode whose client is gone, or uses the other cluster.
+    pub(super) fn judge_ended_sessions(&self, cluster: usize) -> Option<Finding> {
+        let is_owned = |path: &String| {
+            self.sessions
+                .iter()
+                .any(|it| (&it.path, it.cluster) == (path, cluster) && it.heartbeats.strong_count() > 0)
+        };
+        let path = self
+            .hosts
+            .nodes_of(cluster)
+            .flat_map(|node| self.ephemerals_at(node))
+            .find(|it| !is_owned(it))?;
+        Some((Check::NotDeleted, format!("{path} outlasts its session")))
+    }
+}
