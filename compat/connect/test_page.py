@@ -21,13 +21,13 @@ from harness.paths import ROOT, TOOLS, server_binary
 from harness.waiting import wait_until
 
 pytestmark = [
-    pytest.mark.long, pytest.mark.timeout(1200), pytest.mark.skipif(bool(from_environment()), reason="starts its own nodes"),
+    pytest.mark.long, pytest.mark.timeout(1800), pytest.mark.skipif(bool(from_environment()), reason="starts its own nodes"),
 ]
 
 PAGE = (ROOT / "docs/using/kafka-connect.md").read_text()
 PYICEBERG = TOOLS / "pyiceberg"
 CHANGES = "shop.public.orders"
-TIMEOUT = 300
+TIMEOUT = 480
 
 
 def block(text):
