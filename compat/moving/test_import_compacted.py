@@ -32,7 +32,7 @@ def test_a_key_that_is_deleted_during_a_long_pause_is_removed(owned, tmp_path, p
     topics.produce(old.kafka, "state", [("deleted", "old value"), ("kept", "kept value")])
     file = settings_file(tmp_path)
     first = owned(Import(tmp_path, file, "--from-kafka", old.kafka))
-    first.says("caught up")
+    first.wait_for_output("caught up")
     if pause == "interrupted":
         first.interrupt()
     else:
