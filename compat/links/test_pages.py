@@ -1,4 +1,4 @@
-"""The Kafka procedure of the migration page works as written, against Apache Kafka."""
+"""The procedure of docs/operating/kafka-migration.md works as written, against Apache Kafka."""
 
 import pytest
 from manual import pages
@@ -16,7 +16,7 @@ def test_the_migration_page_moves_a_running_producer(cluster, owned, tmp_path):
     source, target, terminal = cluster("kafka-4.3.1"), cluster(), owned(Terminal(tmp_path))
     topics.create(source.kafka, "orders", 3)
     sender = None
-    for step in pages.read(ROOT / "docs/operating/migration.md"):
+    for step in pages.read(ROOT / "docs/operating/kafka-migration.md"):
         if isinstance(step, pages.Output):
             terminal.expect(step)
         elif isinstance(step, pages.Command):
