@@ -76,24 +76,16 @@ pub(crate) fn prompt_password(label: &str) -> Option<String> {
 }
 
 /// The next byte of the standard input.
-pub(crate) fn next_byte() -> Option<u8> {
+fn next_byte() -> Option<u8> {
     let mut byte = [0];
     io::stdin().read_exact(&mut byte).ok().map(|()| byte[0])
 }
 
-/// The width of the terminal.
-pub(crate) fn columns() -> usize {
-    match termios::tcgetwinsize(io::stderr()) {
-        Ok(size) if size.ws_col > 0 => usize::from(size.ws_col),
-        _ => 80,
-    }
-}
-
 /// While this lives, the terminal delivers each key at once, including Ctrl-C, without echo.
-pub(crate) struct RawMode(Termios);
+struct RawMode(Termios);
 
 impl RawMode {
-    pub(crate) fn enable_raw_mode() -> io::Result<RawMode> {
+    fn enable_raw_mode() -> io::Result<RawMode> {
         let before = termios::tcgetattr(io::stdin())?;
         let mut raw = before.clone();
         raw.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;

@@ -8,8 +8,6 @@ use std::time::Duration;
 
 /// How long a cluster may take to give names.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// How many choices are listed.
-const LISTED_MAX: usize = 100;
 
 /// The word being typed, and its possible completions. A complete word ends with a space.
 pub(super) async fn choices(line: &str, context: &mut Context) -> (String, Vec<String>) {
@@ -71,12 +69,6 @@ pub(super) fn addition(word: &str, choices: &[String]) -> Option<String> {
         .chars()
         .flat_map(|c| (c.is_whitespace() || "\\'\"".contains(c)).then_some('\\').into_iter().chain([c]));
     Some(escaped.chain(end.chars()).collect())
-}
-
-pub(super) fn listing(choices: &[String]) -> String {
-    let names: Vec<&str> = choices.iter().take(LISTED_MAX).map(|choice| choice.trim_end()).collect();
-    let more = choices.len() - names.len();
-    names.join("  ") + &if more > 0 { format!("  and {more} more") } else { String::new() }
 }
 
 #[cfg(test)]

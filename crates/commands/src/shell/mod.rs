@@ -8,15 +8,16 @@ mod words;
 
 use crate::failure::Failure;
 use crate::lines::Lines;
-use crate::output::{note, printable};
+use crate::output::note;
 use crate::subcommand::{ClientCommand, Known, until_interrupted};
 use crate::target::{Context, Target};
-use crate::terminal::{self, RawMode, prompt};
+use crate::terminal::{self, prompt};
 use crate::znodes::keep_alive;
 use base::Mutex;
 use clap::{CommandFactory as _, Parser};
 use client::zookeeper::ZooKeeper;
-use editor::{Editor, Outcome};
+use editor::Editor;
+use rustyline::error::ReadlineError;
 use std::io::Stdin;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -38,16 +39,22 @@ pub(crate) async fn run(context: &mut Context) -> Result<(), Failure> {
     }
     context.is_shell = true;
     if terminal::is_interactive() {
-        run_interactive(context).await;
-        return Ok(());
+        return match run_interactive(context).await {
+            Ok(()) | Err(ReadlineError::Eof) => Ok(()),
+            Err(error) => Err(Failure::Failed(format!("the terminal cannot be read: {error}"))),
+        };
     }
     until_interrupted(follow_script(context)).await.unwrap_or(Err(Failure::Reported(INTERRUPTED)))
 }
 
-async fn run_interactive(context: &mut Context) {
+async fn run_interactive(context: &mut Context) -> rustyline::Result<()> {
     prompt("`help` lists the commands, Tab completes, Ctrl-D exits.\n");
-    let mut editor = Editor::default();
-    while let Some(line) = typed_line(&mut editor, context).await.filter(|line| !is_end(line)) {
+    let mut editor = Editor::new()?;
+    loop {
+        let line = editor.read_line(context).await?;
+        if is_end(&line) {
+            return Ok(());
+        }
         if let Some(Err(failure)) = until_interrupted(execute_line(&line, context)).await {
             failure.report();
         }
@@ -127,35 +134,4 @@ async fn scripted_line(
     let read = beside(&mut context.session, spawn_blocking(move || lines.lock().read_text())).await;
     let read = read.map_err(std::io::Error::other).flatten();
     read.map_err(|error| Failure::Failed(format!("the input cannot be read: {error}")))
-}
-
-async fn typed_line(editor: &mut Editor, context: &mut Context) -> Option<String> {
-    let _keys = RawMode::enable_raw_mode().ok()?;
-    loop {
-        prompt(&editor.drawing(terminal::columns()));
-        let key =
-            beside(&mut context.session, spawn_blocking(|| editor::read_key(terminal::next_byte))).await;
-        match key.ok().flatten().map_or(Outcome::End, |key| editor.press(key)) {
-            Outcome::Editing => {}
-            Outcome::Dropped => prompt("^C\n"),
-            Outcome::Line(line) => {
-                prompt("\n");
-                return Some(line);
-            }
-            Outcome::End => {
-                prompt("\n");
-                return None;
-            }
-            Outcome::Complete => {
-                let (word, choices) = complete::choices(&editor.before_cursor(), context).await;
-                match complete::addition(&word, &choices) {
-                    Some(more) => editor.insert(&more),
-                    None if choices.is_empty() => {}
-                    None => {
-                        prompt(&format!("\n{}\n", printable(complete::listing(&choices).as_bytes(), &[])))
-                    }
-                }
-            }
-        }
-    }
 }
