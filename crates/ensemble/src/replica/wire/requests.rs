@@ -317,6 +317,7 @@ fn endpoint(listener: &str, host: &str, port: u16) -> Endpoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use uuid::Uuid;
 
     #[test]
     fn a_new_leader_advertises_its_address() {
