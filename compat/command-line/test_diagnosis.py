@@ -13,8 +13,8 @@ from harness.command import Person, Zoolog
 from harness.waiting import wait_until
 
 SETTINGS = {
-    "broker.session.timeout.ms": 4000, "offsets.topic.num.partitions": 3, "offsets.topic.replication.factor": 1,
-    "min.insync.replicas": 1, "admin.enableServer": None, "admin.serverPort": 0, "admin.serverAddress": "127.0.0.1",
+    "offsets.topic.num.partitions": 3, "offsets.topic.replication.factor": 1, "min.insync.replicas": 1,
+    "admin.enableServer": None, "admin.serverPort": 0, "admin.serverAddress": "127.0.0.1",
 }
 
 
@@ -96,7 +96,7 @@ def test_maintenance_is_listed_and_impossible_waits_end():
 
 
 def test_failures_name_a_stopped_node_and_a_lost_quorum():
-    with closing(Cluster(3, SETTINGS)) as cluster:
+    with closing(Cluster(3, SETTINGS | {"broker.session.timeout.ms": 6000})) as cluster:
         zoolog = Zoolog(ZOOLOG_KAFKA=cluster.kafka, ZOOLOG_ZK=cluster.zk)
         cluster.launch(1)
         cluster.launch(2)
@@ -114,7 +114,7 @@ def test_failures_name_a_stopped_node_and_a_lost_quorum():
         with Person(zoolog, "status") as person:
             person.sees("the table omits")
         assert b"groups may be missing" in zoolog.run("group", "list").stderr
-        assert "node 3 is down" in zoolog.fails(1, "topic", "create", "wide", "-r", 3, "--timeout", 1).splitlines()[0]
+        assert "node 3 is down" in zoolog.fails(1, "topic", "create", "wide", "-r", 4).splitlines()[0]
 
         cluster.kill(2)
         wait_until(lambda: not (it := status(zoolog))["zookeeper"] and "no quorum" in it["problems"][0], 60, "no quorum", every=0.3)

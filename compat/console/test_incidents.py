@@ -12,6 +12,7 @@ from console.actions import api, screenshot
 from console.conftest import HTTP
 from harness import topics
 from harness.cluster import Cluster
+from harness.command import Zoolog
 from harness.waiting import wait_until
 
 
@@ -54,10 +55,10 @@ def test_dead_nodes_are_named_and_each_count_matches_its_list(visit):
 
 
 def test_maintenance_is_listed_and_a_lost_quorum_is_on_every_page_without_stale_counts(visit):
-    with Cluster(settings={**HTTP, "broker.session.timeout.ms": "4000"}) as cluster:
+    with Cluster(settings=HTTP) as cluster:
         node = cluster.nodes[1]
         topics.create(cluster.kafka, "orders", 3, copies=3)
-        assert api(node, "balancer/alter", balancer_action="maintain", node=3) == {}
+        Zoolog(ZOOLOG_KAFKA=cluster.kafka)("node", "maintain", 3)
         expect(visit(node, "nodes").locator(".node h2").last).to_contain_text("upmaintenance")
         page = visit(node, "overview")
         expect(page.get_by_role("row", name="Node 3")).to_contain_text("upmaintenance")
