@@ -21,8 +21,6 @@ use std::path::{Path, PathBuf};
 
 /// The directory of a node's own znode log.
 pub const ZNODES_DIR: &str = "__znodes-0";
-/// Lists the members of an ensemble, from ZooKeeper 3.5 on.
-const CONFIG_ZNODE: &str = "/zookeeper/config";
 
 /// Where a history ends, in our terms and in Apache's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +38,8 @@ pub(crate) struct Converted {
     pub(crate) znodes: Znodes,
     pub(crate) position: Position,
     pub(crate) report: Report,
+    /// The data of `/zookeeper/config`, which the conversion empties.
+    pub(crate) ensemble_config: Box<[u8]>,
 }
 
 /// The files that a tree can be made of.
@@ -191,7 +191,7 @@ impl Directories {
             converted = timeline::continue_own_snapshot(world, converted)
                 .map_err(|reason| refused(source.path(), reason, "Restore another snapshot."))?;
         }
-        let Converted { znodes, position: Position { end, epoch, last }, mut report } = converted;
+        let Converted { znodes, position: Position { end, epoch, last }, mut report, .. } = converted;
         files::create_directory(disk, &own, |part| {
             crate::znodes::write_log(&znodes, disk, part, end, epoch).map_err(failed("writing", part))?;
             MigrationMarker { last, changed_ms }.write(disk, part)
@@ -312,8 +312,7 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
             is_zookeeper = matches!(source, Source::ZooKeeper(_));
             shortest_session_ms = converted.znodes.sessions.values().min().map(|ms| ms.unsigned_abs());
             (end, required_settings) = (converted.position.end, RequiredSettings::of(&converted.znodes));
-            let config = converted.znodes.nodes.get(CONFIG_ZNODE);
-            ensemble_config = config.and_then(|znode| znode.data.clone()).unwrap_or_default();
+            ensemble_config = converted.ensemble_config;
             converted.report
         }
         None if partitions.is_empty() => {

@@ -118,10 +118,10 @@ pub fn begin(tree: &mut TreeWriter, timeline: &Timeline) -> Result<(), String> {
 /// Begins a timeline if a snapshot file was saved from a Zoolog cluster, which may have continued after it. Exports have none of the znodes
 /// that show this.
 pub(crate) fn continue_own_snapshot(world: &World, converted: Converted) -> Result<Converted, String> {
-    let Converted { znodes, position, mut report } = converted;
+    let Converted { znodes, position, mut report, ensemble_config } = converted;
     let has = |path: &str| znodes.read(path).is_some();
     if znodes.kafka_chroot().is_none() && !has(LEVELS_ZNODE) && !has(TIMELINE_ZNODE) {
-        return Ok(Converted { znodes, position, report });
+        return Ok(Converted { znodes, position, report, ensemble_config });
     }
     let previous = znodes.data(TIMELINE_ZNODE).and_then(Timeline::decode);
     let epoch = previous.map_or(position.epoch, |it| it.epoch);
@@ -134,5 +134,5 @@ pub(crate) fn continue_own_snapshot(world: &World, converted: Converted) -> Resu
         .taken
         .push(format!("a new timeline begins at offset {} of epoch {}", timeline.zxid, timeline.epoch));
     let position = Position { end: tree.last.0 + 1, epoch: timeline.epoch, last: position.last };
-    Ok(Converted { znodes: tree.znodes, position, report })
+    Ok(Converted { znodes: tree.znodes, position, report, ensemble_config })
 }

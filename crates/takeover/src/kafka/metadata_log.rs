@@ -84,6 +84,10 @@ impl MetadataLog {
             refused(&MetaProperties::path(dir), "it is missing, or has no cluster.id", DAMAGED)
         })?;
         let Reading { replay, end, epoch, time_ms, records, .. } = self.read(disk)?;
+        if records == 0 && end > 0 && self.snapshot.is_none() {
+            let advice = "If this is the result of `zoolog export`, use the node's own directories, or start Kafka on it first.";
+            return Err(refused(&self.path, "it contains no metadata yet", advice));
+        }
         if replay.is_migrating {
             return Err(refused(
                 &self.path,
@@ -110,7 +114,8 @@ impl MetadataLog {
         );
         let position =
             Position { end: (i64::from(epoch + 1) << OFFSET_BITS) | end, epoch: epoch + 1, last: end };
-        Ok(Converted { znodes, position, report: Report { taken: vec![taken], left: Vec::new() } })
+        let report = Report { taken: vec![taken], left: Vec::new() };
+        Ok(Converted { znodes, position, report, ensemble_config: Box::default() })
     }
 
     fn read(&self, disk: &dyn Disk) -> Result<Reading> {

@@ -220,6 +220,8 @@ impl Directory {
         let last = history.last;
         let proof = history.prove(&self.path)?;
         let mut znodes = history.replay.finish();
+        let ensemble_config =
+            znodes.nodes.get(tree::CONFIG).and_then(|it| it.data.clone()).unwrap_or_default();
         let mut left = crate::znodes::settle(&mut znodes)
             .map_err(|incomplete| refused(&self.path, incomplete, INCOMPLETE))?;
         left.extend(self.has_lost_logs().then(|| {
@@ -234,7 +236,7 @@ impl Directory {
             counted(ephemerals, "ephemeral"),
         );
         let report = Report { taken: vec![what, proof], left };
-        Ok(Converted { znodes, position: self.position(disk, last)?, report })
+        Ok(Converted { znodes, position: self.position(disk, last)?, report, ensemble_config })
     }
 
     /// Begins with the newest snapshot that is intact. `damage` receives the error of the newest corrupt one.
