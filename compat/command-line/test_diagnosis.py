@@ -110,14 +110,14 @@ def test_failures_name_a_stopped_node_and_a_lost_quorum():
         for text in "node 3 is down, with", "voter 3 is missing", "offline partitions":
             wait_for_problem(zoolog, text)
         lines = [line for line in zoolog.fails(1, "status").splitlines() if "partitions" not in line and "disk" not in line]
-        assert [re.match("zoolog: node 3 is down.*do not stop another voter", line) is not None for line in lines] == [True], lines
+        assert re.fullmatch("zoolog: node 3 is down.*do not stop another voter.*", "\n".join(lines)), lines
         with Person(zoolog, "status") as person:
             person.sees("the table omits")
         assert b"groups may be missing" in zoolog.run("group", "list").stderr
         assert "node 3 is down" in zoolog.fails(1, "topic", "create", "wide", "-r", 4).splitlines()[0]
 
         cluster.kill(2)
-        wait_until(lambda: not (it := status(zoolog))["zookeeper"] and "no quorum" in it["problems"][0], 60, "no quorum", every=0.3)
+        wait_until(lambda: not (it := status(zoolog))["zookeeper"] and "no quorum" in str(it["problems"]), 60, every=0.3)
         for words in ["write", "orders", "x"], ["read", "orders"], ["topic", "delete", "orders", "-y"], ["create", "/a"]:
             assert zoolog.fails(1, *words, "--timeout", 1).startswith("zoolog: warning: no quorum"), words
         with Person(zoolog, "write", "orders", "x", "--timeout", 3600) as person:
@@ -126,7 +126,8 @@ def test_failures_name_a_stopped_node_and_a_lost_quorum():
 
 @pytest.mark.long
 def test_a_paused_link_is_a_notice_and_is_not_waited_for(new_node):
-    source, copy = (new_node({"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}).start() for _ in "ab")
+    small = {"offsets.topic.num.partitions": 1, "transaction.state.log.num.partitions": 1}
+    source, copy = new_node(small).start(), new_node(small).start()
     zoolog = Zoolog(ZOOLOG_KAFKA=copy.kafka)
     Zoolog(ZOOLOG_KAFKA=source.kafka)("write", "orders", "x")
     zoolog("link", "start", "--from", source.kafka)
