@@ -174,6 +174,31 @@ def test_three_nodes_of_which_one_lags(owned):
     load.finish()
 
 
+@long
+def test_kafka_starts_from_the_newest_export(owned):
+    places = [owned(place) for place in kraft_places(ports.block(6), 3)]
+    for place in places:
+        place.configure({"offsets.topic.replication.factor": 1})
+        shutil.rmtree(place.dirs[0])
+        shutil.rmtree(place.dirs[1])
+    nodes = [place.zoolog() for place in places]
+    for node in nodes:
+        node.wait_ready(START_SECONDS)
+    assert nodes[0].stop() == 0
+    topics.create(places[1].address, "later", copies=2)
+    topics.produce(places[1].address, "later", [("k", "kept")])
+    assert [node.stop() for node in reversed(nodes[1:])] == [0, 0]
+    for place in places:
+        place.export()
+    # Without a rank, the outdated export would win, because the other controller never times out first.
+    places[1].configure({"controller.quorum.election.timeout.ms": 10_000})
+    for place in places[:2]:
+        place.launch_apache()
+    admin = AdminClient({"bootstrap.servers": places[1].address, **QUICK})
+    assert "later" in admin.list_topics(timeout=3 * START_SECONDS).topics
+    assert [value for *_, value in records_of(places[1].address, "later")] == [b"kept"]
+
+
 def kafka_with_zookeeper(owned, chroot):
     first = ports.block(4)
     zookeeper = owned(ZooKeeperPlace(first, 7, {7: first + 2}))

@@ -81,6 +81,8 @@ pub struct Export {
     place: Option<Chroot>,
     /// The `version-2` that Apache ZooKeeper used, which may be gone.
     old_directory: Option<PathBuf>,
+    /// Whether Apache Kafka would run a controller with this configuration, beside others.
+    is_one_of_several_controllers: bool,
 }
 
 impl Export {
@@ -100,7 +102,9 @@ impl Export {
         let membership = settings.ensemble.membership.as_ref().filter(|_| !voters.is_empty());
         let members = membership.map(|membership| MemberList::stored(membership, &tree, &voters));
         let old_directory = settings.data_dir.as_ref().map(|dir| dir.join(takeover::zookeeper::DIR));
+        let roles = settings.broker.file_value("process.roles").unwrap_or_default();
         Ok(Export {
+            is_one_of_several_controllers: voters.len() > 1 && roles.contains("controller"),
             world,
             node_id: settings.ensemble.node_id,
             dirs,
@@ -134,7 +138,17 @@ impl Export {
     /// Writes a log directory for Apache Kafka. Returns `None` if this cluster has never had a broker.
     pub fn to_kafka(&self, target: &Path) -> Result<Option<Report>, StartError> {
         let Export { world, node_id, dirs, tree, place, .. } = self;
-        let export = |place| takeover::export_kafka(world, tree, place, &dirs.logs, *node_id, target);
+        let export = |place| {
+            takeover::export_kafka(
+                world,
+                tree,
+                place,
+                &dirs.logs,
+                *node_id,
+                self.is_one_of_several_controllers,
+                target,
+            )
+        };
         Ok(place.as_ref().map(export).transpose()?)
     }
 }

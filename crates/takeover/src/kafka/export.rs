@@ -5,7 +5,7 @@
 //! `meta.properties` is written last, and Kafka rejects the directory without it.
 use super::cluster::Cluster;
 use super::layout::cluster_id;
-use super::metadata_log::{SNAPSHOT_FOOTER, SNAPSHOT_HEADER};
+use super::metadata_log::{self, SNAPSHOT_FOOTER, SNAPSHOT_HEADER};
 use super::partitions::Partitions;
 use super::records::{METADATA_VERSION_NAME, encode};
 use crate::error::{Result, absolute, failed, refused};
@@ -20,16 +20,20 @@ use log::{BatchBuilder, Checkpoint, LogDir, MetaProperties};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tree::Tree;
+use tree::{Tree, Zxid};
 use uuid::Uuid;
 
 /// How many records one batch of the metadata has.
 const RECORDS_PER_BATCH: usize = 1_000;
+/// The key of KRaft's control record `LeaderChangeMessage`.
+const LEADER_CHANGE: [u8; 4] = [0, 0, 0, 2];
+/// How many epochs rank the exports. Half of the epochs that a later migration accepts remain for Kafka's elections.
+const RANKS: i64 = 1 << 23;
 const CHECKPOINTS: [Checkpoint; 4] =
     [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark, Checkpoint::LogStart, Checkpoint::Cleaner];
 
 /// Exports the cluster whose metadata is at the chroot `place`, with the partitions in `log_dirs`, as one log directory of the
-/// KRaft node `node_id`.
+/// KRaft node `node_id`. `is_one_of_several_controllers` makes the newest export win Kafka's first election.
 ///
 /// # Errors
 /// The directory is not empty, the metadata is invalid, or the disk fails. The directory is then left unformatted.
@@ -39,6 +43,7 @@ pub fn export_kafka(
     place: &Chroot,
     log_dirs: &[Arc<LogDir>],
     node_id: i32,
+    is_one_of_several_controllers: bool,
     target: &Path,
 ) -> Result<Report> {
     let disk = &*world.disk;
@@ -85,6 +90,9 @@ pub fn export_kafka(
     files::write(disk, &target.join("bootstrap.checkpoint"), |out| {
         write_snapshot(out, &records, world.clock.wall_ms())
     })?;
+    if is_one_of_several_controllers {
+        write_rank(world, target, node_id, tree.last_zxid())?;
+    }
     disk.sync_dir(target).map_err(failed("flushing", target))?;
     let directory_id = Some(random_id(&*world.random));
     copy.write_meta(&MetaProperties {
@@ -105,6 +113,23 @@ pub fn export_kafka(
         ),
     ];
     Ok(Report { taken, left: partitions.strays(&cluster).into_iter().collect() })
+}
+
+/// Kafka's first leader applies its own `bootstrap.checkpoint`, which lacks later topics and ISR changes if its node stopped early.
+/// So each controller gets a metadata log with one control record, in an epoch that rises with the zxid. The election prefers the
+/// highest epoch, and every majority has an export with all committed changes.
+fn write_rank(world: &World, target: &Path, node_id: i32, zxid: Zxid) -> Result<()> {
+    // Version 0 with the leader's ID, no voters, no granting voters and no tagged fields.
+    let message = [&[0, 0][..], &node_id.to_be_bytes(), &[1, 1, 0]].concat();
+    let mut builder = BatchBuilder::new(0).leader_epoch(1 + zxid.0.rem_euclid(RANKS) as i32).control();
+    files::create_directory(&*world.disk, &target.join(metadata_log::DIR), |dir| {
+        files::write(&*world.disk, &dir.join(format!("{:020}.log", 0)), |out| {
+            builder
+                .append(world.clock.wall_ms(), Some(&LEADER_CHANGE[..]), Some(&message[..]), &[])
+                .map_err(io::Error::other)?;
+            out.write_all(&builder.build().map_err(io::Error::other)?.to_bytes())
+        })
+    })
 }
 
 /// Copies a partition and writes its topic id. A directory that never held a record may lack the id, and Kafka would delete it.

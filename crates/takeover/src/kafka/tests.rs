@@ -336,9 +336,16 @@ fn an_export_has_the_partitions_and_all_the_metadata() {
     let world = World::system();
     let dirs =
         ["d1", "d2"].map(|dir| Arc::new(LogDir::open(world.clone(), &broker.path(dir)).expect("it is free")));
-    let report =
-        crate::export_kafka(&world, &broker.tree(), &Chroot::default(), &dirs, 1, &broker.path("back"))
-            .expect("a new directory");
+    let report = crate::export_kafka(
+        &world,
+        &broker.tree(),
+        &Chroot::default(),
+        &dirs,
+        1,
+        false,
+        &broker.path("back"),
+    )
+    .expect("a new directory");
     assert!(report.left[0].ends_with("gone-0"), "{report:?}");
     let read = |name: &str| fs::read(broker.path(name)).expect("a file");
     assert_eq!(read("back/orders-1/00000000000000000000.log"), read("d2/orders-1/00000000000000000000.log"));
