@@ -12,6 +12,7 @@ import pytest
 from harness.bucket import Bucket, FileBucket
 from harness.command import Zoolog
 from harness.waiting import wait_until
+from restarts.nodes import start
 from tiered.nodes import TIERED, TOPIC, WAIT, TieredCluster, read, wait_problem
 from tiered.test_restore import (
     SETTINGS,
@@ -149,8 +150,8 @@ def test_a_moved_node_takes_over_and_fences_its_original(bucket: Bucket) -> None
 
 
 def announce_restore(cluster: TieredCluster) -> None:
-    """Begins a new timeline on the first node."""
-    Zoolog()("recover", "--restored", "--yes", *cluster.nodes[1].arguments())
+    """Begins a new timeline on the last node. It was stopped last, so it has every committed entry."""
+    Zoolog()("recover", "--restored", "--yes", *cluster.nodes[cluster.ids[-1]].arguments())
 
 
 @pytest.mark.long
@@ -187,7 +188,11 @@ def test_restored_directories_begin_a_new_history(bucket: Bucket, tmp_path: Path
             shutil.copytree(tmp_path / str(number), node.data)
         if is_announced:
             announce_restore(cluster)
-        cluster.start()
+            cluster.start_node(count)
+            start(cluster, cluster.ids[:-1])
+            cluster.wait_whole()
+        else:
+            cluster.start()
         cluster.produce(range(25, 45), cluster.producer(SINGLE))
         wait_problem(cluster, BEHIND)
         assert read(cluster.consumer()) == list(range(45))
