@@ -173,7 +173,8 @@ def test_the_copied_offsets_are_not_compacted_while_a_topic_is_held(cluster):
         commit(source, "billing", "orders", offset)
     logs.wait_equal(source.kafka, standby.kafka, "__consumer_offsets")
     for _ in range(5):
-        write(source, "control", "key")
+        # Compaction would keep the last batch of an idempotent producer.
+        topics.produce(source.kafka, "control", [("key", "value")])
     eventually(lambda: [it["end_offset"] for it in standby.status()["partitions"] if it["topic"] == "control"], [5])
     eventually(lambda: is_compacted("control"), True)
     assert not is_compacted("__consumer_offsets")

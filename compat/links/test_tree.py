@@ -158,7 +158,7 @@ def test_user_quotas_and_passwords_do_not_keep_an_anonymous_link_from_the_tree(c
     source, standby = cluster(), cluster()
     owner = connect(source)
     owner.create("/app")
-    source.cli("quota", "set", "--user", "ann", "producer_byte_rate=1000000")
+    source.cli("quota", "set", "--principal", "ann", "producer_byte_rate=1000000")
     standby.link("start", "--from", source.kafka)
     copy = connect(standby)
     assert_copied(owner, copy)
