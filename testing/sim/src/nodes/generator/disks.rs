@@ -104,7 +104,7 @@ impl Simulation {
             simulation.stop_nodes(if is_running { &[] } else { std::slice::from_ref(&node) }, true)?;
             simulation.corrupt_node = Some(node);
             // As the manual says, deleted records can return if a checkpoint is corrupt.
-            simulation.model.borrow_mut().partitions().for_each(|it| it.start_min = 0);
+            simulation.model.borrow_mut().allow_deleted_records();
             let hosts = &mut simulation.hosts;
             for _ in 0..hosts.rng.between(1, FLIPS_MAX) {
                 let flip = bit_flips::flip_any(&mut hosts.all[node].medium.lock(), &mut hosts.rng);

@@ -16,6 +16,8 @@ pub(super) const PROGRESS_MS: u64 = 20_000;
 pub(super) const ATTEMPT_MS: u64 = 2_500;
 /// How long it tries through a link without faults.
 const FORWARDED_MS: u64 = 9_000;
+/// A little more than `log.flush.start.offset.checkpoint.interval.ms`.
+const START_CHECKPOINT_MS: u64 = 6_000;
 const PARTITIONS_MAX: usize = 4;
 /// The errors of a producer whose transaction has timed out.
 const TIMED_OUT: [ErrorCode; 3] =
@@ -238,7 +240,13 @@ impl Simulation {
             }
             // It waits for the write-back, and compacted topics refuse it.
             DeleteRecords { percent, .. } => {
-                self.attempt(cluster, false, async |it| it.delete_records(topic, percent).await)
+                let outcome =
+                    self.attempt(cluster, false, async |it| it.delete_records(topic, percent).await);
+                self.start_checkpoint_ms = self.hosts.now_ms + START_CHECKPOINT_MS;
+                if !self.is_calm(self.active) {
+                    model.borrow_mut().allow_deleted_records();
+                }
+                outcome
             }
             // One retention must not exceed the other.
             SetRetention { ms, .. } => {

@@ -111,7 +111,8 @@ pub fn run(source: Source, options: Options) -> Report {
     while result.is_ok() && !report.violations.iter().any(|it| Some(it.check) == options.until) {
         let step = generator.as_mut().map_or_else(|| given.next(), |it| it.next(&simulation));
         let Some(step) = step else {
-            result = simulation.finish();
+            // A violation is among the findings.
+            let _ended = simulation.finish();
             break;
         };
         steps += 1;

@@ -350,6 +350,11 @@ impl Model {
         self.history.topics.values_mut().flat_map(|topic| &mut topic.partitions)
     }
 
+    /// The records that DeleteRecords has removed may return.
+    pub(super) fn allow_deleted_records(&mut self) {
+        self.partitions().for_each(|partition| partition.start_min = 0);
+    }
+
     /// The standby may lose anything that it has.
     pub(super) fn forget_copies(&mut self) {
         self.partitions().for_each(|partition| partition.copied.clear());

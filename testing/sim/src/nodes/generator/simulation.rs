@@ -135,6 +135,8 @@ pub(super) struct Simulation {
     pub(super) corrupt_node: Option<usize>,
     /// When an application last changed something.
     pub(super) changed_ms: u64,
+    /// From when on the last DeleteRecords is in a checkpoint, and so survives a crash.
+    pub(super) start_checkpoint_ms: u64,
     /// Until when a transaction may be open.
     pub(super) transactions_until_ms: u64,
     /// The time that was skipped while all nodes were down.
@@ -221,6 +223,7 @@ impl Simulation {
             failing_disks: BTreeSet::new(),
             corrupt_node: None,
             changed_ms: 0,
+            start_checkpoint_ms: 0,
             transactions_until_ms: 0,
             downtime_ms: 0,
             clients: 0,

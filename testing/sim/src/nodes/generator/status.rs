@@ -48,9 +48,9 @@ async fn collect_facts(kafka: &Kafka, facts: &mut Facts) -> Result<(), client::E
     let mut metadata = cluster.health_facts(|_| 0);
     metadata.partitions.under_min_isr = facts.survey.as_ref().map_or(0, |survey| survey.under_min_isr);
     facts.metadata = Some(metadata);
-    for broker in cluster.brokers {
+    for broker in &cluster.brokers {
         if !facts.is_unavailable(broker.id) {
-            facts.reports.insert(broker.id, kafka.at(broker.address).node_report().await);
+            facts.reports.insert(broker.id, kafka.verified_report(&cluster, broker).await);
         }
     }
     Ok(())
