@@ -7,13 +7,14 @@ import pytest
 from harness import topics
 from links import logs
 from links.steps import eventually, write
+from transactions import clients as transactions
 
 pytestmark = pytest.mark.timeout(900)
 KEYS = [f"key-{it:03}" for it in range(100)]
 
 
-def compacted_source(cluster):
-    source = cluster(settings={"log.cleaner.backoff.ms": 50})
+def compacted_source(cluster, settings=None):
+    source = cluster(settings={"log.cleaner.backoff.ms": 50, **(settings or {})})
     topics.create(
         source.kafka, "state", cleanup_policy="compact", min_cleanable_dirty_ratio=0, delete_retention_ms=1, segment_ms=1
     )
@@ -121,3 +122,28 @@ def test_a_replica_that_is_down_loses_the_key_when_it_returns_after_a_failover(c
     for number in standby.nodes:
         data = on_disk(number)
         assert b"deleted" not in data and all(key.encode() in data for key in KEYS)
+
+
+@pytest.mark.long
+def test_a_copy_that_has_missed_a_marker_is_reported_and_copied_again_after_a_release(cluster):
+    expiry = {"producer.id.expiration.ms": 1000, "producer.id.expiration.check.interval.ms": 100}
+    source, standby = compacted_source(cluster, expiry), cluster()
+    write(source, "state", "kept")
+    producer = transactions.producer(source.kafka, "writer", 600_000)
+    transactions.begin(producer, "state", "replaced")
+    standby.link("start", "--from", source.kafka, "--no-tree")
+    logs.wait_equal(source.kafka, standby.kafka, "state")
+    standby.link("pause")
+    producer.abort_transaction()
+
+    def has_transaction():
+        write(source, "state", "filler")
+        # The transactional bit of the attributes.
+        return any(batch[22] & 0x10 for batch in logs.read(source.kafka, "state")[0].values())
+
+    eventually(has_transaction, False)
+    standby.link("resume")
+    standby.wait_status("`zoolog link release state` copies the partition again")
+    standby.link("release", "state", "--yes")
+    standby.link("status", "--wait")
+    assert set(transactions.committed(standby.kafka, "state")) == {"kept", "filler"}

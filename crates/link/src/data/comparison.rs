@@ -72,7 +72,11 @@ impl DataLink {
     ) -> Result<(), Problem> {
         let (partition, Evidence { copy, source, .. }) = (&assigned.partition, evidence);
         let at = MirrorPosition { end_offset: copy.end, ..assigned.position() };
-        let action = evidence.decide(release(assigned, link));
+        let lacks_marker = assigned.progress.lock().lacks_marker && assigned.conditions.is_released;
+        let action = match evidence.decide(release(assigned, link)) {
+            Action::Fetch { .. } if lacks_marker => Action::Restart,
+            action => action,
+        };
         self.note_source(assigned, link, evidence, &action)?;
         let replaced_from = match action {
             Action::SetAside { from } => Some(from),
@@ -129,9 +133,17 @@ impl DataLink {
                     base::mark!("link.copied_again_from_start");
                 }
                 tracing::info!(%partition, ?copy, source.start, "the copy continues at the source's log start offset");
-                let reason =
-                    "the source of the cluster link has earlier records, so the partition is copied again";
-                self.restart(assigned, at, source.start, reason).await
+                let reason = match lacks_marker {
+                    true => {
+                        "the copy had missed the marker of a transaction, so the partition is copied again"
+                    }
+                    false => {
+                        "the source of the cluster link has earlier records, so the partition is copied again"
+                    }
+                };
+                self.restart(assigned, at, source.start, reason).await?;
+                assigned.progress.lock().lacks_marker = false;
+                Ok(())
             }
             Action::Fetch { save } => {
                 self.save(assigned, at, save).await?;

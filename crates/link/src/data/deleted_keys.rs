@@ -11,6 +11,7 @@ use super::replica::{Assigned, Problem, Replica};
 use super::worker::{THROTTLE_BURST_MS, throttle_rate};
 use crate::verify::{LocalLog, Pace, RecordCheck};
 use broker::Partition;
+use client::kafka::{Isolation, Kafka, OffsetSpec};
 use controller::link::{KeyRemoval, LinkView};
 use controller::view::OFFSETS_TOPIC;
 use std::collections::BTreeSet;
@@ -160,19 +161,59 @@ impl DataLink {
         !keeps_offsets && !assigned.conditions.is_released && self.is_copied(assigned)
     }
 
+    async fn wait_for_commit(&self, assigned: &Assigned, end: i64) -> Result<(), Problem> {
+        while assigned.partition.high_watermark() < end {
+            if !self.is_copied(assigned) {
+                return Err(transient("the copy was interrupted"));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    /// Whether a transaction stays open in the copy although it has ended at the source. Otherwise the copy's last stable offset is
+    /// beyond all gaps when this returns.
+    async fn lacks_marker(&self, assigned: &Assigned, source: &Kafka) -> Result<bool, Problem> {
+        let (partition, log) = (&assigned.partition, assigned.partition.log());
+        if log.last_stable_offset() >= partition.high_watermark() {
+            return Ok(false);
+        }
+        let (index, mut ends) = (partition.index(), [0; 2]);
+        for (end, isolation) in ends.iter_mut().zip([Isolation::Committed, Isolation::Uncommitted]) {
+            let offsets = source.offsets(partition.topic(), &[index], OffsetSpec::End, isolation).await;
+            *end = offsets.map_err(transient)?.get(&index).copied().unwrap_or(0);
+        }
+        let [stable, high_watermark] = ends;
+        self.wait_for_commit(assigned, high_watermark).await?;
+        // The copy keeps records that the source has deleted for the delete delay, and with them their transactions.
+        let starts =
+            source.offsets(partition.topic(), &[index], OffsetSpec::Start, Isolation::Uncommitted).await;
+        let start = starts.map_err(transient)?.get(&index).copied().unwrap_or(0);
+        Ok((start..stable).contains(&log.last_stable_offset()))
+    }
+
     async fn check_keys(&self, assigned: &Assigned, gap_ms: i64) -> Result<(), Problem> {
         let (partition, end) = (&assigned.partition, assigned.position().end_offset);
         if !self.may_check(assigned) || !self.has_removed_keys(assigned).await? {
             return Ok(());
         }
-        while partition.high_watermark() < end {
-            partition.check_leader(assigned.conditions.leader_epoch).map_err(transient)?;
-            tokio::time::sleep(POLL_INTERVAL).await;
+        let source = self.source.kafka().with_timeout(READ_TIMEOUT);
+        self.wait_for_commit(assigned, end).await?;
+        let lacks_marker = self.lacks_marker(assigned, &source).await?;
+        assigned.progress.lock().lacks_marker = lacks_marker;
+        if lacks_marker {
+            base::mark!("link.marker_missed");
+            return Err(transient(format!(
+                "the source has compacted the marker of a transaction that is open in the copy, so read_committed consumers stop \
+                 at offset {}; `zoolog link release {}` copies the partition again",
+                partition.log().last_stable_offset(),
+                partition.topic()
+            )));
         }
         let local = self.local.clone().with_timeout(READ_TIMEOUT);
         let check = RecordCheck {
             local: LocalLog::Cluster(&local),
-            source: &self.source.kafka().with_timeout(READ_TIMEOUT),
+            source: &source,
             workers: self.broker.world().workers,
             target: &assigned.target(),
             was_written_back: self.link().is_some_and(|link| link.demotions > 0),

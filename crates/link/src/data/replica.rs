@@ -168,6 +168,8 @@ pub(super) struct Progress {
     pub(super) empty_ms: Option<i64>,
     /// When the copy last passed a gap that may have had a tombstone, until it is checked for deleted keys.
     pub(super) unchecked_gap_ms: Option<i64>,
+    /// Whether that check has found an open transaction whose marker the source has compacted.
+    pub(super) lacks_marker: bool,
     /// A fail-back has saved the records below this offset.
     pub(super) saved_end: i64,
     /// Whether followers may still have records that the leader has removed.
