@@ -146,8 +146,12 @@ fn read_lists(path: &Path) -> io::Result<Vec<StepList>> {
 
 /// Runs generated seeds or step lists. Returns whether they passed, or with an injected bug, whether that was caught.
 fn run_generated(arguments: &Arguments) -> io::Result<bool> {
-    let options =
-        generator::Options { mutant: arguments.mutant, loud: arguments.loud, until: arguments.check };
+    let options = generator::Options {
+        mutant: arguments.mutant,
+        loud: arguments.loud,
+        until: arguments.check,
+        fails_fast: arguments.mutant.is_some() && arguments.check.is_none(),
+    };
     let lists =
         arguments.replay.iter().map(|path| read_lists(path)).collect::<io::Result<Vec<_>>>()?.concat();
     if arguments.here {

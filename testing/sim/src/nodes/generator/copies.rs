@@ -1,6 +1,6 @@
 //! Judges the cluster that does not order the writes: a standby, or a source that gets the records written back.
 use super::client::Content;
-use super::judge::judge_settings;
+use super::judge::{judge_gaps, judge_settings};
 use super::model::{Check, Finding, Incarnation, Model, Outcome, WriteId};
 use super::observation::{Observation, ObservedPartition};
 use super::steps::TopicName;
@@ -79,7 +79,10 @@ impl Model {
         let mut findings = self.judge_delete_delay(observation, now_ms);
         for (name, incarnation) in self.linked_topics() {
             let found = self.find(observation, incarnation);
-            found.into_iter().for_each(|found| self.judge_records(name, found, &mut findings));
+            if let Some(found) = found {
+                self.judge_records(name, found, &mut findings);
+                findings.extend(judge_gaps(&self.history.topics[&incarnation], found));
+            }
             for index in 0..self.history.topics[&incarnation].partitions.len() {
                 let topic = &self.history.topics[&incarnation];
                 let (partition, observed) =

@@ -154,6 +154,7 @@ impl Model {
                 self.judge_content(topic, observed, &mut findings);
                 self.judge_share_group(topic, observed, occasion, now_ms, &mut findings);
                 judge_groups(topic, observed, occasion, &mut findings);
+                findings.extend(judge_gaps(topic, observed));
             }
             if matches!(occasion, Occasion::Steady | Occasion::Switch) && !topic.is_uncertain {
                 findings.extend(judge_settings(topic, observed, false));
@@ -452,6 +453,17 @@ impl Model {
             position.pending.clear();
         }
     }
+}
+
+/// A log from which nothing was deleted has a record or a marker at every offset.
+pub(super) fn judge_gaps(topic: &Topic, observed: &ObservedTopic) -> Option<Finding> {
+    let is_complete = !topic.has_deleted_records
+        && topic.retention_ms.is_none()
+        && !matches!(topic.name, TopicName::Compacted | TopicName::Tiered);
+    observed.partitions.iter().enumerate().filter(|_| is_complete).find_map(|(index, observed)| {
+        let gap = (observed.start..observed.end).find(|offset| !observed.batches.contains_key(offset))?;
+        Some((Check::RecordLost, format!("{}-{index} has no batch at offset {gap}", topic.name)))
+    })
 }
 
 /// A standby keeps a longer retention during its delete delay.

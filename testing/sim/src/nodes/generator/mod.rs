@@ -70,6 +70,8 @@ pub struct Options {
     pub loud: bool,
     /// The run ends at the first violation of this kind. Otherwise it continues as long as it can, so that one fault hides no other.
     pub until: Option<Check>,
+    /// Whether the run ends at the first violation of any kind.
+    pub fails_fast: bool,
 }
 
 /// The first violation of one kind in a run.
@@ -108,7 +110,8 @@ pub fn run(source: Source, options: Options) -> Report {
     let mut report = Report { listing: format!("{setup}\n"), ..Report::default() };
     let mut simulation = Simulation::new(setup, options);
     let (mut steps, mut result) = (0, simulation.heal_all());
-    while result.is_ok() && !report.violations.iter().any(|it| Some(it.check) == options.until) {
+    let is_final = |it: &Violation| options.fails_fast || Some(it.check) == options.until;
+    while result.is_ok() && !report.violations.iter().any(is_final) {
         let step = generator.as_mut().map_or_else(|| given.next(), |it| it.next(&simulation));
         let Some(step) = step else {
             // A violation is among the findings.
@@ -138,7 +141,10 @@ pub(super) fn run_scenario(steps: &str, seed: u64, options: &super::Options) -> 
     (setup.seed, setup.nodes) = (seed, options.nodes.unwrap_or(*rng.pick(&[1, 3, 3])));
     (setup.fsync, setup.drift) = (setup.nodes == 1 || rng.chance(400), rng.chance(400));
     setup.skew_ms = Some(rng.below(200_000) as i64 - 100_000).filter(|_| rng.chance(500));
-    let report = run(Source::List(list), Options { mutant: options.mutant, loud: options.loud, until: None });
+    let report = run(
+        Source::List(list),
+        Options { mutant: options.mutant, loud: options.loud, until: None, fails_fast: true },
+    );
     match report.violations.is_empty() && !report.listing.contains(execute::SKIPPED) {
         true => Ok(Clean { trace: report.trace, events: report.events, writes: report.writes }),
         false => Err(report.listing),

@@ -132,6 +132,8 @@ pub(super) struct Partition {
 pub(super) struct Topic {
     pub(super) name: TopicName,
     pub(super) partitions: Vec<Partition>,
+    /// Whether DeleteRecords was ever requested.
+    pub(super) has_deleted_records: bool,
     /// The shortest retention that was ever requested.
     pub(super) retention_ms: Option<u64>,
     /// The longest `local.retention.ms` that was acknowledged, and since when one has been set.

@@ -27,6 +27,7 @@ impl Topic {
             name,
             partitions: vec![Partition::default(); partitions],
             retention_ms: (name == TopicName::Expiring).then_some(RETENTION_MS),
+            has_deleted_records: false,
             local_retention: None,
             settings: configs(name, false).into_iter().map(pair).collect(),
             changed_ms: now_ms,
@@ -147,6 +148,7 @@ impl Client {
             let offset = self.list_offset(name, index, LATEST).await? * percent / 100;
             {
                 let mut model = self.model.borrow_mut();
+                model.topic(incarnation).has_deleted_records = true;
                 let deleted_below = &mut model.partition(incarnation, index).deleted_below;
                 *deleted_below = offset.max(*deleted_below);
             }
