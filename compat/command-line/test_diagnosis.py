@@ -147,3 +147,10 @@ def test_sizes_and_durations_are_converted_or_their_forms_are_listed(server, nam
     assert "1h30m" in zoolog.fails(1, "topic", "create", f"{name}-other", "retention.ms=1month")
     assert "a whole number of hours" in zoolog.fails(1, "config", "check", "--override", "log.retention.hours=7d")
     zoolog.fails(3, "link", "status", "--wait", "1.5m")
+
+
+def test_a_limited_history_is_reported_with_json_output_too(server, name):
+    zoolog = Zoolog(ZOOLOG_ZK=server.zk)
+    zoolog("create", f"/{name}", "first")
+    zoolog("set", f"/{name}", "second")
+    assert b"there are older changes" in zoolog.run("history", f"/{name}", "-n", 1, "-o", "json").stderr
