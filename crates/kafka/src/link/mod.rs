@@ -186,8 +186,10 @@ impl Forwarder {
             let for_local_groups =
                 response.api_keys.iter().find(is_heartbeat).filter(|_| link.local_groups.is_some()).cloned();
             self.upstream(&link).versions.lock().limit(response);
-            if !response.api_keys.iter().any(|api| is_heartbeat(&api)) {
-                response.api_keys.extend(for_local_groups);
+            // The source can lack the API, or have only the version of its early access, which many clients do not use.
+            if let Some(own) = for_local_groups {
+                response.api_keys.retain(|api| !is_heartbeat(&api));
+                response.api_keys.push(own);
             }
         }
     }
