@@ -6,6 +6,7 @@ import pytest
 
 from harness import topics
 from links import logs
+from links.clusters import SECONDS
 from links.steps import eventually, write
 from transactions import clients as transactions
 
@@ -130,7 +131,9 @@ def test_a_copy_that_has_missed_a_marker_is_reported_and_copied_again_after_a_re
     source, standby = compacted_source(cluster, expiry), cluster()
     write(source, "state", "kept")
     producer = transactions.producer(source.kafka, "writer", 600_000)
-    transactions.begin(producer, "state", "replaced")
+    producer.begin_transaction()
+    producer.produce("state", key="aborted", value="aborted", partition=0)
+    assert producer.flush(SECONDS) == 0
     standby.link("start", "--from", source.kafka, "--no-tree")
     logs.wait_equal(source.kafka, standby.kafka, "state")
     standby.link("pause")
