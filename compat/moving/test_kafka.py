@@ -97,7 +97,7 @@ def test_kafka_cannot_start_on_the_directories_of_a_node(owned):
     topics.produce(place.address, "later", [("k", "kept")])
     assert node.stop() == 0
     place.launch_apache()
-    assert place.process.wait(START_SECONDS) != 0
+    assert place.process.wait(START_SECONDS) != 0 and ".zoolog_replaced_kafka" in place.log.read_text()
     place.zoolog().wait_ready(START_SECONDS)
     assert [value for *_, value in records_of(place.address, "later")] == [b"kept"]
 

@@ -34,6 +34,11 @@ impl Directories {
         }
     }
 
+    /// Whether no Apache Kafka broker can have started on the log directories since they were fenced.
+    pub(crate) fn is_kafka_fenced(&self, disk: &dyn Disk) -> bool {
+        self.log_dirs.iter().any(|dir| disk.exists(&dir.join(KAFKA_FENCE)))
+    }
+
     /// Whether Apache ZooKeeper's files were converted and fenced outside a rolling migration.
     pub fn has_fenced_conversion(&self, disk: &dyn Disk) -> bool {
         self.is_fenced(disk) && self.is_converted(disk) && matches!(self.stage(disk), Ok(None))

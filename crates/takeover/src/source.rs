@@ -230,6 +230,10 @@ impl Directories {
         }
         let own = self.znodes.join(ZNODES_DIR);
         let Some(source) = Source::find(disk, &self.all()).ok().flatten() else { return Ok(()) };
+        // Kafka's controller appends to its log before the broker finds the fence and ends the process.
+        if matches!(source, Source::KRaft(_)) && self.is_kafka_fenced(disk) {
+            return Ok(());
+        }
         let (old, new) = (source.path().display(), absolute(&own));
         let Some(note) = MigrationMarker::read(disk, &own) else {
             tracing::warn!(
