@@ -97,9 +97,15 @@ def test_kafka_cannot_start_on_the_directories_of_a_node(owned):
     topics.produce(place.address, "later", [("k", "kept")])
     assert node.stop() == 0
     place.launch_apache()
-    assert place.process.wait(START_SECONDS) != 0 and ".zoolog_replaced_kafka" in place.log.read_text()
-    place.zoolog().wait_ready(START_SECONDS)
+    assert place.process.wait(START_SECONDS) != 0
+    node = place.zoolog().wait_ready(START_SECONDS)
     assert [value for *_, value in records_of(place.address, "later")] == [b"kept"]
+    assert node.stop() == 0
+    # Kafka logs nothing here, so only this shows that the fence was what stopped it.
+    for directory in place.dirs:
+        (directory / ".zoolog_replaced_kafka").rmdir()
+    place.start_apache()
+    assert "later" not in AdminClient({"bootstrap.servers": place.address, **QUICK}).list_topics(timeout=START_SECONDS).topics
 
 
 @long
