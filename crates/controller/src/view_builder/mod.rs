@@ -2,7 +2,7 @@
 //!
 //! Invariants: the view shows only what was read from the tree. An entity with an invalid znode keeps its
 //! last valid state and is reported. Unchanged parts are shared with the previous view.
-//! Tested in `crates/controller/tests/cluster.rs`.
+//! Tested in `crates/controller/tests/brokers/single.rs`.
 mod dirty;
 mod settings;
 mod topics;
