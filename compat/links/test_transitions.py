@@ -100,6 +100,7 @@ def test_rejected_commands_report_why_and_change_nothing(cluster, zk_client, tmp
 def test_a_planned_switch_fences_the_source_in_both_directions(cluster):
     old, new = linked(cluster)
     old.cli("topic", "create", "deleted")
+    old.cli("topic", "create", "excluded")
     old.cli("write", "orders", "second")
     assert "producer of topic orders" in new.cli.fails(1, "link", "promote", "--yes")
     new.cli(*PROMOTE, "--no-write-back")
@@ -110,8 +111,10 @@ def test_a_planned_switch_fences_the_source_in_both_directions(cluster):
     new.link("finalize", "--yes")
     assert "--failback" in old.cli.fails(1, *back)
     new.cli("topic", "delete", "deleted", "--yes")
-    warnings = old.cli.json(*back, "--failback", "--yes")["warnings"]
-    assert any("fence" in it and it.endswith(": deleted") for it in warnings), warnings
+    warnings = old.cli.json(*back, "--failback", "--topics", "orders|deleted", "--yes")["warnings"]
+    assert any("fence" in it and it.endswith(": excluded") for it in warnings), warnings
+    assert "MESSAGE_TOO_LARGE" in old.cli.fails(1, "write", "excluded", "stray")
+    old.cli("write", "deleted", "accepted")
     old.cli(*PROMOTE, "--no-write-back")
     old.cli("write", "orders", "fourth")
     assert "MESSAGE_TOO_LARGE" in new.cli.fails(1, "write", "orders", "stray")
