@@ -1,10 +1,12 @@
-"""Writes the time of each test and the reason for each skip to the file ZOOLOG_RESULTS, for `cargo xtask e2e`."""
+"""Writes each test's time, and the reason for each skip and failure, to the file ZOOLOG_RESULTS, for `cargo xtask e2e`."""
 
 import json
 import os
 from collections import defaultdict
 
 import pytest
+
+FAILURE_LENGTH_MAX = 400
 
 # The time of a test includes its fixtures.
 _seconds: defaultdict[str, float] = defaultdict(float)
@@ -27,6 +29,14 @@ def _reason(report: pytest.TestReport | pytest.CollectReport) -> str:
     return reason.removeprefix("Skipped: ")
 
 
+def _failure(report: pytest.TestReport) -> str:
+    """The exception's first line, and the lines of the test's own file that led to it."""
+    lines = report.longreprtext.splitlines()
+    message = next((line[1:].strip() for line in lines if line.startswith("E ")), "no exception")
+    places = [line.split(": ")[0] for line in lines if line.startswith(f"{report.location[0]}:")]
+    return f"{message[:FAILURE_LENGTH_MAX]} ({', '.join(places)})"
+
+
 def pytest_collectreport(report: pytest.CollectReport) -> None:
     """Records a file that is skipped as a whole."""
     if report.skipped:
@@ -39,6 +49,8 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
     if "PYTEST_XDIST_WORKER" in os.environ:
         return
     _seconds[report.nodeid] += report.duration
+    if report.failed:
+        _write({"test": report.nodeid, "failed": _failure(report)})
     if report.skipped:
         _skipped.add(report.nodeid)
         record_skip(report.nodeid, _reason(report))

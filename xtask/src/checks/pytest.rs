@@ -2,6 +2,7 @@
 //!
 //! Invariant: a test is rerun only if it belongs to another project's suite, whose races we cannot fix.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -25,16 +26,23 @@ pub(super) fn run(pytest: impl Fn() -> Command, dir: &str, details: &mut Details
     let [results, failures] = ["results", "failures"].map(|name| scratch.path().join(name));
     let first =
         print_output(pytest().arg(dir).env("ZOOLOG_RESULTS", &results).env("ZOOLOG_FAILURES", &failures));
-    read_results(&text_of(&results), details)?;
+    let reasons = read_results(&text_of(&results), details)?;
     let Err(error) = first else { return Ok(()) };
     let failed = text_of(&failures);
-    let (upstream, ours): (Vec<&str>, Vec<&str>) =
+    let (upstream, mut ours): (Vec<&str>, Vec<&str>) =
         failed.lines().partition(|line| line.starts_with(LEDGER_PREFIX));
+    // With pytest-xdist, two processes note each failure.
+    ours.dedup();
     if ours.is_empty() {
         return Err(error);
     }
     if !ours.iter().all(|test| runs_upstream_tests(test)) {
-        bail!("these tests failed:\n    {}", ours.join("\n    "));
+        // The summary repeats the reasons, because a CI service may show only the end of the output.
+        let describe = |test: &&str| match reasons.get(*test) {
+            Some(reason) => format!("{test}: {reason}"),
+            None => (*test).to_owned(),
+        };
+        bail!("these tests failed:\n    {}", ours.iter().map(describe).collect::<Vec<_>>().join("\n    "));
     }
     let rerun = if upstream.is_empty() { &ours } else { &upstream };
     details.rerun.extend(rerun.iter().map(|test| test.trim_start_matches(LEDGER_PREFIX).to_owned()));
@@ -57,7 +65,9 @@ fn text_of(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
 
-fn read_results(lines: &str, details: &mut Details) -> Result<()> {
+/// Records the times and skips, and returns the first reason for each test's failure.
+fn read_results(lines: &str, details: &mut Details) -> Result<BTreeMap<String, String>> {
+    let mut reasons = BTreeMap::new();
     for line in lines.lines() {
         let result: Value =
             serde_json::from_str(line).with_context(|| format!("invalid test result: {line}"))?;
@@ -65,12 +75,14 @@ fn read_results(lines: &str, details: &mut Details) -> Result<()> {
         if let Some(reason) = result["skipped"].as_str() {
             let place = name.split("::").next().unwrap_or(name).to_owned();
             details.skips.push(Skip { place, reason: reason.to_owned() });
+        } else if let Some(reason) = result["failed"].as_str() {
+            reasons.entry(name.to_owned()).or_insert_with(|| reason.to_owned());
         } else {
             let elapsed = Duration::from_secs_f64(result["seconds"].as_f64().unwrap_or_default());
             details.tests.push(TestTime { name: name.to_owned(), elapsed, cpu: None });
         }
     }
-    Ok(())
+    Ok(reasons)
 }
 
 #[cfg(test)]
@@ -105,11 +117,16 @@ mod tests {
     }
 
     #[test]
-    fn results_are_times_or_skips() {
+    fn results_are_times_skips_or_failures() {
         let lines = r#"{"test": "a/test_a.py::test_one", "seconds": 2.0}
+{"test": "a/test_a.py::test_one", "failed": "assert 1 == 2"}
 {"test": "a/test_a.py::test_two", "skipped": "needs helm"}"#;
         let mut details = Details::default();
-        read_results(lines, &mut details).unwrap();
+        let reasons = read_results(lines, &mut details).unwrap();
+        assert_eq!(
+            reasons,
+            BTreeMap::from([("a/test_a.py::test_one".to_owned(), "assert 1 == 2".to_owned())])
+        );
         let time =
             TestTime { name: "a/test_a.py::test_one".to_owned(), elapsed: Duration::from_secs(2), cpu: None };
         assert_eq!(details.tests, [time]);
