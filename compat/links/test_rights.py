@@ -169,6 +169,21 @@ def test_a_demotion_admits_no_client_that_was_excluded_after_the_promotion(clust
     assert "User:bob" in str(acls(source)) and acls(source) == acls(target)
 
 
+def test_a_demotion_stops_at_a_password_that_has_changed_since_the_promotion(cluster):
+    source, target = cluster(), cluster()
+    topics.create(source.kafka, "orders")
+    for one in (source, target):
+        for user in ("ann", "eve"):
+            one.cli("user", "create", user, stdin=b"secret")
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.cli(*PROMOTE)
+    target.cli("user", "set", "eve", stdin=b"changed")
+    assert "may still work at the source: eve;" in target.cli.fails(1, *DEMOTE)
+    assert target.status()["state"] == "promoted"
+    source.cli("user", "set", "eve", stdin=b"changed")
+    target.cli(*DEMOTE, "--passwords-updated")
+
+
 @long
 @pytest.mark.parametrize(("kind", "value"), [("kafka-4.3.1", "true"), ("kafka-4.3.1", "false"), ("kafka-3.9.1", "true")])
 def test_forward_finds_out_whether_kafka_allows_everyone(with_sasl, cluster, tmp_path, kind, value):

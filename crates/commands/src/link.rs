@@ -97,7 +97,13 @@ enum Action {
         switch: Switch,
     },
     /// Switches writes back to the source, and returns to forwarding
-    Demote(Switch),
+    Demote {
+        /// Confirms that the SCRAM passwords that have changed since the promotion were changed at the source too
+        #[arg(long)]
+        passwords_updated: bool,
+        #[command(flatten)]
+        switch: Switch,
+    },
     /// Makes this cluster writable without the source; records that were not copied are missing
     Failover {
         /// Reports what would be missing, and changes nothing
@@ -282,11 +288,15 @@ impl LinkArgs {
                 });
                 (request, "This cluster is promoted and accepts writes.")
             }
-            Action::Demote(Switch { pause_timeout, accept_data_loss, confirmation }) => {
+            Action::Demote {
+                passwords_updated,
+                switch: Switch { pause_timeout, accept_data_loss, confirmation },
+            } => {
                 confirmation.to("abort open transactions and switch all writes back to the source")?;
                 let outcome = "Writes are forwarded to the source again. Restart transactional producers.";
                 let request = json!({
                     "action": "demote",
+                    "passwords_updated": passwords_updated,
                     "pause_timeout_ms": pause_timeout,
                     "accept_data_loss": accept_data_loss,
                 });

@@ -45,6 +45,9 @@ pub enum LinkRequest {
         /// Continues although the source lacks data of this cluster.
         #[serde(default)]
         accept_data_loss: bool,
+        /// The passwords that have changed here since the promotion have been changed at the source too.
+        #[serde(default)]
+        passwords_updated: bool,
     },
     /// Makes this cluster order the writes, without the source. The response is a `FailoverReport`.
     Failover {

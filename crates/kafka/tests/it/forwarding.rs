@@ -288,7 +288,12 @@ async fn pipelined_writes_keep_their_order_and_see_no_error_through_promotion_an
     };
     let switching = async {
         let promote = LinkRequest::Promote(PromoteOptions { quiet_ms: 0, ..Default::default() });
-        for request in [promote, LinkRequest::Demote { pause_timeout_ms: 10_000, accept_data_loss: false }] {
+        let demote = LinkRequest::Demote {
+            pause_timeout_ms: 10_000,
+            accept_data_loss: false,
+            passwords_updated: false,
+        };
+        for request in [promote, demote] {
             alter(&target, request).await.unwrap();
             let due = next_offset.get() + 20;
             until(|| async { next_offset.get() >= due }).await;

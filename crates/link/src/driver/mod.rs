@@ -159,6 +159,8 @@ impl Driver {
             }
             (LinkRequest::Release { topic }, Some(link)) => self.release(link, &topic).await?,
             (request, Some(mut link)) => {
+                let passwords_updated =
+                    matches!(request, LinkRequest::Demote { passwords_updated: true, .. });
                 let (event, options) = event_of(request).ok_or("the request does not change the link")?;
                 cut::check_pause_timeout(options.pause_timeout_ms)?;
                 // The other commands must also work while an interrupted step cannot reach the source.
@@ -169,6 +171,7 @@ impl Driver {
                     super::key_removals::require_completed(&self.context, &link).await?;
                 }
                 let mut run = Run::new(link, options);
+                run.passwords_updated = passwords_updated;
                 self.command(&mut run, event).await?;
                 if event == Event::Failover {
                     return Ok(Outcome::FailedOver(Box::new(run.report)));
@@ -285,7 +288,7 @@ fn event_of(request: LinkRequest) -> Option<(Event, PromoteOptions)> {
         LinkRequest::Forward => (Event::Forward, defaults),
         LinkRequest::Follow => (Event::Follow, defaults),
         LinkRequest::Promote(options) => (Event::Promote, options),
-        LinkRequest::Demote { pause_timeout_ms, accept_data_loss } => {
+        LinkRequest::Demote { pause_timeout_ms, accept_data_loss, .. } => {
             (Event::Demote, PromoteOptions { pause_timeout_ms, accept_data_loss, ..defaults })
         }
         LinkRequest::Failover { dry_run: false } => (Event::Failover, defaults),

@@ -16,6 +16,8 @@ pub(super) struct Run {
     pub(super) link: Arc<LinkView>,
     /// Commands other than `promote` set only the options that they have.
     pub(super) options: PromoteOptions,
+    /// See `LinkRequest::Demote`.
+    pub(super) passwords_updated: bool,
     pub(super) observed: Observation,
     /// What the current action is waiting for.
     pub(super) obstacle: String,
@@ -130,6 +132,10 @@ impl Driver {
             }
             Action::WriteBackMetadata => {
                 let mut warnings = self.sync.write_back(&source, &link, true).await?;
+                if link.state == LinkState::Promoted {
+                    warnings
+                        .extend(self.sync.check_credentials(&source, &link, run.passwords_updated).await?);
+                }
                 warnings.retain(|warning| !run.warnings.contains(warning));
                 run.warnings.extend(warnings);
                 run.link = self.current(&link)?;

@@ -1,12 +1,14 @@
 //! Copies the source's metadata in rounds: `topics` and their `configs`, the ACLs, quotas and group configuration in `resources`,
 //! and polled group `offsets`. `replicas` follows the replication factors. Schemas are the records of a linked topic.
-//! After a promotion, `reverse`, `recreated`, `reverse_access` and `reverse_resources` copy in the other direction.
+//! After a promotion, `reverse`, `recreated`, `reverse_access` and `reverse_resources` copy in the other direction, and
+//! `credentials` finds the passwords that they cannot copy.
 //! `translation` allows for different defaults, `fence_record` distinguishes the
 //! fence from the source's own entries, and `uncopied` and `differences` report what differs.
 //!
 //! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`], `recreated` and `log_starts` delete
 //! records. Whatever is not copied is reported.
 mod configs;
+mod credentials;
 mod differences;
 pub(crate) mod fence_record;
 mod log_starts;
@@ -171,7 +173,6 @@ impl MetadataSync {
             round.write_back_restrictions(&broker, &mut report).await?;
             round.write_back_resources(&broker, &mut report).await?;
             if link.state == LinkState::Promoted {
-                round.require_deleted_users(&broker).await?;
                 let mut report = Report::default();
                 round.report_users_and_groups(&broker, &mut report).await?;
                 self.before_pause = report.warnings();
@@ -182,6 +183,19 @@ impl MetadataSync {
             Ok([report.warnings(), self.before_pause.clone(), Vec::from_iter(kept)].concat())
         };
         written.await.map_err(|error: SyncError| format!("cannot repeat a change at the source: {error}"))
+    }
+
+    /// Fails if a password that no longer works here would work at the source after a demotion. Returns warnings about those for
+    /// which that is unknown.
+    pub async fn check_credentials(
+        &self,
+        source: &Kafka,
+        link: &LinkView,
+        passwords_updated: bool,
+    ) -> Result<Vec<String>, String> {
+        let (round, mut report) = (Round { context: &self.context, source, link }, Report::default());
+        round.check_credentials(passwords_updated, &mut report).await.map_err(|error| error.to_string())?;
+        Ok(report.warnings())
     }
 
     /// Applies what the other cluster did to a topic, although that removes records here, or after a promotion at the source.

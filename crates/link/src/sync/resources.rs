@@ -57,7 +57,7 @@ impl Round<'_> {
         let broker = self.source.at(broker_address(broker));
         let outcome = self.copy_acls(&broker, report).await;
         report.add("ACLs", outcome);
-        report.add("the names of users", self.record_users().await);
+        report.add("the names of users", self.record_credentials().await);
         let outcome = self.copy_quotas(&broker, report).await;
         report.add("quotas", outcome);
         let outcome = self.copy_group_configs(report).await;

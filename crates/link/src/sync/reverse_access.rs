@@ -1,53 +1,15 @@
 //! For a demotion: keeps the source from admitting a client that this cluster has excluded since the promotion.
 //!
-//! Invariants: only DENY ACLs are created at the source, and no credential is deleted there. A restriction that cannot be written
-//! back stops the demotion.
+//! Invariants: only DENY ACLs are created at the source. A restriction that cannot be written back stops the demotion.
 use super::resources::{ACLS, acl_name, local_acls};
 use super::{Report, Result, Round, SyncError, fence_record};
-use crate::check::{LinkLogin, is_covered, optional};
+use crate::check::{is_covered, optional};
 use client::kafka::BrokerClient;
-use controller::ClusterLevel;
 use security::authorizer::{AclBinding, AclPermissionType, PatternType, ResourceType, WILDCARD};
 use std::collections::BTreeSet;
 use takeover::examples;
 
-/// The kind of the recorded names of the SCRAM users that this cluster had while it copied the source.
-const USERS: &str = "users";
-
 impl Round<'_> {
-    fn local_users(&self) -> BTreeSet<String> {
-        self.context.controller.view().access.scram_users().map(|(name, _)| name.to_owned()).collect()
-    }
-
-    /// Records this cluster's users, so that a demotion recognizes those that were deleted after the promotion.
-    pub(super) async fn record_users(&self) -> Result<()> {
-        let controller = &self.context.controller;
-        if controller.view().level < ClusterLevel::VERIFIED_LINKS {
-            return Ok(());
-        }
-        let deleted = controller.record_copied(self.link, USERS, &self.local_users()).await?;
-        Ok(controller.forget_copied(self.link, USERS, &deleted).await?)
-    }
-
-    /// Fails if a user that was deleted here can still authenticate at the source.
-    pub(super) async fn require_deleted_users(&self, broker: &BrokerClient<'_>) -> Result<()> {
-        let recorded = self.context.controller.record_copied(self.link, USERS, &BTreeSet::new()).await?;
-        let mut deleted = &recorded - &self.local_users();
-        if deleted.is_empty() {
-            return Ok(());
-        }
-        let own = LinkLogin::read(self.context, self.link).await?.scram_user;
-        let theirs = optional(broker.scram_users().await)?.unwrap_or_default();
-        deleted.retain(|name| own.as_ref() != Some(name) && theirs.iter().any(|it| it.name == *name));
-        if deleted.is_empty() {
-            return Ok(());
-        }
-        Err(SyncError::Refused(format!(
-            "these SCRAM users were deleted here, but could still authenticate at the source: {}; delete them there, or create them here again",
-            examples(deleted)
-        )))
-    }
-
     /// Creates this cluster's DENY ACLs at the source. Fails if an ALLOW ACL here closes a resource that is open there.
     pub(super) async fn write_back_restrictions(
         &self,

@@ -105,6 +105,11 @@ impl ScramCredential {
         )
     }
 
+    /// A text that changes with the credential. Without `secret`, it does not help to guess the password.
+    pub fn fingerprint(&self, mechanism: ScramMechanism, secret: &[u8]) -> String {
+        STANDARD.encode(&mechanism.hmac(secret, &self.stored_key)[..12])
+    }
+
     /// How often the password was hashed, which DescribeUserScramCredentials shows.
     pub fn iterations(&self) -> u32 {
         self.iterations
