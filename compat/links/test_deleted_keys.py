@@ -3,6 +3,7 @@
 from contextlib import suppress
 
 import pytest
+from released.test_upgrade import release
 
 from harness import topics
 from links import logs
@@ -51,14 +52,23 @@ def test_a_slow_first_copy_keeps_no_deleted_key(cluster):
     standby.link("verify", "--full")
 
 
-def fall_behind(cluster, count):
-    """Returns a standby that has passed the gap of a tombstone, and has not caught up."""
-    source, standby = compacted_source(cluster), cluster(count=count)
+def restart(standby, number, binary=None):
+    standby.terminate(number)
+    standby.nodes[number].binary = binary
+    standby.start_node(number)
+    standby.wait_in_sync()
+
+
+def fall_behind(cluster, count, old=None):
+    """Returns a standby that has passed the gap of a tombstone, and has not caught up. Its last node runs `old`, and leads nothing."""
+    source, standby = compacted_source(cluster), cluster(count=count, binary=old)
     # A copy from the start would stall before it has the keys.
     write_large(source, "first")
     write(source, "state", "deleted", *KEYS)
     standby.link("start", "--from", source.kafka, "--no-tree")
     logs.wait_equal(source.kafka, standby.kafka, "state")
+    for number in standby.ids if old else []:
+        restart(standby, number, old if number == count else None)
     standby.link("pause")
     delete_and_clean(source, "deleted")
     for key in ("large", "larger", "largest"):
@@ -72,7 +82,11 @@ def fall_behind(cluster, count):
 def test_the_old_copy_serves_until_the_new_one_is_complete(cluster):
     source, standby = fall_behind(cluster, 1)
     source.kill_all()
+    # The new leader cannot reach the source, so it has not read the list of the unchecked gaps.
+    standby.kill_all()
+    standby.start()
     report = standby.cli.json("link", "failover", "--yes")
+    assert any(it.endswith("may keep keys that the source has deleted: state-0") for it in report["warnings"])
     data = stored(standby)
     assert [key for key in KEYS if key.encode() not in data] == []
     assert "state" in {it["topic"] for it in report["incomplete_partitions"]}
@@ -122,6 +136,20 @@ def test_a_replica_that_is_down_loses_the_key_when_it_returns_after_a_failover(c
     eventually(lambda: standby.cli.run("link", "finalize", "--yes", code=None).returncode, 0)
     for number in standby.nodes:
         data = on_disk(number)
+        assert b"deleted" not in data and all(key.encode() in data for key in KEYS)
+
+
+@pytest.mark.long
+def test_keys_are_removed_when_the_last_node_of_a_release_is_upgraded(cluster):
+    _, standby = fall_behind(cluster, 3, release("94253cb1"))
+    standby.link("throttle", "none")
+    standby.wait_status("upgrade all nodes before a promotion: state-0")
+    assert b"deleted" in stored(standby)
+    restart(standby, 3)
+    standby.link("status", "--wait")
+    standby.link("verify", "--full")
+    for node in standby.nodes.values():
+        data = b"".join(it.read_bytes() for it in (node.data / "state-0").glob("*.log"))
         assert b"deleted" not in data and all(key.encode() in data for key in KEYS)
 
 

@@ -31,6 +31,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
         "clickhouse/test_upgrade.py",
         "tiered/test_cluster.py::test_tiering_is_rejected_until_the_upgrade_ends",
         "tiered/test_released.py",
+        "links/test_deleted_keys.py::test_keys_are_removed_when_the_last_node_of_a_release_is_upgraded",
         "links/test_following.py::test_a_link_waits_for_its_own_upgrade_and_follows_through_that_of_the_source",
         "links/test_rights.py::test_a_fence_of_the_previous_release_is_removed_except_for_the_rules_that_the_operator_keeps",
         "links/test_way_back.py::test_a_source_that_would_abort_written_back_transactions_must_be_upgraded",

@@ -5,7 +5,8 @@
 //! replica removes them (see `key_removals`).
 //!
 //! Invariants: the tree lists a partition before its copy passes such a gap, and until no ISR member has a deleted key. No removal is
-//! pending when diverging records are set aside, because the source may then have its keys again.
+//! pending when diverging records are set aside, because the source may then have its keys again. Removals need cluster level 5: an
+//! older leader would not cancel them, and an older controller would delete them in a finalization.
 use super::DataLink;
 use super::replica::{Assigned, Problem, Replica};
 use super::worker::{THROTTLE_BURST_MS, throttle_rate};
@@ -14,12 +15,17 @@ use broker::Partition;
 use client::kafka::{Isolation, Kafka, OffsetSpec};
 use controller::link::{KeyRemoval, LinkView};
 use controller::view::OFFSETS_TOPIC;
-use std::collections::BTreeSet;
+use controller::{ClusterLevel, Controller};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The name of the list in the tree.
 const UNCHECKED: &str = "unchecked-gaps";
+pub(crate) const UNCHECKED_WARNING: &str = "these copies were behind for longer than delete.retention.ms, and may have keys that the \
+     source has deleted until they have caught up and their in-sync replicas have removed those";
+const UPGRADE_WARNING: &str = "these copies have keys that the source has deleted, which Zoolog 0.3.0 cannot remove; upgrade all nodes \
+     before a promotion";
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a failed check, which has read the source's log.
 const RETRY_BACKOFF: Duration = Duration::from_secs(10);
@@ -35,17 +41,43 @@ fn transient(error: impl ToString) -> Problem {
     Problem::Transient(error.to_string())
 }
 
-/// The warning of a node that leads partitions with unchecked gaps.
-pub(super) fn warning(link: &LinkView, replicas: &[Arc<Replica>]) -> Option<String> {
-    let unchecked = replicas.iter().filter(|it| it.progress.lock().unchecked_gap_ms.is_some());
-    let names: Vec<String> = unchecked.map(|it| it.partition.to_string()).collect();
-    (link.state.is_mirror() && !names.is_empty()).then(|| {
+/// The warnings of a node that leads partitions with unchecked gaps.
+pub(super) fn warnings(link: &LinkView, replicas: &[Arc<Replica>]) -> Vec<String> {
+    let warning = |(text, awaits_upgrade): (&str, bool)| {
+        let affected = replicas.iter().filter(|it| {
+            let progress = it.progress.lock();
+            progress.unchecked_gap_ms.is_some() && progress.awaits_upgrade == awaits_upgrade
+        });
+        let names = takeover::examples(affected.map(|it| &it.partition));
+        (link.state.is_mirror() && !names.is_empty()).then(|| format!("{text}: {names}"))
+    };
+    [(UNCHECKED_WARNING, false), (UPGRADE_WARNING, true)].into_iter().filter_map(warning).collect()
+}
+
+/// Names every partition with an unchecked gap, in one warning per topic. It reads the tree, because a leader that has not reached the
+/// source does not know of them.
+pub(crate) async fn failover_warnings(controller: &Controller, link: &LinkView) -> Vec<String> {
+    let listed = match controller.record_copied(link, UNCHECKED, &BTreeSet::new()).await {
+        Ok(listed) => listed,
+        Err(error) => {
+            return vec![format!("it is unknown whether compacted topics keep deleted keys: {error}")];
+        }
+    };
+    let (view, mut topics) = (controller.view(), BTreeMap::<String, BTreeSet<i32>>::new());
+    for (id, index) in listed.iter().filter_map(|entry| entry.rsplit_once('-')) {
+        let topic = log::id::parse_id(id).and_then(|id| view.topic_by_id(id));
+        if let Some((topic, index)) = topic.zip(index.parse().ok()) {
+            topics.entry(topic.name.to_string()).or_default().insert(index);
+        }
+    }
+    let warning = |(topic, indexes): (String, BTreeSet<i32>)| {
+        let names: Vec<String> = indexes.iter().map(|index| format!("{topic}-{index}")).collect();
         format!(
-            "these copies were behind for longer than delete.retention.ms, and may have keys that the source has deleted until they \
-             have caught up and their in-sync replicas have removed those: {}",
-            takeover::examples(&names)
+            "these copies were behind for longer than delete.retention.ms, and may keep keys that the source has deleted: {}",
+            names.join(", ")
         )
-    })
+    };
+    topics.into_iter().map(warning).collect()
 }
 
 /// A check shares the link's throttle.
@@ -194,7 +226,12 @@ impl DataLink {
 
     async fn check_keys(&self, assigned: &Assigned, gap_ms: i64) -> Result<(), Problem> {
         let (partition, end) = (&assigned.partition, assigned.position().end_offset);
-        if !self.may_check(assigned) || !self.has_removed_keys(assigned).await? {
+        let may_remove = || self.view().level >= ClusterLevel::VERIFIED_LINKS;
+        if may_remove() {
+            assigned.progress.lock().awaits_upgrade = false;
+        }
+        let awaits_upgrade = assigned.progress.lock().awaits_upgrade;
+        if awaits_upgrade || !self.may_check(assigned) || !self.has_removed_keys(assigned).await? {
             return Ok(());
         }
         let source = self.source.kafka().with_timeout(READ_TIMEOUT);
@@ -223,6 +260,10 @@ impl DataLink {
         let keys = keys.ok_or_else(|| {
             transient("the two logs have different records; run `zoolog link verify --full`")
         })?;
+        if !keys.is_empty() && !may_remove() {
+            assigned.progress.lock().awaits_upgrade = true;
+            return Ok(());
+        }
         let _changing = self.unchecked_list.lock().await;
         if !keys.is_empty() {
             let Some(link) = self.link().filter(|_| self.may_check(assigned)) else { return Ok(()) };

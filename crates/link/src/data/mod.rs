@@ -16,6 +16,7 @@ mod replica;
 mod worker;
 mod write_back;
 
+pub(super) use deleted_keys::{UNCHECKED_WARNING, failover_warnings};
 pub(super) use replica::CONFIRMED_MS;
 
 use crate::LinkContext;
@@ -99,7 +100,7 @@ impl DataLink {
                 .iter()
                 .map(|(activity, error)| format!("{activity}: {error}"))
                 .collect(),
-            warnings: Vec::from_iter(deleted_keys::warning(link, &replicas)),
+            warnings: deleted_keys::warnings(link, &replicas),
             copied_records: self.copied_records.count(),
             copied_bytes: self.copied_bytes.count(),
             ..NodeStatus::default()

@@ -170,6 +170,8 @@ pub(super) struct Progress {
     pub(super) unchecked_gap_ms: Option<i64>,
     /// Whether that check has found an open transaction whose marker the source has compacted.
     pub(super) lacks_marker: bool,
+    /// Whether that check has found deleted keys, and the cluster level does not permit their removal yet.
+    pub(super) awaits_upgrade: bool,
     /// A fail-back has saved the records below this offset.
     pub(super) saved_end: i64,
     /// Whether followers may still have records that the leader has removed.
