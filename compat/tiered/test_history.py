@@ -201,6 +201,7 @@ def test_restored_directories_begin_a_new_history(bucket: Bucket, tmp_path: Path
         assert "events-0: 6 segment(s) between offsets 20 and 79" in take_over(cluster)
         wait_uploads(cluster, 40)
         wait_backup(cluster)
+        assert [number for number, node in cluster.nodes.items() if MOVED in (node.folder / "stderr.txt").read_text()] == []
         report = import_bucket(cluster)
         assert "events-0: 40 records (offsets 0 to 39)" in report
         assert re.search(r"events-0: uploads are not restored because they are of history 0; .*offsets 20 to 79", report)

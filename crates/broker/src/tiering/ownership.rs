@@ -269,7 +269,10 @@ impl Tiering {
         let ownership = self.check_move(ownership).await?;
         let (is_covered, controller) =
             (covers_broker(&ownership, &view, own), view.controller.ok_or(TieringError::Outdated)?);
-        let is_original = self.ownership.is_original.fetch_or(is_covered, Ordering::AcqRel) || is_covered;
+        // A take-over records only its own node's location, and its mark covers no broker.
+        let is_member =
+            is_covered || view.brokers.get(&own).is_some_and(|it| ownership.was_taken_over_after(it.epoch));
+        let is_original = self.ownership.is_original.fetch_or(is_member, Ordering::AcqRel) || is_member;
         let is_due = self.last_zxid() > ownership.zxid || !covers_epochs(&ownership, &view);
         let unchanged = seen.due.filter(|(zxid, _)| *zxid == ownership.zxid);
         seen.due = is_due.then(|| unchanged.unwrap_or((ownership.zxid, self.now_ms())));

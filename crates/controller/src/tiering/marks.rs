@@ -31,6 +31,11 @@ impl Ownership {
         self.znode.mark.is_some() && zxid <= self.znode.mark_zxid
     }
 
+    /// Whether the newest mark is that of a take-over, and the tree recorded it after the transaction `zxid`.
+    pub fn was_taken_over_after(&self, zxid: i64) -> bool {
+        self.znode.mark.is_some() && self.znode.mark_zxid == 0 && zxid < self.zxid
+    }
+
     fn has(&self, newest: &Option<Mark>) -> bool {
         *newest == self.znode.mark || (newest.is_some() && *newest == self.znode.pending_mark)
     }
