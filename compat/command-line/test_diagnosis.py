@@ -95,7 +95,7 @@ def test_maintenance_is_listed_and_impossible_waits_end():
         assert b"node 3 is draining" in zoolog.run("node", "list").stderr
 
 
-def test_failures_name_a_stopped_node_and_a_lost_quorum():
+def test_failures_name_a_stopped_node_and_a_lost_quorum(tmp_path):
     with closing(Cluster(3, SETTINGS | {"broker.session.timeout.ms": 6000})) as cluster:
         zoolog = Zoolog(ZOOLOG_KAFKA=cluster.kafka, ZOOLOG_ZK=cluster.zk)
         cluster.launch(1)
@@ -120,6 +120,9 @@ def test_failures_name_a_stopped_node_and_a_lost_quorum():
         wait_until(lambda: not (it := status(zoolog))["zookeeper"] and "no quorum" in str(it["problems"]), 60, every=0.3)
         for words in ["write", "orders", "x"], ["read", "orders"], ["topic", "delete", "orders", "-y"], ["create", "/a"]:
             assert zoolog.fails(1, *words, "--timeout", 1).startswith("zoolog: warning: no quorum"), words
+        assert zoolog.fails(1, "migration", "finalize", "--yes", "--timeout", 1).startswith("zoolog: warning: no quorum")
+        with Person(zoolog, "import", f"--override=log.dirs={tmp_path}", "--from-keeper", cluster.zk) as person:
+            person.sees("zoolog: warning: no quorum")
         with Person(zoolog, "write", "orders", "x", "--timeout", 3600) as person:
             person.sees("no quorum")
 

@@ -30,7 +30,7 @@ const STALLING_CAUSES: [&str; 4] = [
 
 /// The servers for which a command has created clients. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Contacted(Arc<Mutex<State>>);
+pub struct Contacted(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -41,6 +41,25 @@ struct State {
 }
 
 impl Contacted {
+    /// For a command outside this crate that uses a Kafka cluster.
+    pub fn of_kafka(kafka: &Kafka) -> Contacted {
+        let contacted = Contacted::default();
+        contacted.set_kafka(kafka);
+        contacted
+    }
+
+    /// For a command outside this crate that uses a ZooKeeper ensemble.
+    pub fn of_zookeeper(servers: &[Address], access: &Access<ZooKeeperLogin>) -> Contacted {
+        let contacted = Contacted::default();
+        contacted.set_zookeeper(servers, access);
+        contacted
+    }
+
+    /// Prints the first problem of the cluster, after such a command has failed with this message.
+    pub async fn explain(&self, message: String) {
+        Box::pin(self.explain_failure(&Failure::Failed(message))).await;
+    }
+
     pub(crate) fn set_kafka(&self, kafka: &Kafka) {
         self.0.lock().kafka = Some(kafka.clone());
     }

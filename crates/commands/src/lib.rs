@@ -69,6 +69,7 @@ mod zookeeper_settings;
 
 pub use arguments::normalize;
 pub use config::{Check, ConfigReport, parse_setting};
+pub use contacted::Contacted;
 pub use failure::explained;
 pub use output::printable;
 pub use subcommand::ClientCommand;

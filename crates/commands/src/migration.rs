@@ -37,6 +37,11 @@ enum Action {
 }
 
 impl Migration {
+    /// The nodes of a promotion are no cluster yet, so they have no quorum. That command reads the problem of each.
+    pub(crate) fn is_promotion(&self) -> bool {
+        matches!(self.action, Action::Promote(_))
+    }
+
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         match self.action {
             Action::Promote(promote) => promote.run(context, out).await,

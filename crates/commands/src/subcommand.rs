@@ -207,9 +207,12 @@ impl ClientCommand {
         let mut output = Output::new(format, template.cloned());
         let (ClientCommand::Any(known), contacted) = (self, context.contacted.clone());
         contacted.forget_printed();
-        // These commands diagnose by themselves. During a migration, servers are stopped on purpose.
-        let is_diagnosed =
-            !matches!(known, Known::Status(_) | Known::Debug(_) | Known::Shell(_) | Known::Migration(_));
+        // These commands diagnose by themselves.
+        let is_diagnosed = match &known {
+            Known::Status(_) | Known::Debug(_) | Known::Shell(_) => false,
+            Known::Migration(it) => !it.what.is_promotion(),
+            _ => true,
+        };
         let can_stall = is_diagnosed && !matches!(known, Known::Lock(_) | Known::Watch(_));
         let done = tokio::select! {
             biased;

@@ -11,6 +11,7 @@ use base::properties::{FILE_BYTES_MAX, Properties};
 use clap::{ArgGroup, Args};
 use client::kafka::{Kafka, PORT_DEFAULT};
 use client::{Access, parse_servers};
+use commands::Contacted;
 use config::wiring;
 use import::{ImportError, Mirror, Observer, Progress};
 use std::error::Error;
@@ -173,11 +174,12 @@ async fn from_kafka(
 ) -> Outcome {
     let properties = client_properties(world, import.command_config.as_deref())?;
     let kafka = Kafka::new(parse_servers(servers, PORT_DEFAULT)?, Access::for_kafka(&properties)?);
-    let mut mirror =
-        Mirror::open(world.clone(), kafka, &node::directories_of(&settings), settings.broker).await?;
+    let source = Contacted::of_kafka(&kafka);
+    let opened = Mirror::open(world.clone(), kafka, &node::directories_of(&settings), settings.broker).await;
+    let mut mirror = explained(&source, opened).await?;
     let request = tokio::select! {
-        report = follow(world, &mut mirror, import.finish) => {
-            print(&report?, "imported", "skipped");
+        report = follow(world, &mut mirror, &source, import.finish) => {
+            print(&explained(&source, report).await?, "imported", "skipped");
             return Ok(ExitCode::SUCCESS);
         }
         request = signals.next() => request,
@@ -187,19 +189,37 @@ async fn from_kafka(
     Ok(if import.finish { ExitCode::from(request.exit_code) } else { ExitCode::SUCCESS })
 }
 
+/// Names the source's problem, if it has one, before an error.
+pub(crate) async fn explained<T, E: Error>(source: &Contacted, outcome: Result<T, E>) -> Result<T, E> {
+    if let Some(message) = outcome.as_ref().err().map(E::to_string) {
+        source.explain(message).await;
+    }
+    outcome
+}
+
 /// Copies indefinitely, or until source and target are equal and the import is finished.
-async fn follow(world: &World, mirror: &mut Mirror, finishes: bool) -> Result<Report, ImportError> {
+async fn follow(
+    world: &World,
+    mirror: &mut Mirror,
+    source: &Contacted,
+    finishes: bool,
+) -> Result<Report, ImportError> {
     let (mut reported_ms, mut reported) = (world.clock.monotonic_ms(), None);
+    let mut is_explained = false;
     loop {
         let progress = match mirror.copy().await {
             Ok(progress) => progress,
             Err(error) if error.is_retriable() => {
+                if !std::mem::replace(&mut is_explained, true) {
+                    source.explain(error.to_string()).await;
+                }
                 tracing::warn!("{error}; retrying");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
             Err(error) => return Err(error),
         };
+        is_explained = false;
         let span_ms = world.clock.monotonic_ms() - reported_ms;
         if reported != Some(progress) && (span_ms >= PROGRESS_INTERVAL_MS || reported.is_none()) {
             println!("{}", line(&reported.unwrap_or_default(), &progress, span_ms));

@@ -1,9 +1,10 @@
 //! `zoolog import --from-keeper`: connects to the source as a ZooKeeper client and copies its tree.
-use crate::import::PROGRESS_INTERVAL_MS;
+use crate::import::{PROGRESS_INTERVAL_MS, explained};
 use base::World;
 use base::properties::Properties;
 use client::zookeeper::{Ensemble, ZooKeeper};
 use client::{Access, ZooKeeperLogin, parse_servers};
+use commands::Contacted;
 use std::error::Error;
 use takeover::Report;
 
@@ -28,7 +29,8 @@ pub(crate) async fn run(
         });
     }
     let ensemble = Ensemble { servers: parse_servers(servers, KEEPER_PORT_DEFAULT)?, chroot: String::new() };
-    let mut source = ZooKeeper::connect(&ensemble, &access).await?;
+    let contacted = Contacted::of_zookeeper(&ensemble.servers, &access);
+    let mut source = explained(&contacted, ZooKeeper::connect(&ensemble, &access).await).await?;
     let mut printed_ms = world.clock.monotonic_ms();
     let progress = |count| {
         if world.clock.monotonic_ms() - printed_ms >= PROGRESS_INTERVAL_MS {
@@ -39,5 +41,5 @@ pub(crate) async fn run(
     let report =
         import::import_tree(&*world.disk, &mut source, &node::directories_of(settings), progress).await;
     source.close().await;
-    Ok(report?)
+    Ok(explained(&contacted, report).await?)
 }
