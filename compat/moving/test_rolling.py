@@ -398,3 +398,78 @@ def test_an_ensemble_that_never_had_a_client_is_replaced(owned, kazoo, is_rollin
                 step(number)
     ensemble.wait_serving(*order)
     kazoo(ensemble.hosts).create("/first")
+
+
+@long
+def test_a_young_ensemble_without_its_log_directory_is_refused_when_a_client_reconnects(owned, kazoo, tmp_path):
+    ensemble = owned(Ensemble(3))
+    for number, place in ensemble.places.items():
+        place.configure({"dataLogDir": tmp_path / str(number)})
+    client = connect(ensemble.start().places[1].address)
+    client.create("/written")
+    for number, place in ensemble.places.items():
+        ensemble.stop(number)
+        place.configure({"dataLogDir": ""})
+    node = ensemble.launch_zoolog(1)
+    wait_until(lambda: not node.alive(), WAIT_SECONDS, "the refusal")
+    assert "a client has seen" in node.said()
+    client.stop()
+    for number, place in ensemble.places.items():
+        place.configure({"dataLogDir": tmp_path / str(number)})
+        ensemble.launch_zoolog(number)
+    ensemble.wait_serving(*ensemble.places)
+    assert kazoo(ensemble.hosts).exists("/written")
+
+
+@long
+def test_an_outdated_majority_without_clients_waits_for_the_last_server(owned, kazoo, tmp_path):
+    ensemble = owned(Ensemble(3)).start()
+    *outdated, last = ensemble.leader_last()
+    client = kazoo(ensemble.hosts)
+    client.create("/early")
+    for number in outdated:
+        shutil.copytree(ensemble.places[number].data / "version-2", tmp_path / str(number))
+    client.create("/late")
+    client.stop()
+    for number in outdated:
+        ensemble.stop(number)
+        shutil.rmtree(ensemble.places[number].data / "version-2")
+        shutil.copytree(tmp_path / str(number), ensemble.places[number].data / "version-2")
+    wait_until(lambda: "not currently serving" in srvr(ensemble.places[last].port), WAIT_SECONDS, "no majority")
+    for number in outdated:
+        ensemble.launch_zoolog(number)
+    assert ensemble.wait_stage("unenrolled", is_safe=False)["next_step"].startswith(f"replace server {last}, or ")
+    ensemble.stop(last)
+    ensemble.launch_zoolog(last)
+    ensemble.wait_serving(*ensemble.places)
+    assert kazoo(ensemble.hosts).exists("/late")
+
+
+@long
+def test_a_rollback_on_an_outdated_export_is_not_approved(owned, kazoo, tmp_path):
+    ensemble = owned(Ensemble(3)).start()
+    ensemble.overrides["listeners"] = ""
+    kazoo(ensemble.hosts).create("/early")
+    for number, stage in zip(ensemble.leader_last(), ["waiting", "switched", "replaced"], strict=True):
+        ensemble.replace(number)
+        ensemble.wait_stage(stage)
+
+    def export(number):
+        ensemble.stop(number)
+        succeeded("revert", ensemble.places[number].file, "--override=listeners=")
+        (snapshot,) = ensemble.places[number].data.glob("version-2/snapshot.*")
+        return snapshot
+
+    outdated = shutil.copy(export(1), tmp_path)
+    ensemble.launch_zoolog(1)
+    ensemble.wait_stage("replaced")
+    kazoo(ensemble.places[3].address).create("/late")
+    for number in (1, 2):
+        snapshot = export(number)
+        snapshot.unlink()
+        shutil.copy(outdated, snapshot.parent)
+    for number in (1, 2):
+        ensemble.launch_apache(number)
+    ensemble.wait_serving(1, 2)
+    wait_until(lambda: "do not revert" in ensemble.wait_stage("waiting", is_safe=False)["next_step"], WAIT_SECONDS, "the advice")
+    assert "/late" in log_of(ensemble, 3)

@@ -83,6 +83,8 @@ pub struct Export {
     old_directory: Option<PathBuf>,
     /// Whether Apache Kafka would run a controller with this configuration, beside others.
     is_one_of_several_controllers: bool,
+    /// Whether the node is one of several, and Apache Kafka would run no controller with its configuration.
+    needs_other_controllers: bool,
 }
 
 impl Export {
@@ -105,6 +107,7 @@ impl Export {
         let roles = settings.broker.file_value("process.roles").unwrap_or_default();
         Ok(Export {
             is_one_of_several_controllers: voters.len() > 1 && roles.contains("controller"),
+            needs_other_controllers: voters.len() > 1 && !roles.contains("controller"),
             world,
             node_id: settings.ensemble.node_id,
             dirs,
@@ -119,6 +122,11 @@ impl Export {
     /// The members according to the log; `None` if the node has never had a leader.
     pub fn members(&self) -> Option<&MemberList> {
         self.members.as_ref()
+    }
+
+    /// Whether the export for Apache Kafka is that of a broker, whose metadata Kafka reads only if a controller gets it.
+    pub fn needs_other_controllers(&self) -> bool {
+        self.needs_other_controllers
     }
 
     /// Writes a `dataDir` for Apache ZooKeeper. The files get the owner of that directory if it exists, or else of the old server's.

@@ -22,6 +22,11 @@ on each.
 Example:
   zoolog export zoo.cfg --to-zookeeper /var/lib/zookeeper-new";
 
+const OTHER_CONTROLLERS: &str = "\
+process.roles lacks controller, and only Kafka's controllers read the exported metadata. Format each controller's directory again, with \
+the same cluster ID, and replace its bootstrap.checkpoint with that of the export with the highest zxid. On their old or on empty \
+directories, the controllers lack topics and reuse producer IDs";
+
 /// The arguments of `export`.
 #[derive(Args, Clone, Debug)]
 #[command(long_about = HELP, group = ArgGroup::new("to").required(true).multiple(true))]
@@ -67,6 +72,9 @@ fn write(world: World, config: NodeConfig, export: &Export) -> Result<(), String
             "wrote",
             "skipped",
         );
+        if data.needs_other_controllers() {
+            eprintln!("zoolog: warning: {OTHER_CONTROLLERS}");
+        }
     }
     if let Some(list) = data.members() {
         export_members(list, &configured, membership, export);

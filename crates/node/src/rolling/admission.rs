@@ -1,4 +1,4 @@
-//! Decides whether a node may use the files of an ensemble member, by comparing them with the rest of that ensemble.
+//! Decides whether a node may use the files of an Apache server, by comparing them with the rest of its ensemble and with its clients.
 //!
 //! Invariant: a refusal leaves Apache's files unchanged and unfenced, so its server can start on them again.
 use super::digests;
@@ -33,27 +33,45 @@ pub(crate) async fn require_convertible(
 ) -> Result<(), StartError> {
     require_server_entries(world, settings)?;
     let (disk, directories) = (&*world.disk, directories_of(settings));
-    let Some(snapshot) = directories.member_without_logs(disk)? else { return Ok(()) };
+    let Some(snapshot) = directories.snapshot_without_logs(disk)? else { return Ok(()) };
     // It reports the faults that the files show by themselves.
     directories.dry_run(disk, &[])?;
-    let (inter_node, runtime) = (settings.inter_node(&*world.random)?, tokio::runtime::Handle::current());
-    let Some(transports) = PeerTransports::new(world, network, settings, &inter_node, &runtime) else {
-        return Ok(());
-    };
-    let (surveyor, mut report_at) = (super::surveyor(settings, &transports), Instant::now());
     let refusal = |reason: String| {
         let what = format!(
             "it contains snapshots up to zxid {snapshot}, but no transaction log was found, and {reason}"
         );
         Err(takeover::refused(&directories.znodes, what, NO_LOGS).into())
     };
+    let (inter_node, runtime) = (settings.inter_node(&*world.random)?, tokio::runtime::Handle::current());
+    if directories.is_of_member(disk)
+        && let Some(transports) = PeerTransports::new(world, network, settings, &inter_node, &runtime)
+    {
+        match confirm_snapshot(snapshot, &super::surveyor(settings, &transports)).await {
+            Err(reason) => return refusal(reason),
+            Ok(servers) if servers.iter().any(Server::knows_served_zxid) => return Ok(()),
+            Ok(_) => {}
+        }
+    }
+    // These files are also those of a server that has never had a client, so only a client can show that logs are missing.
+    if matches!(network, Network::Sockets) {
+        let seen = Zxid(wait_for_clients(world, settings).await);
+        if seen > snapshot && is_transaction(seen) {
+            return refusal(format!("a client has seen {seen}"));
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the other servers show that a member's history ends with its snapshot, and returns them.
+async fn confirm_snapshot(snapshot: Zxid, surveyor: &Surveyor) -> Result<Vec<Server>, String> {
+    let mut report_at = Instant::now();
     loop {
         let servers = surveyor.others().await;
         match verify_snapshot(snapshot, &servers) {
-            Verdict::Complete => return Ok(()),
-            Verdict::Behind(id, zxid) => return refusal(format!("server {id} has reached {zxid}")),
+            Verdict::Complete => return Ok(servers),
+            Verdict::Behind(id, zxid) => return Err(format!("server {id} has reached {zxid}")),
             Verdict::Unknown if servers.is_empty() => {
-                return refusal("no other server can confirm that zxid".to_owned());
+                return Err("no other server can confirm that zxid".to_owned());
             }
             Verdict::Unknown => {}
         }
@@ -76,9 +94,12 @@ enum Verdict {
     Unknown,
 }
 
+/// The start of an epoch is no transaction.
+fn is_transaction(zxid: Zxid) -> bool {
+    zxid.0 & 0xffff_ffff > 0
+}
+
 fn verify_snapshot(snapshot: Zxid, servers: &[Server]) -> Verdict {
-    // The start of an epoch is no transaction.
-    let is_transaction = |zxid: Zxid| zxid.0 & 0xffff_ffff > 0;
     let zxids = || {
         servers.iter().flat_map(|it| {
             let served = it.served().map_or(it.known.served, |server| server.zxid);
@@ -172,10 +193,39 @@ async fn contradiction(
 
 /// The highest zxid that reconnecting clients have seen, if Apache ZooKeeper has lost its majority before any node saw it serve.
 /// The clients are then the only evidence of what it has acknowledged. Otherwise 0, without a delay.
-pub(super) async fn seen_by_clients(world: &World, settings: &Settings, servers: &[Server]) -> i64 {
+///
+/// Returns `None` if the node must not enroll, because no client has reconnected either. The first election then needs all voters.
+pub(super) async fn seen_by_clients(
+    world: &World,
+    settings: &Settings,
+    surveyor: &Surveyor,
+    servers: &[Server],
+) -> Option<i64> {
     let is_unobserved = !servers.iter().any(Server::knows_served_zxid)
         && servers.iter().any(|it| it.state == State::Apache(Service::NotServing));
-    let Some(config) = settings.zookeeper.as_ref().filter(|_| is_unobserved) else { return 0 };
+    if !is_unobserved {
+        return Some(0);
+    }
+    let zxid = wait_for_clients(world, settings).await;
+    tracing::info!(zxid = %Zxid(zxid), "Apache ZooKeeper serves no clients; using the highest zxid that its clients have seen");
+    if zxid > 0 || !needs_clients(servers, surveyor.ports.members.voters().len()) {
+        return Some(zxid);
+    }
+    // A node may have responded too late, or have enrolled meanwhile.
+    let later = surveyor.find_migration().await;
+    later.iter().any(|it| !it.is_apache() || it.served().is_some()).then_some(0)
+}
+
+/// Whether nodes could elect outdated files without these Apache servers, which will not serve again and so never report a zxid.
+fn needs_clients(servers: &[Server], voters: usize) -> bool {
+    let apache = servers.iter().filter(|it| it.is_voter && it.is_apache()).count();
+    // A node that has enrolled may have seen them serve: 0.3.0 does not report that. With two voters, the majority is all of them.
+    voters > 2 && (1..=voters / 2).contains(&apache) && servers.iter().all(Server::is_apache)
+}
+
+/// The highest zxid that reconnecting clients have seen; 0 if none has tried to resume its session.
+async fn wait_for_clients(world: &World, settings: &Settings) -> i64 {
+    let Some(config) = &settings.zookeeper else { return 0 };
     // The node's own sockets are bound but do not listen yet, so the ports can be bound a second time.
     let Ok(Ok(listener)) = zookeeper::bind(config).await.map(|port| zookeeper::listen(port, config, world))
     else {
@@ -185,7 +235,6 @@ pub(super) async fn seen_by_clients(world: &World, settings: &Settings, servers:
     sleep(CLIENTS_TIMEOUT).await;
     let zxid = listener.highest_zxid_seen();
     listener.close().await;
-    tracing::info!(zxid = %Zxid(zxid), "Apache ZooKeeper serves no clients; using the highest zxid that its clients have seen");
     zxid
 }
 
@@ -223,6 +272,23 @@ mod tests {
             (first, server(State::Down, 0), Verdict::Unknown),
         ] {
             assert_eq!(verify_snapshot(Zxid(snapshot), &[other]), expected, "{other:?}");
+        }
+    }
+
+    #[test]
+    fn a_majority_that_was_stopped_at_once_needs_the_zxids_of_clients() {
+        let idle = State::Apache(Service::NotServing);
+        let enrolled = State::Zoolog { is_serving: false, is_migrating: true };
+        for (voters, states, expected) in [
+            (3, vec![idle], true),
+            (5, vec![idle, idle], true),
+            (3, vec![idle, idle], false),
+            (3, vec![idle, enrolled], false),
+            (2, vec![idle], false),
+        ] {
+            let server = |(id, state)| Server { id, is_voter: true, state, known: KnownZxids::default() };
+            let servers: Vec<Server> = (2..).zip(states).map(server).collect();
+            assert_eq!(needs_clients(&servers, voters), expected, "{servers:?}");
         }
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a node helps to elect no log that lacks a transaction that it has seen Apache ZooKeeper serve. It approves no step while
 //! Apache ZooKeeper serves a tree that lacks transactions of either side.
+use super::last_changes::{Found, LastChanges, Versions};
 use super::survey::{CLIENT_PORT_TIMEOUT, ClientPorts, Server, State};
 use client::Access;
 use client::zookeeper::srvr::{ApacheServer, Mode};
@@ -65,7 +66,7 @@ impl Evidence {
         objection.or_else(|| missing_transactions(servers, Zxid(self.observed.zxid)).filter(|_| !is_complete))
     }
 
-    /// Whether a server's tree was not exported from this migration, although its epoch is high enough. It opens one session per epoch.
+    /// Whether a server's tree does not continue this node's, although its epoch is high enough. It opens one session per epoch.
     async fn is_other_tree(
         &mut self,
         ensemble: &Ensemble,
@@ -76,21 +77,48 @@ impl Evidence {
         let Some((recorded, address)) = recorded.zip(address) else { return false };
         let epoch = server.zxid >> 32;
         if self.tree_check.is_none_or(|(checked, _)| checked != epoch) {
+            let changes = ensemble.read(|view| LastChanges::of(view.tree()));
             // If the server requires authentication, only its zxid is compared.
-            self.tree_check =
-                Some((epoch, last_child_change(address).await.is_some_and(|zxid| zxid < recorded)));
+            self.tree_check = Some((epoch, lacks_changes(address, recorded, &changes).await == Some(true)));
         }
         self.tree_check.is_some_and(|(_, is_other)| is_other)
     }
 }
 
-async fn last_child_change(address: Address) -> Option<Zxid> {
+/// Whether a server's tree is from before the migration was `recorded`, or lacks one of the changes.
+async fn lacks_changes(address: Address, recorded: Zxid, changes: &LastChanges) -> Option<bool> {
     let server = zk::Ensemble { servers: vec![address], chroot: String::new() };
     let access = Access { tls: None, login: None, timeout: 5 * CLIENT_PORT_TIMEOUT };
     let mut session = ZooKeeper::connect(&server, &access).await.ok()?;
-    let stats = session.stats(&[PARENT_ZNODE.to_owned()]).await;
+    let paths = [changes.paths(), vec![PARENT_ZNODE.to_owned()]].concat();
+    let stats = session.stats(&paths).await;
     session.close().await;
-    Some(Zxid(stats.ok()?.pop()?.ok()?.pzxid))
+    let found = |stat: Result<_, client::Error>| match stat {
+        Ok(stat) => Found::Present(stat),
+        Err(error) if error.is_missing() => Found::Missing,
+        Err(_) => Found::Unreadable,
+    };
+    let mut found: Vec<Found> = stats
+        .ok()?
+        .into_iter()
+        .map(|stat| {
+            found(stat.map(|it| Versions {
+                czxid: Zxid(it.czxid),
+                mzxid: Zxid(it.mzxid),
+                pzxid: Zxid(it.pzxid),
+                version: it.version,
+                mtime_ms: it.mtime,
+            }))
+        })
+        .collect();
+    if matches!(found.pop()?, Found::Present(parent) if parent.pzxid < recorded) {
+        return Some(true);
+    }
+    let lost = changes.first_lost(&found);
+    if let Some(path) = lost {
+        tracing::error!(path, "Apache ZooKeeper serves a tree without the last change of this znode");
+    }
+    Some(lost.is_some())
 }
 
 /// `minimum` is the node's last committed zxid if Zoolog has served, and `observed` the highest that Apache ZooKeeper has served.

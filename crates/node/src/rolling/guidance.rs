@@ -45,9 +45,12 @@ pub(crate) fn starting() -> MigrationStatus {
 pub(super) fn unenrolled(node_id: i32, servers: &[Server], reason: Option<String>) -> MigrationStatus {
     let mut apache: Vec<i32> = servers.iter().filter(|it| it.is_apache()).map(|it| it.id).collect();
     apache.sort_unstable();
+    let is_idle = |it: &Server| !it.is_apache() || it.state == State::Apache(Service::NotServing);
+    let alternative =
+        if servers.iter().all(is_idle) { format!("replace {}, or ", named(&apache)) } else { String::new() };
     let next_step = match reason {
         Some(reason) => format!(
-            "stop node {node_id}, run `zoolog revert` and start Apache ZooKeeper on it. It did not enroll because {reason}"
+            "{alternative}stop node {node_id}, run `zoolog revert` and start Apache ZooKeeper on it. It did not enroll because {reason}"
         ),
         None => format!(
             "stop node {node_id}, and check its dataDir and dataLogDir. It did not enroll because it found no data of Apache ZooKeeper"

@@ -3,6 +3,7 @@
 //! `survey` finds out what runs on each server, `evidence` compares the data of both sides, and `guidance` turns that into advice. `guard`
 //! keeps connections away from Apache's servers. `check` serves the commands that run without a node. The files are in `takeover`.
 //! `admission` refuses files that the rest of the ensemble contradicts, and `digests` compares their tree with a running server's.
+//! `last_changes` compares the trees on the way back.
 //!
 //! Invariant: a node enrolls only if another server still runs Apache ZooKeeper or is already migrating. After all servers were stopped, the
 //! first election needs all voters and `old_servers` writes the fence. Every node of an open migration keeps a fence, enrolled or not.
@@ -12,6 +13,7 @@ mod digests;
 mod evidence;
 mod guard;
 mod guidance;
+mod last_changes;
 mod survey;
 
 pub(crate) use admission::require_convertible;
@@ -92,14 +94,22 @@ pub(crate) async fn conversion(
             ),
             None => {
                 admission::require_same_history(world, settings, &surveyor, server).await?;
-                let mut evidence = Evidence::default();
-                evidence.observed.zxid = admission::seen_by_clients(world, settings, &servers).await;
-                evidence.observe(&servers);
-                enrollment = Some(directories.enroll(disk, node_id, membership.named.voters())?);
-                directories.record_observed(disk, &evidence.observed)?;
-                tracing::info!(
-                    "rolling migration: Apache ZooKeeper cannot start on this directory until you run `zoolog revert`"
-                );
+                match admission::seen_by_clients(world, settings, &surveyor, &servers).await {
+                    Some(zxid) => {
+                        let mut evidence = Evidence::default();
+                        evidence.observed.zxid = zxid;
+                        evidence.observe(&servers);
+                        enrollment = Some(directories.enroll(disk, node_id, membership.named.voters())?);
+                        directories.record_observed(disk, &evidence.observed)?;
+                        tracing::info!(
+                            "rolling migration: Apache ZooKeeper cannot start on this directory until you run `zoolog revert`"
+                        );
+                    }
+                    None => tracing::warn!(
+                        "Apache ZooKeeper has lost its majority and no client has reconnected, so nothing shows that these files are \
+                         current; this node waits until all voters run Zoolog. To cancel, stop it and run `zoolog revert`"
+                    ),
+                }
             }
         }
     }
@@ -212,7 +222,9 @@ impl Monitor {
             (Some(obstacle), _) => Some(obstacle.clone()),
             (None, Some(too_old)) => Some(too_old),
             (None, None) => Some(
-                "it found no Apache server on an election port at its first start, or dataDir lacks the epoch files".to_owned(),
+                "at its first start, it found no Apache server on an election port, or neither a majority of them nor a client, or \
+                 dataDir lacked the epoch files"
+                    .to_owned(),
             ),
         };
         // No election needs an observer.

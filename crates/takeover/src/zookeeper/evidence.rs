@@ -59,12 +59,15 @@ impl Directories {
         number_in(disk, &server.snapshots.with_file_name("myid")).filter(|_| server.is_of_member())
     }
 
-    /// The zxid of the newest snapshot, if an ensemble member has no transaction log. Either it has logged nothing since it received
-    /// that snapshot, or `dataLogDir` is wrong. Only the other servers can tell.
-    pub fn member_without_logs(&self, disk: &dyn Disk) -> Result<Option<Zxid>> {
-        let directory = Directory::find(disk, &self.all())?;
-        let without_logs =
-            directory.filter(|it| it.has_lost_logs() && ServerFiles::of(disk, self).is_of_member());
+    /// Whether the files are those of an ensemble member.
+    pub fn is_of_member(&self, disk: &dyn Disk) -> bool {
+        ServerFiles::of(disk, self).is_of_member()
+    }
+
+    /// The zxid of the newest snapshot, if a server has no transaction log. Either it has logged nothing since that snapshot, or
+    /// `dataLogDir` is wrong. Only the other servers and the clients can tell.
+    pub fn snapshot_without_logs(&self, disk: &dyn Disk) -> Result<Option<Zxid>> {
+        let without_logs = Directory::find(disk, &self.all())?.filter(Directory::has_lost_logs);
         Ok(without_logs.map(|it| it.snapshots.last().map_or(Zxid(0), |(zxid, _)| *zxid)))
     }
 

@@ -271,11 +271,11 @@ fn a_member_whose_logs_are_elsewhere_is_refused_and_the_fence_is_in_both_directo
     server.elect();
     server.serve(&[(3, 0, 1); 4]);
     let (home, world) = (member(&server), World::system());
-    assert_eq!(directories(&home).member_without_logs(&SystemDisk).unwrap(), None);
+    assert_eq!(directories(&home).snapshot_without_logs(&SystemDisk).unwrap(), None);
     fs::create_dir_all(home.path("moved/version-2")).unwrap();
     let log = |dir: &str| home.path(dir).join(server.log_name());
     fs::rename(log("version-2"), log("moved/version-2")).unwrap();
-    assert_eq!(directories(&home).member_without_logs(&SystemDisk).unwrap(), Some(tree::Zxid(0)));
+    assert_eq!(directories(&home).snapshot_without_logs(&SystemDisk).unwrap(), Some(tree::Zxid(0)));
     let separate = Directories { znodes: home.path("logs"), ..directories(&home) };
     for (directories, text) in
         [(&directories(&home), "no transaction log was found"), (&separate, "Mount the dataLogDir")]
