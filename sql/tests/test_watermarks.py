@@ -46,6 +46,17 @@ def test_a_partition_with_an_open_transaction_is_not_idle(jobs):
     assert wait_until(lambda: counts(jobs, name), TIMEOUT) == [2] and jobs.job(name)["late"] == 0
 
 
+def test_a_restarted_job_knows_how_far_each_partition_was(jobs):
+    topic = jobs.topic([at(1), at(2, 1), at(70)], 2)
+    name = count_per_minute(jobs, topic, "idle_timeout = '1 hour'")
+    jobs.caught_up(name)
+    jobs(f"PAUSE {name}")
+    jobs.until(name, state="paused")
+    jobs(f"RESUME {name}")
+    jobs.write(topic, [at(70, 1)])
+    assert wait_until(lambda: counts(jobs, name), TIMEOUT) == [2]
+
+
 def test_a_query_warns_that_it_stopped_at_an_open_transaction(sql):
     topic, producer = sql.topic([at(1)]), sql.producer(transactional_id=fresh())
     producer.init_transactions(TIMEOUT)

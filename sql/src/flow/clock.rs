@@ -73,6 +73,19 @@ impl Clock {
         Ok(())
     }
 
+    pub(super) fn event_times(&self, partition: Partition) -> Vec<(usize, i64)> {
+        let scans = self.progress.range((partition, 0)..=(partition, usize::MAX));
+        scans.filter(|(_, it)| it.newest > i64::MIN).map(|((_, scan), it)| (*scan, it.newest)).collect()
+    }
+
+    pub(super) fn restore_event_times(&mut self, partition: Partition, times: &[(usize, i64)]) {
+        for &(scan, newest) in times {
+            if self.scans.get(&scan) == Some(&partition.0) {
+                self.progress(partition, scan).newest = newest;
+            }
+        }
+    }
+
     pub(super) fn watermark(&self) -> i64 {
         self.state.watermark
     }

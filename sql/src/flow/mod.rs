@@ -23,7 +23,7 @@ pub(crate) use blueprint::Blueprint;
 use client::kafka::{Fetched, Kafka};
 use clock::Clock;
 pub(crate) use compiler::Properties;
-use feed::Feed;
+use feed::{Feed, Partition};
 use node::{Node, Pass, Scan};
 use rows::state::Changelog;
 use rows::{Fault, Origins, Rows, Scope};
@@ -216,6 +216,18 @@ impl Flow {
                 .root
                 .restore(key, value)
                 .unwrap_or(Err("it contains state of an operator that the job does not have")),
+        }
+    }
+
+    /// Each scan with the newest event time that it has read in a partition.
+    pub(crate) fn event_times(&self, partition: Partition) -> Vec<(usize, i64)> {
+        self.clock.as_ref().map(|clock| clock.event_times(partition)).unwrap_or_default()
+    }
+
+    /// Without these times, a partition would hold the watermark back until its next record or its idle timeout.
+    pub(crate) fn restore_event_times(&mut self, partition: Partition, times: &[(usize, i64)]) {
+        if let Some(clock) = &mut self.clock {
+            clock.restore_event_times(partition, times);
         }
     }
 

@@ -1,7 +1,7 @@
 //! SHOW JOBS: each job's desired state, the status that its workers report, and its group's progress.
 use super::job::{Job, Wanted};
 use super::resources;
-use super::status::{Counts, State, Status};
+use super::status::{Counts, OffsetMetadata, State, Status};
 use crate::catalog::Catalog;
 use crate::table::Keeps;
 use crate::{topic, tree};
@@ -89,7 +89,7 @@ async fn progress(kafka: &Kafka, name: &str, job: &Job) -> Result<Option<(i64, C
     for &input in &inputs {
         for (partition, span) in topic::extent(kafka, input).await? {
             let committed = committed.get(&(input.clone(), partition));
-            let counts = committed.map(|it| Counts::read(&it.metadata)).unwrap_or_default();
+            let counts = committed.map(|it| OffsetMetadata::read(&it.metadata).counts).unwrap_or_default();
             lag += (span.end - committed.map_or(span.start, |it| it.offset)).max(0);
             sum = Counts {
                 bad: sum.bad.saturating_add(counts.bad),

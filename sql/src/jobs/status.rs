@@ -72,16 +72,26 @@ impl StatusCell {
     }
 }
 
-/// The metadata of a committed offset: the partition's counts of invalid and late records, which are thus also exactly-once.
+/// A partition's counts of invalid and late records.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Counts {
     pub(super) bad: u64,
     pub(super) late: u64,
 }
 
-impl Counts {
-    /// Offsets committed by other clients have no counts.
-    pub(super) fn read(metadata: &str) -> Counts {
+/// What is committed with a partition's offset, and thus exactly once.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct OffsetMetadata {
+    #[serde(flatten)]
+    pub(super) counts: Counts,
+    /// Each scan with the newest event time that it has read in the partition.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) times: Vec<(usize, i64)>,
+}
+
+impl OffsetMetadata {
+    /// Offsets committed by other clients have none.
+    pub(super) fn read(metadata: &str) -> OffsetMetadata {
         serde_json::from_str(metadata).unwrap_or_default()
     }
 }

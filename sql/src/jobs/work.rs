@@ -5,7 +5,7 @@
 use super::job::Plan;
 use super::membership::Share;
 use super::resources;
-use super::status::{Counts, State, StatusCell};
+use super::status::{Counts, OffsetMetadata, State, StatusCell};
 use super::transaction::{Load, Offsets, Producer, stable_offsets};
 use crate::flow::feed::{Feed, Partition};
 use crate::flow::{Flow, Output, Rejected, SKIP_ADVICE, now_ms};
@@ -151,13 +151,19 @@ impl<'a> Work<'a> {
             bail!("the state in {} is missing; DROP and recreate the job", state.0);
         }
         let committed = offsets.iter().map(|(partition, it)| (*partition, it.offset)).collect();
+        let mut counts = BTreeMap::new();
+        for (partition, offset) in &offsets {
+            let metadata = OffsetMetadata::read(&offset.metadata);
+            flow.restore_event_times(*partition, &metadata.times);
+            counts.insert(*partition, metadata.counts);
+        }
         let mut feed = Feed::new(kafka);
         starts.iter().for_each(|(name, positions, count)| feed.add(name, positions, *count));
         Ok(Work {
             output: Destination::open(kafka, plan.output.topic.clone()).await?,
             errors: Destination::open_optional(kafka, resources::errors_topic(plan)).await?,
             late: Destination::open_optional(kafka, resources::late_topic(plan)).await?,
-            counts: offsets.iter().map(|(partition, it)| (*partition, Counts::read(&it.metadata))).collect(),
+            counts,
             kafka,
             plan,
             share,
@@ -247,7 +253,10 @@ impl<'a> Work<'a> {
         }
         let mut offsets = Offsets::new();
         for (partition, offset) in self.feed.positions() {
-            let metadata = serde_json::to_string(&self.counts.get(partition).copied().unwrap_or_default())?;
+            let metadata = serde_json::to_string(&OffsetMetadata {
+                counts: self.counts.get(partition).copied().unwrap_or_default(),
+                times: self.flow.event_times(*partition),
+            })?;
             let of_topic = offsets.entry(self.plan.inputs[partition.0].clone()).or_default();
             of_topic.insert(partition.1, Committed { offset: *offset, metadata });
         }
