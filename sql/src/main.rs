@@ -127,7 +127,14 @@ async fn run_command(cli: Cli) -> Result<ExitCode> {
         (Some(worker), Some(job), _) => jobs::runner::run(worker, job, connections, registry).await,
         (Some(name), None, _) => jobs::worker::run(name, connections, cli.attached).await,
         (None, _, Some(text)) => {
-            execution::execute(text, &cli, catalog::Catalog::open(connections, registry).await?).await
+            let cluster = commands::Contacted::of_kafka(&connections.kafka);
+            let opened = catalog::Catalog::open(connections, registry).await;
+            let done = async { execution::execute(text, &cli, opened?).await }.await;
+            // An I/O error is local, as when the reader has closed the output.
+            if let Some(error) = done.as_ref().err().filter(|it| !it.is::<io::Error>()) {
+                cluster.explain(sentence(error)).await;
+            }
+            done
         }
         (None, _, None) => prompt::run(connections.password.as_deref()).await,
     }
