@@ -626,17 +626,18 @@ impl Segment {
 
     /// Reads up to `length` bytes from `position`; fewer if the file ends or was truncated concurrently.
     pub(crate) fn read(&self, position: u64, length: usize) -> Result<bytes::Bytes, LogError> {
-        let mut buffer = Vec::with_capacity(length);
-        while buffer.len() < length {
-            let (left, from) = (length - buffer.len(), position + buffer.len() as u64);
-            match self.file.append_to(&mut buffer, left, from) {
-                Ok(0) => break,
-                Ok(_) => {}
-                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.read_error(from, error)),
+        crate::read_buffers::read(length, |buffer| {
+            while buffer.len() < length {
+                let (left, from) = (length - buffer.len(), position + buffer.len() as u64);
+                match self.file.append_to(buffer, left, from) {
+                    Ok(0) => break,
+                    Ok(_) => {}
+                    Err(error) if error.kind() == std::io::ErrorKind::Interrupted => {}
+                    Err(error) => return Err(self.read_error(from, error)),
+                }
             }
-        }
-        Ok(buffer.into())
+            Ok(())
+        })
     }
 }
 

@@ -1,0 +1,170 @@
+//! Reuses the memory of large reads, which serve fetches over TLS and uploads.
+//!
+//! The system allocator returns such memory to the kernel as soon as a response is sent. The page faults of the next read then
+//! cost more than encrypting it.
+//!
+//! Invariants: unused buffers take at most [`UNUSED_BYTES_MAX`] in the whole process. A buffer is at most a quarter larger than
+//! its read, and shows only the bytes of that read.
+use base::Mutex;
+use bytes::Bytes;
+use std::collections::VecDeque;
+use std::ops::RangeInclusive;
+
+/// The sizes that are reused. The allocator keeps smaller ones itself, and larger ones are rare.
+const REUSED_BYTES: RangeInclusive<usize> = 32 << 10..=8 << 20;
+/// Enough for a fetch response of the default maximum size, or for the parts of an upload.
+const UNUSED_BYTES_MAX: usize = 64 << 20;
+
+static POOL: Pool = Pool::new();
+
+/// Lets `fill` append up to `length` bytes to an empty buffer, and returns them.
+pub(crate) fn read<E>(length: usize, fill: impl FnOnce(&mut Vec<u8>) -> Result<(), E>) -> Result<Bytes, E> {
+    POOL.read(length, fill)
+}
+
+/// Frees the read buffers that were not used since the previous call. Call it periodically.
+pub fn free_idle_read_buffers() {
+    POOL.free_idle();
+}
+
+struct Pool(Mutex<Unused>);
+
+struct Unused {
+    /// In the order in which they were returned.
+    buffers: VecDeque<Vec<u8>>,
+    /// The sum of their capacities.
+    bytes: usize,
+    /// How many of the first buffers were not used since the last [`Pool::free_idle`].
+    idle: usize,
+}
+
+impl Unused {
+    fn remove(&mut self, index: usize) -> Option<Vec<u8>> {
+        let buffer = self.buffers.remove(index)?;
+        self.bytes -= buffer.capacity();
+        self.idle -= usize::from(index < self.idle);
+        Some(buffer)
+    }
+}
+
+impl Pool {
+    const fn new() -> Pool {
+        Pool(Mutex::new(Unused { buffers: VecDeque::new(), bytes: 0, idle: 0 }))
+    }
+
+    fn read<E>(
+        &'static self,
+        length: usize,
+        fill: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
+    ) -> Result<Bytes, E> {
+        if !REUSED_BYTES.contains(&length) {
+            let mut buffer = Vec::with_capacity(length);
+            return fill(&mut buffer).map(|()| buffer.into());
+        }
+        let mut borrowed = Borrowed { buffer: self.take(length), pool: self };
+        fill(&mut borrowed.buffer).map(|()| Bytes::from_owner(borrowed))
+    }
+
+    fn take(&self, length: usize) -> Vec<u8> {
+        // Four sizes for each power of two.
+        let capacity = length.next_multiple_of(length.next_power_of_two() / 8);
+        let mut unused = self.0.lock();
+        // The most recent one is the most likely to be in the CPU's cache.
+        let index = unused.buffers.iter().rposition(|buffer| buffer.capacity() == capacity);
+        let buffer = index.and_then(|index| unused.remove(index));
+        drop(unused);
+        buffer.unwrap_or_else(|| Vec::with_capacity(capacity))
+    }
+
+    fn give_back(&self, mut buffer: Vec<u8>) {
+        buffer.clear();
+        // Freeing can be a system call, so it happens after the lock is released.
+        let mut evicted = Vec::new();
+        let mut unused = self.0.lock();
+        unused.bytes += buffer.capacity();
+        unused.buffers.push_back(buffer);
+        while unused.bytes > UNUSED_BYTES_MAX {
+            evicted.push(unused.remove(0));
+        }
+        drop(unused);
+    }
+
+    fn free_idle(&self) {
+        let mut unused = self.0.lock();
+        let _idle: Vec<_> = (0..unused.idle).map(|_| unused.remove(0)).collect();
+        unused.idle = unused.buffers.len();
+        drop(unused);
+    }
+}
+
+/// A buffer that returns to its pool when the last slice of it is dropped.
+struct Borrowed {
+    buffer: Vec<u8>,
+    pool: &'static Pool,
+}
+
+impl AsRef<[u8]> for Borrowed {
+    fn as_ref(&self) -> &[u8] {
+        &self.buffer
+    }
+}
+
+impl Drop for Borrowed {
+    fn drop(&mut self) {
+        self.pool.give_back(std::mem::take(&mut self.buffer));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    /// A read of `length` bytes that finds only `content`.
+    fn read(pool: &'static Pool, length: usize, content: &[u8]) -> Bytes {
+        let fill = |buffer: &mut Vec<u8>| {
+            assert!(buffer.is_empty() && (length..=length + length / 4).contains(&buffer.capacity()));
+            buffer.extend_from_slice(content);
+            Ok::<_, ()>(())
+        };
+        pool.read(length, fill).unwrap()
+    }
+
+    #[test]
+    fn a_buffer_is_reused_only_after_its_last_slice_is_dropped() {
+        static POOL: Pool = Pool::new();
+        let first = read(&POOL, MIB - 100, b"the first read");
+        let (address, slice) = (first.as_ptr(), first.slice(4..9));
+        drop(first);
+        let second = read(&POOL, MIB, b"the second read");
+        assert_eq!((&slice[..], &second[..]), (&b"first"[..], &b"the second read"[..]));
+        drop(slice);
+        assert_eq!(POOL.0.lock().bytes, MIB);
+        let third = read(&POOL, MIB - 5_000, b"3");
+        assert_eq!((third.as_ptr(), &third[..], POOL.0.lock().bytes), (address, &b"3"[..], 0));
+    }
+
+    #[test]
+    fn unused_buffers_are_limited_whatever_the_sizes() {
+        static POOL: Pool = Pool::new();
+        let lengths = (0..300).map(|step| step * step * 101).chain([MIB + 1, 32 << 10, 8 * MIB]);
+        drop(lengths.map(|length| read(&POOL, length, b"")).collect::<Vec<_>>());
+        let unused = POOL.0.lock();
+        assert!((UNUSED_BYTES_MAX - 8 * MIB..=UNUSED_BYTES_MAX).contains(&unused.bytes));
+        assert_eq!(unused.bytes, unused.buffers.iter().map(Vec::capacity).sum::<usize>());
+    }
+
+    #[test]
+    fn a_buffer_is_freed_after_a_whole_period_without_use() {
+        static POOL: Pool = Pool::new();
+        drop([read(&POOL, MIB, b""), read(&POOL, 2 * MIB, b"")]);
+        POOL.free_idle();
+        assert_eq!(POOL.0.lock().bytes, 3 * MIB);
+        assert_eq!(POOL.read(MIB, |_| Err("a failed read")), Err("a failed read"));
+        POOL.free_idle();
+        assert_eq!(POOL.0.lock().bytes, MIB);
+        POOL.free_idle();
+        assert_eq!(POOL.0.lock().bytes, 0);
+    }
+}
