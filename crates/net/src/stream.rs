@@ -51,7 +51,7 @@ pub fn move_socket(socket: TcpStream, runtime: &Handle) -> io::Result<TcpStream>
 }
 
 /// Reads once. A short read has emptied the socket, so its readiness is cleared without a second system call that would only return EAGAIN.
-fn read_plain(socket: &TcpStream, room: &mut impl BufMut) -> io::Result<usize> {
+pub(crate) fn read_plain(socket: &TcpStream, room: &mut impl BufMut) -> io::Result<usize> {
     let (capacity, mut count) = (room.chunk_mut().len(), 0);
     // `try_io` clears only the readiness that preceded the read, and never that of a closed connection.
     let outcome = socket.try_io(Interest::READABLE, || {

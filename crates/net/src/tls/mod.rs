@@ -12,6 +12,7 @@ mod session;
 mod store;
 mod stream;
 mod trial;
+mod unsent;
 mod verify;
 
 pub use expiry::{CertificateExpiries, certificate_expiries};

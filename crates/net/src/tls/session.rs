@@ -1,7 +1,8 @@
 //! One end of a TLS connection, without I/O: it consumes the bytes from the peer and produces the bytes to send.
 //!
-//! Invariants: consumed data is not retained. The memory that the peer can make it hold is bounded by [`UNREAD_BYTES_MAX`] and by
-//! the input of [`Session::seal`]. After an error the session sends only an alert.
+//! Invariants: consumed data is not retained. The memory that the peer can make it hold is bounded by [`UNREAD_BYTES_MAX`] and
+//! [`WRITE_BYTES`]. After an error the session sends only an alert.
+use super::unsent::{Unsent, WRITE_BYTES};
 use bytes::{Buf, BufMut, BytesMut};
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -15,6 +16,8 @@ use std::sync::Arc;
 const RECORD_BYTES: usize = 16 << 10;
 /// An upper bound on the overhead of a record, for every version and cipher.
 const RECORD_OVERHEAD: usize = 64;
+/// The read size: several records.
+const READ_BYTES: usize = 64 << 10;
 /// The limit on buffered input: the largest handshake message plus one read.
 const UNREAD_BYTES_MAX: usize = 160 << 10;
 
@@ -67,7 +70,7 @@ pub(crate) struct Session {
     /// Decrypted data that did not fit into the caller's buffer.
     opened: BytesMut,
     /// Encrypted data to write to the socket.
-    unsent: BytesMut,
+    unsent: Unsent,
     is_ready: bool,
     /// Whether the peer has sent `close_notify`.
     is_closed: bool,
@@ -94,7 +97,7 @@ impl Session {
             end,
             unread: BytesMut::new(),
             opened: BytesMut::new(),
-            unsent: BytesMut::new(),
+            unsent: Unsent::default(),
             is_ready: false,
             is_closed: false,
             has_more: false,
@@ -121,18 +124,23 @@ impl Session {
     }
 
     /// The buffer for data from the socket. Call [`Session::open`] after each read.
-    pub(crate) fn unread(&mut self) -> &mut BytesMut {
-        &mut self.unread
+    pub(crate) fn unread(&mut self) -> impl BufMut {
+        if self.unread.capacity() == 0 {
+            // The incomplete record that most reads leave behind must not make the buffer grow.
+            self.unread.reserve(READ_BYTES + RECORD_BYTES + RECORD_OVERHEAD);
+        }
+        self.unread.reserve(READ_BYTES);
+        (&mut self.unread).limit(READ_BYTES)
     }
 
     /// The data to write to the socket.
-    pub(crate) fn unsent(&mut self) -> &mut BytesMut {
+    pub(super) fn unsent(&mut self) -> &mut Unsent {
         &mut self.unsent
     }
 
-    /// Frees empty buffers.
+    /// Frees empty input buffers.
     pub(crate) fn shrink(&mut self) {
-        for buffer in [&mut self.unread, &mut self.opened, &mut self.unsent] {
+        for buffer in [&mut self.unread, &mut self.opened] {
             if buffer.is_empty() && buffer.capacity() > 0 {
                 *buffer = BytesMut::new();
             }
@@ -149,7 +157,8 @@ impl Session {
         let before = room.remaining_mut();
         if !self.opened.is_empty() {
             let count = self.opened.len().min(before);
-            room.put_slice(&self.opened.split_to(count));
+            room.put_slice(&self.opened[..count]);
+            self.opened.advance(count);
             if count == before {
                 return Ok(Some(count));
             }
@@ -159,37 +168,32 @@ impl Session {
         Ok((count > 0 || step != Step::Closed).then_some(count))
     }
 
-    /// Encrypts a prefix of `slices` of at most about `max` bytes, and returns its length.
-    pub(crate) fn seal(&mut self, slices: &[IoSlice<'_>], max: usize) -> Result<usize, SessionError> {
-        let mut count = 0;
-        let mut joined = Vec::new();
+    /// Encrypts up to [`WRITE_BYTES`] of `slices`, and returns that length. All records but the last are full.
+    pub(crate) fn seal(&mut self, slices: &[IoSlice<'_>]) -> Result<usize, SessionError> {
+        let count = slices.iter().map(|slice| slice.len()).sum::<usize>().min(WRITE_BYTES);
+        // Only a record that spans slices is copied before it is encrypted.
+        let (mut left, mut joined) = (count, Vec::new());
         for slice in slices {
-            if count >= max {
-                break;
-            }
-            // Full records are encrypted directly from their slice; small slices are joined into one record.
-            if joined.is_empty() && slice.len() >= RECORD_BYTES {
-                let part = slice.get(..max - count).unwrap_or(slice);
-                self.put(&Task::Seal(part))?;
-                count += part.len();
-                if part.len() < slice.len() {
-                    break;
+            let mut rest = &slice[..slice.len().min(left)];
+            left -= rest.len();
+            if !joined.is_empty() {
+                let (head, tail) = rest.split_at(rest.len().min(RECORD_BYTES - joined.len()));
+                joined.extend_from_slice(head);
+                rest = tail;
+                if joined.len() == RECORD_BYTES || left == 0 {
+                    self.put(&Task::Seal(&joined))?;
+                    joined.clear();
                 }
-                continue;
             }
-            let room = (RECORD_BYTES - joined.len()).min(slice.len());
-            joined.extend_from_slice(&slice[..room]);
-            count += room;
-            if joined.len() == RECORD_BYTES {
-                self.put(&Task::Seal(&joined))?;
-                joined.clear();
+            let (records, tail) =
+                rest.split_at(rest.len() - if left == 0 { 0 } else { rest.len() % RECORD_BYTES });
+            if !records.is_empty() {
+                self.put(&Task::Seal(records))?;
             }
-            if room < slice.len() {
-                break;
+            if !tail.is_empty() {
+                joined.reserve(RECORD_BYTES.min(tail.len() + left));
+                joined.extend_from_slice(tail);
             }
-        }
-        if !joined.is_empty() {
-            self.put(&Task::Seal(&joined))?;
         }
         Ok(count)
     }
@@ -259,7 +263,7 @@ struct Work<'a, R> {
     task: &'a Task<'a>,
     room: &'a mut R,
     opened: &'a mut BytesMut,
-    unsent: &'a mut BytesMut,
+    unsent: &'a mut Unsent,
 }
 
 impl<R: BufMut> Work<'_, R> {
@@ -281,10 +285,10 @@ impl<R: BufMut> Work<'_, R> {
             }
             Ok(ConnectionState::EncodeTlsData(mut data)) => {
                 put(self.unsent, RECORD_BYTES + RECORD_OVERHEAD, |room| match data.encode(room) {
-                    Err(EncodeError::InsufficientSize(size)) => Put::Needs(size.required_size),
+                    Err(EncodeError::InsufficientSize(size)) => Err(PutError::Needs(size.required_size)),
                     // Nothing is encoded twice here.
-                    Err(EncodeError::AlreadyEncoded) => Put::Done(0),
-                    Ok(count) => Put::Done(count),
+                    Err(EncodeError::AlreadyEncoded) => Ok(0),
+                    Ok(count) => Ok(count),
                 })
                 .map(|()| Step::More)
             }
@@ -321,42 +325,31 @@ impl<R: BufMut> Work<'_, R> {
                 Some(data) => traffic.encrypt(data, room),
                 None => traffic.queue_close_notify(room),
             };
-            match written {
-                Ok(count) => Put::Done(count),
-                Err(EncryptError::InsufficientSize(size)) => Put::Needs(size.required_size),
-                Err(EncryptError::EncryptExhausted) => Put::Exhausted,
-            }
+            written.map_err(|error| match error {
+                EncryptError::InsufficientSize(size) => PutError::Needs(size.required_size),
+                EncryptError::EncryptExhausted => PutError::Exhausted,
+            })
         })
     }
 }
 
-/// The result of an attempt to write into a buffer.
-enum Put {
-    Done(usize),
+/// Why rustls wrote nothing into a buffer.
+enum PutError {
     Needs(usize),
     Exhausted,
 }
 
-/// Lets `write` append to `buffer`, and retries with more space if it requires that.
+/// Lets `write` append to `unsent`, and retries with more space if it requires that.
 fn put(
-    buffer: &mut BytesMut,
-    size: usize,
-    mut write: impl FnMut(&mut [u8]) -> Put,
+    unsent: &mut Unsent,
+    mut size: usize,
+    mut write: impl FnMut(&mut [u8]) -> Result<usize, PutError>,
 ) -> Result<(), SessionError> {
-    let start = buffer.len();
-    let mut size = size;
     loop {
-        buffer.resize(start + size, 0);
-        match write(&mut buffer[start..]) {
-            Put::Done(count) => {
-                buffer.truncate(start + count);
-                return Ok(());
-            }
-            Put::Needs(more) if more > size => size = more,
-            Put::Needs(_) | Put::Exhausted => {
-                buffer.truncate(start);
-                return Err(SessionError::Exhausted);
-            }
+        match unsent.append(size, &mut write) {
+            Ok(()) => return Ok(()),
+            Err(PutError::Needs(more)) if more > size => size = more,
+            Err(PutError::Needs(_) | PutError::Exhausted) => return Err(SessionError::Exhausted),
         }
     }
 }

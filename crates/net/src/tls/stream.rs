@@ -4,8 +4,9 @@
 //! for ([`TlsStream::ready`]). An idle connection holds no buffers. A handshake takes no longer than its caller allows, and no
 //! more memory than a session's input limit.
 use super::session::{Session, SessionError};
+use crate::stream::read_plain;
 use base::Mutex;
-use bytes::{Buf as _, BufMut};
+use bytes::BufMut;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ServerConfig};
 use std::io::{self, IoSlice};
@@ -13,11 +14,6 @@ use std::sync::Arc;
 use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
-
-/// The read size: several records.
-const READ_BYTES: usize = 64 << 10;
-/// The maximum size of one write, and so of the unsent data apart from handshake messages.
-const WRITE_BYTES: usize = 128 << 10;
 
 /// A TLS connection.
 pub struct TlsStream {
@@ -90,7 +86,7 @@ impl TlsStream {
         loop {
             let (has_buffered_input, is_sending) = {
                 let mut session = self.session.lock();
-                let state = (session.has_buffered_input(), !session.unsent().is_empty());
+                let state = (session.has_buffered_input(), !session.unsent().data().is_empty());
                 session.shrink();
                 state
             };
@@ -142,7 +138,7 @@ impl TlsStream {
         if !self.send_of(&mut session)? {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        let count = session.seal(slices, WRITE_BYTES).map_err(invalid)?;
+        let count = session.seal(slices).map_err(invalid)?;
         if !self.send_of(&mut session)? {
             self.left.notify_one();
         }
@@ -159,9 +155,7 @@ impl TlsStream {
     }
 
     fn receive(&self, session: &mut Session) -> io::Result<usize> {
-        let unread = session.unread();
-        unread.reserve(READ_BYTES);
-        self.socket.try_read_buf(unread)
+        read_plain(&self.socket, &mut session.unread())
     }
 
     /// Sends as much as the socket accepts. Returns whether everything was sent.
@@ -171,8 +165,8 @@ impl TlsStream {
 
     fn send_of(&self, session: &mut Session) -> io::Result<bool> {
         let unsent = session.unsent();
-        while !unsent.is_empty() {
-            match self.socket.try_write(unsent) {
+        while !unsent.data().is_empty() {
+            match self.socket.try_write(unsent.data()) {
                 Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
                 Ok(count) => unsent.advance(count),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),

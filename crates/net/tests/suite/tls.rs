@@ -263,3 +263,150 @@ async fn a_read_takes_the_next_record_with_the_rest_of_one() {
     server.try_read_buf(&mut (&mut got).limit(17_000)).expect("it has arrived");
     assert_eq!(got, sent[..17_010]);
 }
+
+/// A client whose TLS records the test sends and receives itself.
+struct RecordClient {
+    tls: rustls::ClientConnection,
+    socket: TcpStream,
+}
+
+impl RecordClient {
+    /// Returns the server's end too.
+    async fn connect() -> (Stream, RecordClient) {
+        let ((server, client), (accepted, socket)) = (configs(), sockets().await);
+        socket.set_nodelay(true).expect("a socket");
+        let tls = rustls::ClientConnection::new(client, "localhost".try_into().expect("a name"));
+        let (server, mut client) =
+            (TlsServer::new(server), RecordClient { tls: tls.expect("a client"), socket });
+        let handshake = async {
+            loop {
+                let records = client.encrypt(b"");
+                client.socket.write_all(&records).await.expect("written");
+                if !client.tls.is_handshaking() {
+                    break;
+                }
+                client.next_record().await.expect("a handshake");
+            }
+        };
+        let (server, ()) = within(async { tokio::join!(server.accept(accepted), handshake) }).await;
+        (server.expect("a handshake").into(), client)
+    }
+
+    /// The pending records, followed by those of `data`.
+    fn encrypt(&mut self, data: &[u8]) -> Vec<u8> {
+        io::Write::write_all(&mut self.tls.writer(), data).expect("it is buffered");
+        let mut records = Vec::new();
+        while self.tls.wants_write() {
+            self.tls.write_tls(&mut records).expect("it is in memory");
+        }
+        records
+    }
+
+    /// The application data of the next record.
+    async fn next_record(&mut self) -> Result<Vec<u8>, rustls::Error> {
+        let mut record = vec![0; 5];
+        self.socket.read_exact(&mut record).await.expect("a header");
+        record.resize(5 + usize::from(u16::from_be_bytes([record[3], record[4]])), 0);
+        self.socket.read_exact(&mut record[5..]).await.expect("a record");
+        let mut rest = &record[..];
+        while !rest.is_empty() {
+            self.tls.read_tls(&mut rest).expect("it is in memory");
+        }
+        let mut data = vec![0; self.tls.process_new_packets()?.plaintext_bytes_to_read()];
+        io::Read::read_exact(&mut self.tls.reader(), &mut data).expect("it is decrypted");
+        Ok(data)
+    }
+
+    /// The records with the next `len` bytes of application data, which `server` sends meanwhile.
+    async fn records_of(&mut self, server: &Stream, len: usize) -> Vec<Vec<u8>> {
+        let mut records: Vec<Vec<u8>> = Vec::new();
+        let receiving = async {
+            while records.iter().map(Vec::len).sum::<usize>() < len {
+                records.push(self.next_record().await.expect("a valid record"));
+            }
+        };
+        within(async { tokio::join!(receiving, server.writable()) }).await.1.expect("it is open");
+        records.retain(|data| !data.is_empty());
+        records
+    }
+}
+
+#[tokio::test]
+async fn one_write_packs_its_slices_into_full_records() {
+    const RECORD: usize = 16 << 10;
+    let (server, mut client) = RecordClient::connect().await;
+    let fetch_response = [60, 40_000, 30, 0, 40_000, 30, 100_000, 5];
+    for sizes in [&fetch_response[..], &[1, RECORD - 1, RECORD, 0], &[0, RECORD + 1, 1, 0], &[3, 4], &[9]] {
+        let pieces: Vec<_> = sizes.iter().zip(0..).map(|(size, salt)| pattern(*size, salt)).collect();
+        let slices: Vec<_> = pieces.iter().map(|piece| IoSlice::new(piece)).collect();
+        let count = server.try_write_vectored(&slices).expect("it is taken");
+        assert_eq!(count, sizes.iter().sum::<usize>().min(128 << 10));
+        let records = client.records_of(&server, count).await;
+        assert!(records.iter().eq(pieces.concat()[..count].chunks(RECORD)), "{sizes:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_slow_peer_gets_its_own_data_while_the_thread_serves_others() {
+    let ((slow_server, slow_client), (server, client)) = (pair().await, pair().await);
+    let (bytes, mut taken) = (pattern(100_000, 6), 0);
+    while let Ok(count) = slow_server.try_write(&bytes) {
+        assert_eq!(count, bytes.len());
+        taken += 1;
+    }
+    let other = pattern(300_000, 7);
+    let sending = async {
+        write_all(&server, &other).await;
+        server.finish().await.expect("all is sent");
+    };
+    let ((), got) = within(async { tokio::join!(sending, read_exact(&client, other.len(), 50_000)) }).await;
+    assert!(got == other);
+    let receiving = read_exact(&slow_client, taken * bytes.len(), 999);
+    let (sent, got) = within(async { tokio::join!(slow_server.writable(), receiving) }).await;
+    sent.expect("it is open");
+    assert!(got == bytes.repeat(taken));
+}
+
+#[tokio::test]
+async fn records_and_a_key_update_may_arrive_in_any_pieces() {
+    let (server, mut client) = RecordClient::connect().await;
+    for (len, piece) in [(40, 1), (20_000, 5_001), (60_000, 16_405), (60_000, 100_000)] {
+        let bytes = pattern(len, piece);
+        let mut records = client.encrypt(&bytes);
+        client.tls.refresh_traffic_keys().expect("TLS 1.3");
+        records.extend(client.encrypt(&bytes));
+        let sending = async {
+            for piece in records.chunks(piece) {
+                client.socket.write_all(piece).await.expect("written");
+                tokio::task::yield_now().await;
+            }
+        };
+        let ((), got) = within(async { tokio::join!(sending, read_exact(&server, 2 * len, 7_000)) }).await;
+        assert!(got == bytes.repeat(2));
+        write_all(&server, b"with the new key").await;
+        assert_eq!(client.records_of(&server, 16).await, [b"with the new key"]);
+    }
+}
+
+#[tokio::test]
+async fn a_corrupt_or_oversized_record_ends_the_connection_with_an_alert() {
+    // The bytes are in the ciphertext, and in the record's length.
+    for position in [50, 3] {
+        let (server, mut client) = RecordClient::connect().await;
+        let mut record = client.encrypt(&pattern(100, 8));
+        record[position] ^= 0x80;
+        client.socket.write_all(&record).await.expect("written");
+        let mut got = Vec::new();
+        let error = within(server.read_buf(&mut got)).await.expect_err("the record is invalid");
+        assert_eq!((error.kind(), got.len()), (io::ErrorKind::InvalidData, 0));
+        server.try_write(b"more").expect_err("the session has failed");
+        drop(server);
+        let alert = loop {
+            match within(client.next_record()).await {
+                Ok(data) => assert!(data.is_empty()),
+                Err(error) => break error,
+            }
+        };
+        assert!(matches!(alert, rustls::Error::AlertReceived(_)), "{alert:?}");
+    }
+}
