@@ -104,8 +104,7 @@ pub(crate) struct AbortedIndex {
 }
 
 impl AbortedIndex {
-    pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf) -> AbortedIndex {
-        let exists = disk.exists(&path);
+    pub(crate) fn new(disk: Arc<dyn Disk>, path: PathBuf, exists: bool) -> AbortedIndex {
         AbortedIndex {
             index: Index::new(disk, path),
             exists: exists.into(),

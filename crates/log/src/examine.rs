@@ -346,10 +346,15 @@ impl Examined {
     /// Opens the segments and collects leftover files.
     fn find_files(&mut self, names: Vec<(PathBuf, String)>) -> Result<(), LogError> {
         let LogOptions { world, dir, .. } = &self.options;
+        let files = names.iter().filter_map(|(_, name)| FileKind::parse(name));
+        let transaction_indexes: BTreeSet<i64> =
+            files.filter(|(kind, _)| *kind == FileKind::TransactionIndex).map(|(_, base)| base).collect();
         for (_, name) in &names {
             match FileKind::parse(name) {
                 Some((FileKind::Log, base)) => {
-                    self.segments.insert(base, Arc::new(Segment::open(world, dir, base, "")?));
+                    let segment =
+                        Segment::open_listed(world, dir, base, "", transaction_indexes.contains(&base))?;
+                    self.segments.insert(base, Arc::new(segment));
                 }
                 Some((FileKind::Producers, base)) => {
                     self.snapshots.insert(base);

@@ -136,6 +136,19 @@ impl Segment {
         base_offset: i64,
         suffix: &str,
     ) -> Result<Segment, LogError> {
+        let path = with_suffix(&FileKind::TransactionIndex.path(dir, base_offset), suffix);
+        Segment::open_listed(world, dir, base_offset, suffix, world.disk.exists(&path))
+    }
+
+    /// As [`Segment::open`], for a caller that has listed the directory. Most segments have no transaction index, and looking up
+    /// a missing file makes the kernel search the directory.
+    pub(crate) fn open_listed(
+        world: &World,
+        dir: &Path,
+        base_offset: i64,
+        suffix: &str,
+        has_transaction_index: bool,
+    ) -> Result<Segment, LogError> {
         let disk: &Arc<dyn Disk> = &world.disk;
         let path = with_suffix(&FileKind::Log.path(dir, base_offset), suffix);
         let index = |kind: FileKind| with_suffix(&kind.path(dir, base_offset), suffix);
@@ -146,7 +159,11 @@ impl Segment {
             base_offset,
             offset_index: Index::new(disk.clone(), index(FileKind::OffsetIndex)),
             time_index: Index::new(disk.clone(), index(FileKind::TimeIndex)),
-            aborted: AbortedIndex::new(disk.clone(), index(FileKind::TransactionIndex)),
+            aborted: AbortedIndex::new(
+                disk.clone(),
+                index(FileKind::TransactionIndex),
+                has_transaction_index,
+            ),
             path,
             file,
             size: AtomicU64::new(size),
