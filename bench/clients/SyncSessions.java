@@ -10,12 +10,13 @@ import java.util.concurrent.ThreadLocalRandom;
 import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.ZooDefs;
 import org.apache.zookeeper.ZooKeeper;
+import org.apache.zookeeper.client.ZKClientConfig;
 
 /**
  * Synchronous ZooKeeper sessions with one thread and one znode each: 90% getData and 10% setData.
  *
- * <p>Reads one command per line ("open ADDRESS,...", "run MILLISECONDS" or "close") and prints a number when it is done:
- * for "run", the completed requests. Any error ends the process.
+ * <p>Reads one command per line ("open ADDRESS,... [KEY_STORE TRUST_STORE]", "run MILLISECONDS" or "close") and prints a number
+ * when it is done: for "run", the completed requests. Sessions with stores use TLS. Any error ends the process.
  */
 public class SyncSessions {
     private static final int SESSIONS = 100;
@@ -34,7 +35,7 @@ public class SyncSessions {
                 for (int i = 0; i < SESSIONS; i++) {
                     int index = i;
                     tasks.add(() -> switch (words[0]) {
-                        case "open" -> open(index, words[1].split(","));
+                        case "open" -> open(index, words[1].split(","), config(words));
                         case "run" -> run(index, start + Long.parseLong(words[1]) * 1_000_000);
                         case "close" -> close(index);
                         default -> throw new IllegalArgumentException(words[0]);
@@ -55,10 +56,21 @@ public class SyncSessions {
         return "/java-" + index;
     }
 
-    private static long open(int index, String[] addresses) throws Exception {
+    private static ZKClientConfig config(String[] words) {
+        ZKClientConfig config = new ZKClientConfig();
+        if (words.length > 2) {
+            config.setProperty("zookeeper.client.secure", "true");
+            config.setProperty("zookeeper.clientCnxnSocket", "org.apache.zookeeper.ClientCnxnSocketNetty");
+            config.setProperty("zookeeper.ssl.keyStore.location", words[2]);
+            config.setProperty("zookeeper.ssl.trustStore.location", words[3]);
+        }
+        return config;
+    }
+
+    private static long open(int index, String[] addresses, ZKClientConfig config) throws Exception {
         // One at a time, because ZooKeeper's accept backlog is smaller than the number of sessions.
         synchronized (sessions) {
-            sessions[index] = new ZooKeeper(addresses[index % addresses.length], SESSION_TIMEOUT_MS, event -> {});
+            sessions[index] = new ZooKeeper(addresses[index % addresses.length], SESSION_TIMEOUT_MS, event -> {}, config);
             sessions[index].exists("/", false);
         }
         sessions[index].create(path(index), DATA, ZooDefs.Ids.OPEN_ACL_UNSAFE, CreateMode.PERSISTENT);

@@ -35,16 +35,16 @@ pub(crate) struct Arguments {
     /// Where the servers' data directories are created; it decides which disk is measured
     #[arg(long = "folder", default_value_os_t = std::env::temp_dir())]
     directory: PathBuf,
-    /// Fewer workloads and shorter turns: less than ten minutes
+    /// Shorter warm-ups and, without --only, fewer workloads: less than ten minutes
     #[arg(long)]
     quick: bool,
-    /// Run the workloads whose name contains this instead of the published ones; may be repeated
+    /// Run only the workloads whose name contains this; may be repeated
     #[arg(long, value_name = "SUBSTRING")]
     only: Vec<String>,
     /// The number of turns per side and workload; a difference of 10% needs about 12
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     turns: Option<u16>,
-    /// Keep the published results of this commit and measure only the missing ones
+    /// Keep the published results of this commit and measure only the missing ones; with --only, a part of them
     #[arg(long, conflicts_with = "quick")]
     resume: bool,
     /// Print the names of the workloads and stop
@@ -70,7 +70,7 @@ pub(crate) struct ReportArguments {
 
 /// Measures and writes the report.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
-    let mut workloads = workloads(arguments.quick);
+    let mut workloads = workloads(arguments.quick && arguments.only.is_empty());
     if let Some(turns) = arguments.turns {
         workloads.iter_mut().for_each(|workload| workload.rounds = turns.into());
     }
@@ -97,9 +97,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let directory = root.join(if publishes { plots::DIRECTORY } else { UNPUBLISHED });
     let mut store = if arguments.resume { report::read(&directory)? } else { Store::default() };
     store.records.retain(|record| record.setup.version == setup.version);
-    if publishes || arguments.only.is_empty() {
-        workloads.retain(is_published);
-    }
     let only = &arguments.only;
     let is_selected = |it: &Workload| only.is_empty() || only.iter().any(|part| it.name.contains(part));
     ensure!(workloads.iter().any(is_selected), "no workload has one of {only:?} in its name");
@@ -196,11 +193,7 @@ fn first_line(command: &mut Command) -> Result<String> {
 
 /// The workloads of a default run.
 pub(crate) fn published() -> Vec<Workload> {
-    workloads(false).into_iter().filter(is_published).collect()
-}
-
-fn is_published(workload: &Workload) -> bool {
-    !workload.goals.is_empty() || summary::has_row(workload)
+    workloads(false)
 }
 
 fn workloads(quick: bool) -> Vec<Workload> {

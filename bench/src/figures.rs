@@ -16,8 +16,10 @@ pub(crate) const SET_P50_US: &str = "set p50 us";
 pub(crate) const SET_P99_US: &str = "set p99 us";
 /// Resident memory of all nodes.
 pub(crate) const RSS_MIB: &str = "RSS MiB";
-/// The peak resident memory.
-pub(crate) const RSS_PEAK_MIB: &str = "RSS peak MiB";
+/// The CPU time of all nodes for 10^9 bytes of record values.
+pub(crate) const CPU_PER_GB: &str = "server CPU-seconds per GB";
+/// The longest time between two acknowledgements of one client.
+pub(crate) const PAUSE_MS: &str = "longest pause ms";
 /// The total elapsed time.
 pub(crate) const TOOK_MS: &str = "ms";
 

@@ -17,6 +17,8 @@ use std::process::Command;
 /// The output directory, relative to the root of the checkout.
 const DIRECTORY: &str = "target/bench/flames";
 const SAMPLES_PER_SECOND: &str = "199";
+/// What `perf record --delay` prints when it begins to sample.
+const SAMPLING: &str = "Events enabled";
 /// The release build keeps no frame pointers, so that a part of each stack is copied and unwound afterwards.
 const STACKS: &str = "dwarf,16384";
 /// Frames at the base of a thread's stack, which are not informative.
@@ -57,7 +59,7 @@ fn sample(context: &Context, workload: &Workload) -> Result<Vec<String>> {
     }
     let directory = tempfile::tempdir_in(&context.directory)?;
     let data = directory.path().join("perf.data");
-    let sampling = start_sampling(&cluster, &data)?;
+    let sampling = start_sampling(&mut cluster, &data)?;
     (workload.run)(&mut cluster, &plan)?;
     sampling.stop(rustix::process::Signal::INT)?;
     let script = Command::new("perf")
@@ -68,14 +70,25 @@ fn sample(context: &Context, workload: &Workload) -> Result<Vec<String>> {
     Ok(fold(&String::from_utf8_lossy(&script.stdout)))
 }
 
-/// Starts `perf record` on all nodes; it writes its samples once it is interrupted.
-fn start_sampling(cluster: &Cluster, data: &Path) -> Result<Process> {
+/// Starts `perf record` on all nodes, and waits until it samples. It writes its samples once it is interrupted.
+fn start_sampling(cluster: &mut Cluster, data: &Path) -> Result<Process> {
     let nodes: Vec<String> = cluster.processes().map(|id| id.to_string()).collect();
     let mut command = Command::new("perf");
     command.args(["record", "--freq", SAMPLES_PER_SECOND, "--call-graph", STACKS]);
+    // With a delay, perf reports when sampling begins. On a busy host, its startup can take longer than a run.
+    command.args(["--delay", "1"]);
     command.arg("--pid").arg(nodes.join(",")).arg("--output").arg(data);
-    let sampling = Process::spawn(&mut command, &data.with_extension("log"));
-    sampling.context("perf comes with the tools of the Linux kernel")
+    let log = data.with_extension("log");
+    let mut sampling =
+        Process::spawn(&mut command, &log).context("perf comes with the tools of the Linux kernel")?;
+    let (output, _) = cluster.until(crate::now_us(cluster.clock()), |_| {
+        let has_ended = sampling.check().is_err();
+        let output = std::fs::read_to_string(&log)?;
+        ensure!(has_ended || output.contains(SAMPLING), "perf did not start: {output}");
+        Ok(output)
+    })?;
+    ensure!(output.contains(SAMPLING), "perf failed: {output}");
+    Ok(sampling)
 }
 
 /// Converts the output of `perf script` to one line per sample, such as `thread;outer;inner 1`. In the input, a sample is a line with

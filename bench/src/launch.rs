@@ -3,6 +3,7 @@
 //!
 //! Invariant: both sides of a comparison get the same settings where they have the same meaning; everything else stays at its default.
 use super::network::REMOTE;
+use super::security;
 use super::server::{Context, Kind, Variant};
 use anyhow::{Context as _, Result, ensure};
 use std::fs;
@@ -37,6 +38,10 @@ pub(crate) struct Layout {
     pub(crate) quorum: Vec<SocketAddr>,
     /// Where ZooKeeper's servers elect their leader.
     pub(crate) election: Vec<SocketAddr>,
+    /// The TLS ports of a secure cluster: for ZooKeeper clients, for Kafka clients, and for other brokers.
+    pub(crate) secure_zookeeper: Vec<SocketAddr>,
+    pub(crate) secure_kafka: Vec<SocketAddr>,
+    pub(crate) inter_node: Vec<SocketAddr>,
 }
 
 /// Everything that is needed to start one cluster's nodes again and again.
@@ -130,7 +135,7 @@ impl Launch {
         let mut settings = vec![
             ("clientPort", self.layout.zookeeper[node].port().to_string()),
             ("clientPortAddress", self.layout.zookeeper[node].ip().to_string()),
-            ("listeners", format!("PLAINTEXT://{}", self.layout.kafka[node])),
+            ("listeners", self.listeners(node, |address| address)),
             ("log.dirs", path(&self.data(node))),
             ("maxClientCnxns", "0".to_owned()),
             ("admin.enableServer", "false".to_owned()),
@@ -138,7 +143,11 @@ impl Launch {
         ];
         if self.nodes() > 1 {
             settings.push(("node.id", (node + 1).to_string()));
-            settings.push(("controller.quorum.voters", self.voters(&self.layout.kafka)));
+            let voters = if self.variant.is_secure { &self.layout.inter_node } else { &self.layout.kafka };
+            settings.push(("controller.quorum.voters", self.voters(voters)));
+        }
+        if self.variant.is_secure {
+            settings.extend(security::zookeeper_clients(&self.directory, self.layout.secure_zookeeper[node]));
         }
         settings.extend(self.broker(node));
         settings
@@ -164,21 +173,39 @@ impl Launch {
             settings.extend(SERVERS.into_iter().zip(lines));
             settings.push(("quorumListenOnAllIPs", self.variant.is_delayed.to_string()));
         }
+        if self.variant.is_secure {
+            settings.extend(security::zookeeper_clients(&self.directory, self.layout.secure_zookeeper[node]));
+            settings.extend(security::apache_zookeeper(&self.directory));
+        }
         settings
     }
 
     fn kafka(&self, node: usize) -> Vec<(&'static str, String)> {
-        let (clients, controller) = (self.layout.kafka[node], self.layout.quorum[node]);
+        let (listeners, controller) = (self.listeners(node, |address| address), self.layout.quorum[node]);
         let mut settings = vec![
             ("process.roles", "broker,controller".to_owned()),
             ("node.id", (node + 1).to_string()),
             ("controller.quorum.voters", self.voters(&self.layout.quorum)),
-            ("listeners", format!("PLAINTEXT://{clients},CONTROLLER://{controller}")),
+            ("listeners", format!("{listeners},CONTROLLER://{controller}")),
             ("controller.listener.names", "CONTROLLER".to_owned()),
             ("log.dirs", path(&self.data(node))),
         ];
+        if self.variant.is_secure {
+            settings.extend(security::apache_kafka());
+        }
         settings.extend(self.broker(node));
         settings
+    }
+
+    /// A broker's listeners. A secure one keeps its plaintext listener, on which the benchmark creates and inspects topics.
+    fn listeners(&self, node: usize, address: impl Fn(SocketAddr) -> SocketAddr) -> String {
+        let Layout { kafka, secure_kafka, inter_node, .. } = &self.layout;
+        let [plain, clients, nodes] = [kafka, secure_kafka, inter_node].map(|ports| address(ports[node]));
+        if self.variant.is_secure {
+            format!("PLAINTEXT://{plain},CLIENTS://{clients},NODES://{nodes}")
+        } else {
+            format!("PLAINTEXT://{plain}")
+        }
     }
 
     /// The address at which other nodes reach a listener.
@@ -196,13 +223,16 @@ impl Launch {
     fn broker(&self, node: usize) -> Vec<(&'static str, String)> {
         let replicas = self.nodes().min(REPLICAS_MAX).to_string();
         let mut settings = vec![
-            ("advertised.listeners", format!("PLAINTEXT://{}", self.advertised(self.layout.kafka[node]))),
+            ("advertised.listeners", self.listeners(node, |address| self.advertised(address))),
             ("offsets.topic.replication.factor", replicas.clone()),
             ("transaction.state.log.replication.factor", replicas),
             ("transaction.state.log.min.isr", "1".to_owned()),
             ("group.initial.rebalance.delay.ms", "0".to_owned()),
             ("log.segment.delete.delay.ms", DELETE_DELAY_MS.to_owned()),
         ];
+        if self.variant.is_secure {
+            settings.extend(security::broker(&self.directory));
+        }
         if self.variant.flush_each {
             settings.push(("log.flush.interval.messages", "1".to_owned()));
         }

@@ -118,6 +118,17 @@ fn measure_pauses(clock: &SystemClock, stop: &AtomicBool) -> Pauses {
 
 /// The sender's CPU time for sending the files from the page cache to a reader on this host.
 pub(crate) fn sendfile_cpu_seconds(files: &[File]) -> Result<f64> {
+    sender_cpu_seconds(|sender| {
+        for file in files {
+            let mut position = 0;
+            while rustix::fs::sendfile(sender, file, Some(&mut position), PIECE_BYTES * 16)? > 0 {}
+        }
+        Ok(())
+    })
+}
+
+/// The CPU time of `send`, which writes to a connection whose reader on this host discards the data.
+pub(crate) fn sender_cpu_seconds(send: impl FnOnce(&TcpStream) -> Result<()>) -> Result<f64> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut reader = TcpStream::connect(listener.local_addr()?)?;
     let (sender, _) = listener.accept()?;
@@ -128,10 +139,7 @@ pub(crate) fn sendfile_cpu_seconds(files: &[File]) -> Result<f64> {
             std::io::Result::Ok(())
         });
         let before = thread_cpu_seconds();
-        for file in files {
-            let mut position = 0;
-            while rustix::fs::sendfile(&sender, file, Some(&mut position), PIECE_BYTES * 16)? > 0 {}
-        }
+        send(&sender)?;
         let spent = thread_cpu_seconds() - before;
         drop(sender);
         reading.join().ok().context("the thread that reads")??;

@@ -2,11 +2,13 @@
 //!
 //! `server` starts clusters, `workload` defines a measurement, and `runner` alternates between the two clusters. `store` holds the
 //! results, which `report`, `plots` and `summary` publish. `limits` measures the host, and `regression` compares two Zoolog builds.
-//! `zk` and `kafka` contain the workloads and their load generators, which share `connection`. `network` adds a delay between the nodes.
+//! `zk` and `kafka` contain the workloads and their load generators, which share `connection`. `network` adds a delay between the nodes,
+//! `security` adds TLS, and `failover` makes a leader fail.
 //!
 //! Invariant: a wrong response fails a workload, but a missed goal is only reported.
 mod command;
 mod connection;
+mod failover;
 mod figures;
 mod flame_graph;
 mod independent;
@@ -15,6 +17,7 @@ mod launch;
 mod limits;
 mod machine;
 mod network;
+mod packet_filter;
 mod plots;
 mod process;
 mod ratios;
@@ -22,6 +25,7 @@ mod ready;
 mod regression;
 mod report;
 mod runner;
+mod security;
 mod server;
 mod store;
 mod summary;

@@ -4,6 +4,7 @@
 //! to a TUN device. A thread holds each packet for half of the round trip and returns it with source and destination swapped, so the
 //! kernel's TCP sees a real path with delay. The MTU is 1,500; segmentation offload keeps the CPU cost low.
 use crate::figures::{Figure, P50_US, P99_US};
+use crate::packet_filter::PacketFilter;
 use crate::workload::Baseline;
 use anyhow::{Context as _, Result, ensure};
 use base::{Clock as _, SystemClock};
@@ -28,7 +29,7 @@ pub(crate) const ROUND_TRIP: Baseline = Baseline { name: "the round trip", figur
 pub(crate) const REMOTE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 
 const DEVICE: &str = "delay0";
-const PRIVILEGES: &str = "the distance/ workloads need root privileges and /dev/net/tun";
+const PRIVILEGES: &str = "the distance/ and failover/ workloads need root privileges and /dev/net/tun";
 /// The length of the `virtio_net_hdr` before each packet.
 const OFFLOAD_BYTES: usize = 10;
 const FRAME_BYTES_MAX: usize = OFFLOAD_BYTES + (64 << 10);
@@ -43,6 +44,7 @@ const TCP_ADAPTATION: Duration = Duration::from_secs(10);
 pub(crate) struct Network {
     host_namespace: File,
     round_trip_us: Arc<AtomicU64>,
+    pub(crate) filter: Arc<PacketFilter>,
 }
 
 impl Network {
@@ -50,7 +52,7 @@ impl Network {
         let host_namespace = File::open("/proc/thread-self/ns/net")?;
         unshare_network().with_context(|| format!("cannot create a network namespace; {PRIVILEGES}"))?;
         let round_trip_us = Arc::new(AtomicU64::new(round_trip.as_micros() as u64));
-        let network = Network { host_namespace, round_trip_us };
+        let network = Network { host_namespace, round_trip_us, filter: Arc::default() };
         let device = create_device().with_context(|| format!("cannot create a TUN device; {PRIVILEGES}"))?;
         std::fs::write(format!("/proc/sys/net/ipv4/conf/{DEVICE}/route_localnet"), "1")
             .with_context(|| format!("cannot enable route_localnet; {PRIVILEGES}"))?;
@@ -58,11 +60,12 @@ impl Network {
         ip(&format!("link set {DEVICE} txqueuelen {QUEUED_MAX} up"))?;
         ip(&format!("route add {REMOTE} dev {DEVICE} src 127.0.0.1 table local"))?;
         let round_trip_us = Arc::downgrade(&network.round_trip_us);
+        let filter = Arc::clone(&network.filter);
         std::thread::spawn(move || {
             if let Err(error) = use_real_time_priority() {
                 eprintln!("without real-time priority, the link's delay grows under load: {error}");
             }
-            if let Err(error) = forward(&device, &round_trip_us) {
+            if let Err(error) = forward(&device, &round_trip_us, &filter) {
                 eprintln!("the delayed link failed: {error:#}");
             }
         });
@@ -109,7 +112,7 @@ pub(crate) fn in_round_trips(clock: &SystemClock, figures: &[Figure]) -> Result<
 }
 
 /// Delays packets until the [`Network`] is dropped.
-fn forward(mut device: &File, round_trip_us: &Weak<AtomicU64>) -> Result<()> {
+fn forward(mut device: &File, round_trip_us: &Weak<AtomicU64>, filter: &PacketFilter) -> Result<()> {
     let (clock, mut buffer) = (SystemClock::new(), vec![0; FRAME_BYTES_MAX]);
     let mut queue: VecDeque<(u64, Vec<u8>)> = VecDeque::new();
     while let Some(delay_us) = round_trip_us.upgrade().map(|it| it.load(Relaxed) / 2) {
@@ -125,7 +128,9 @@ fn forward(mut device: &File, round_trip_us: &Weak<AtomicU64>) -> Result<()> {
                 queue.push_back((clock.monotonic_us() + delay_us, frame));
             }
         }
-        if let Some((_, frame)) = queue.pop_front_if(|(due, _)| *due <= clock.monotonic_us()) {
+        if let Some((_, frame)) = queue.pop_front_if(|(due, _)| *due <= clock.monotonic_us())
+            && !filter.drops(&frame[OFFLOAD_BYTES..])?
+        {
             device.write_all(&frame)?;
         }
     }

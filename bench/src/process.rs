@@ -14,15 +14,12 @@ pub(crate) struct Usage {
     pub(crate) cpu: Duration,
     /// Bytes resident now.
     pub(crate) rss: u64,
-    /// The peak resident bytes.
-    pub(crate) rss_peak: u64,
 }
 
 impl AddAssign for Usage {
     fn add_assign(&mut self, other: Usage) {
         self.cpu += other.cpu;
         self.rss += other.rss;
-        self.rss_peak += other.rss_peak;
     }
 }
 
@@ -59,12 +56,9 @@ impl Process {
     /// What the process has used so far.
     pub(crate) fn usage(&self) -> Result<Usage> {
         let status = self.proc("status")?;
-        let bytes = |key: &str| {
-            let line = status.lines().find_map(|line| line.strip_prefix(key));
-            let kib = line.and_then(|line| line.trim().split(' ').next()?.parse::<u64>().ok());
-            kib.map(|kib| kib << 10).with_context(|| format!("{key} in the status of a server"))
-        };
-        Ok(Usage { cpu: cpu(self.id())?, rss: bytes("VmRSS:")?, rss_peak: bytes("VmHWM:")? })
+        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let kib = line.and_then(|line| line.trim().split(' ').next()?.parse::<u64>().ok());
+        Ok(Usage { cpu: cpu(self.id())?, rss: kib.context("VmRSS in the status of a server")? << 10 })
     }
 
     fn proc(&self, file: &str) -> Result<String> {
@@ -72,9 +66,13 @@ impl Process {
         fs::read_to_string(&path).with_context(|| format!("reading {path}"))
     }
 
+    pub(crate) fn signal(&self, signal: Signal) -> Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), signal)?)
+    }
+
     /// Ends it with a signal, and waits until it has finished.
     pub(crate) fn stop(mut self, signal: Signal) -> Result<()> {
-        kill_process(Pid::from_child(&self.child), signal)?;
+        self.signal(signal)?;
         self.child.wait()?;
         Ok(())
     }

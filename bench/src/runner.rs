@@ -83,10 +83,13 @@ struct Pair {
 impl Pair {
     fn start(context: &Context, peer: Option<Peer<'_>>, workload: &Workload) -> Result<Pair> {
         let network = workload.round_trip.map(Network::enter).transpose()?;
-        let ours = Cluster::start(context, Kind::Zoolog, workload.nodes, workload.variant)?;
-        let theirs = peer
+        let mut ours = Cluster::start(context, Kind::Zoolog, workload.nodes, workload.variant)?;
+        let mut theirs = peer
             .map(|(context, kind)| Cluster::start(context, kind, workload.nodes, workload.variant))
             .transpose()?;
+        for cluster in theirs.iter_mut().chain([&mut ours]) {
+            cluster.filter = network.as_ref().map(|network| network.filter.clone());
+        }
         Ok(Pair { key: key(workload), ours, theirs, network, warmed: false })
     }
 }

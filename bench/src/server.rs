@@ -2,13 +2,14 @@
 //!
 //! Invariants: the processes end and the directory goes when the cluster is dropped; what a killed node had used counts on.
 use super::launch::{Launch, Layout};
+use super::packet_filter::PacketFilter;
 use super::process::{Process, Usage};
-use super::ready;
+use super::{ready, security};
 use anyhow::{Context as _, Result, bail, ensure};
 use base::SystemClock;
 use rustix::process::Signal;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -59,6 +60,8 @@ pub(crate) struct Variant {
     pub(crate) flush_each: bool,
     /// The nodes reach each other through the delayed link of `network`.
     pub(crate) is_delayed: bool,
+    /// The nodes use TLS and an authorizer, and have the client listeners of `security`.
+    pub(crate) is_secure: bool,
 }
 
 /// The paths and resources of a benchmark session.
@@ -84,6 +87,8 @@ pub(crate) struct Cluster {
     launch: Launch,
     /// The CPU time of nodes that were killed.
     ended: Duration,
+    /// The filter of the delayed link, if the nodes use that link.
+    pub(crate) filter: Option<Arc<PacketFilter>>,
     _directory: TempDir,
 }
 
@@ -102,8 +107,13 @@ impl Cluster {
         let directory =
             directory.with_context(|| format!("creating a directory in {}", context.directory.display()))?;
         let mut layout = Layout::default();
-        for ports in [&mut layout.zookeeper, &mut layout.kafka, &mut layout.quorum, &mut layout.election] {
+        let Layout { zookeeper, kafka, quorum, election, secure_zookeeper, secure_kafka, inter_node } =
+            &mut layout;
+        for ports in [zookeeper, kafka, quorum, election, secure_zookeeper, secure_kafka, inter_node] {
             *ports = (0..nodes).map(|_| free_address()).collect::<Result<_>>()?;
+        }
+        if variant.is_secure {
+            security::create_certificate(directory.path())?;
         }
         let launch = Launch {
             context: context.clone(),
@@ -119,7 +129,7 @@ impl Cluster {
             .then(|| Cluster::start(context, Kind::ZooKeeper, nodes, variant).map(Box::new))
             .transpose()?;
         let nodes = (0..nodes).map(|_| None).collect();
-        Ok(Cluster { nodes, ensemble, launch, ended: Duration::ZERO, _directory: directory })
+        Ok(Cluster { nodes, ensemble, launch, ended: Duration::ZERO, filter: None, _directory: directory })
     }
 
     /// Appends lines to the configuration files of a prepared cluster.
@@ -169,6 +179,26 @@ impl Cluster {
     /// The Kafka client address of each node (node `i` has the ID `i + 1`). Unused in a ZooKeeper ensemble.
     pub(crate) fn kafka(&self) -> &[SocketAddr] {
         &self.launch.layout.kafka
+    }
+
+    /// The TLS ports for ZooKeeper clients of a secure cluster.
+    pub(crate) fn secure_zookeeper(&self) -> &[SocketAddr] {
+        &self.launch.layout.secure_zookeeper
+    }
+
+    /// The listeners with TLS and SCRAM for Kafka clients of a secure cluster.
+    pub(crate) fn secure_kafka(&self) -> &[SocketAddr] {
+        &self.launch.layout.secure_kafka
+    }
+
+    /// The directory with the configuration files and the certificate.
+    pub(crate) fn directory(&self) -> &Path {
+        &self.launch.directory
+    }
+
+    /// The process of a node that runs.
+    pub(crate) fn process(&self, node: usize) -> Result<&Process> {
+        self.nodes[node].as_ref().with_context(|| format!("node {} does not run", node + 1))
     }
 
     /// Where the nodes keep their data.

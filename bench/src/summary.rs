@@ -1,5 +1,7 @@
 //! The headline figures: the generated sections of README.md and docs/internals/performance.md.
-use super::figures::{GET_P99_US, P50_US, P99_US, PER_CPU_SECOND, PER_SECOND, RSS_MIB, SET_P99_US};
+use super::figures::{
+    CPU_PER_GB, GET_P99_US, P50_US, P99_US, PAUSE_MS, PER_CPU_SECOND, PER_SECOND, RSS_MIB, SET_P99_US,
+};
 use super::plots;
 use super::server::Kind;
 use super::store::Store;
@@ -11,16 +13,14 @@ use std::path::Path;
 /// A description, a workload and one of its figures.
 type Row = (&'static str, &'static str, &'static str);
 
-/// The rows of both pages.
-const HEADLINE: [Row; 8] = [
+/// The README shows this many rows: the first ones that have results.
+const README_ROWS: usize = 8;
+
+/// The rows of the performance page.
+const ROWS: &[Row] = &[
     (
         "`kafka-producer-perf-test`, 12 partitions, 1 node",
         "kafka/java-produce/none/12p/1node",
-        PER_CPU_SECOND,
-    ),
-    (
-        "librdkafka producer, lz4, 100 partitions, 1 node",
-        "kafka/librdkafka-produce/lz4/100p/1node",
         PER_CPU_SECOND,
     ),
     (
@@ -28,13 +28,18 @@ const HEADLINE: [Row; 8] = [
         "kafka/java-catch-up/none/100p/1node",
         PER_CPU_SECOND,
     ),
+    ("librdkafka consumer with TLS and SCRAM, 12 partitions, 1 node", "tls/consume/12p/1node", CPU_PER_GB),
+    (
+        "Longest produce pause when the partition's leader is killed, 3 nodes",
+        "failover/produce/killed",
+        PAUSE_MS,
+    ),
     ("Broker memory with one producer and one consumer, 1 node", "kafka/java-tail/none/100p/1node", RSS_MIB),
     (
         "Java ZooKeeper client, 100 sessions, 90% reads, 3 nodes",
         "zk/java-mixed90-10/100B/100x1/3nodes",
         PER_CPU_SECOND,
     ),
-    ("One synchronous znode write, median, 1 node", "zk/set/100B/1x1/1node", P50_US),
     (
         "16 producers with `acks=all`, median, 3 zones with a 2 ms round trip",
         "distance/2ms/produce/16x1/1p",
@@ -45,9 +50,51 @@ const HEADLINE: [Row; 8] = [
         "distance/2ms/zk-set/16x1/leader",
         P50_US,
     ),
-];
-/// The additional rows of the performance page.
-const DETAILS: [Row; 19] = [
+    (
+        "librdkafka producer, lz4, 100 partitions, 1 node",
+        "kafka/librdkafka-produce/lz4/100p/1node",
+        PER_CPU_SECOND,
+    ),
+    ("One synchronous znode write, median, 1 node", "zk/set/100B/1x1/1node", P50_US),
+    ("librdkafka producer with TLS and SCRAM, 12 partitions, 1 node", "tls/produce/12p/1node", CPU_PER_GB),
+    ("librdkafka producer with TLS and SCRAM, 12 partitions, 3 nodes", "tls/produce/12p/3nodes", CPU_PER_GB),
+    ("librdkafka consumer with TLS and SCRAM, 12 partitions, 3 nodes", "tls/consume/12p/3nodes", CPU_PER_GB),
+    (
+        "Java ZooKeeper client with TLS, 100 sessions, 90% reads, 3 nodes",
+        "tls/zk-java-mixed90-10/100B/100x1/3nodes",
+        PER_CPU_SECOND,
+    ),
+    (
+        "Longest produce pause when the partition's leader is frozen, 3 nodes",
+        "failover/produce/frozen",
+        PAUSE_MS,
+    ),
+    (
+        "Longest produce pause when the partition's leader loses its network, 3 nodes",
+        "failover/produce/isolated",
+        PAUSE_MS,
+    ),
+    (
+        "Longest pause in znode writes when the leader is killed, 3 nodes",
+        "failover/zk-create/killed",
+        PAUSE_MS,
+    ),
+    (
+        "Longest pause in znode writes when the leader is frozen, 3 nodes",
+        "failover/zk-create/frozen",
+        PAUSE_MS,
+    ),
+    (
+        "Longest pause in znode writes when the leader loses its network, 3 nodes",
+        "failover/zk-create/isolated",
+        PAUSE_MS,
+    ),
+    (
+        "librdkafka transaction of 8 records in 4 partitions, median, 3 nodes",
+        "kafka/transactions/8-records/4p/3nodes",
+        P50_US,
+    ),
+    ("Rebalance of 100 consumers, median, 3 nodes", "kafka/rebalance/100-consumers/3nodes", P50_US),
     (
         "`kafka-producer-perf-test`, 12 partitions, 3 nodes",
         "kafka/java-produce/none/12p/3nodes",
@@ -94,6 +141,11 @@ const DETAILS: [Row; 19] = [
         "kafka/end-to-end/20k-per-s/100B/acks=all/1node",
         P99_US,
     ),
+    (
+        "16 sessions writing znodes at a follower, median, 3 zones with a 2 ms round trip",
+        "distance/2ms/zk-set/16x1/follower",
+        P50_US,
+    ),
     ("16 producers with `acks=all`, median, 40 ms round trip", "distance/40ms/produce/16x1/1p", P50_US),
     (
         "16 sessions writing znodes at the leader, median, 40 ms round trip",
@@ -133,7 +185,7 @@ pub(crate) const SECTIONS: [Section; 2] = [
         page: "README.md",
         begin: "## Performance\n",
         end: "These figures ",
-        text: |store| format!("{}\n{}", table(store, &HEADLINE, two_digits), setups(store)),
+        text: |store| format!("{}\n{}", table(store, README_ROWS, two_digits), setups(store)),
     },
 ];
 
@@ -147,9 +199,10 @@ impl Section {
     }
 }
 
-/// Whether a workload has a row.
-pub(crate) fn has_row(workload: &Workload) -> bool {
-    HEADLINE.iter().chain(&DETAILS).any(|(_, name, _)| *name == workload.name)
+/// The figures of a workload that have a goal or a row.
+fn published_figures(workload: &Workload) -> impl Iterator<Item = &'static str> {
+    let rows = ROWS.iter().filter(|(_, name, _)| *name == workload.name).map(|(_, _, figure)| *figure);
+    workload.goals.iter().map(|goal| goal.figure).chain(rows)
 }
 
 /// Updates both pages.
@@ -176,7 +229,7 @@ fn setups(store: &Store) -> String {
 fn details(store: &Store) -> String {
     format!(
         "{}\n{}\n{}\n![How many times better than the peer](../../{}/{})\n",
-        table(store, &[&HEADLINE[..], &DETAILS].concat(), number),
+        table(store, ROWS.len(), number),
         setups(store),
         peers_ahead(store),
         plots::DIRECTORY,
@@ -184,7 +237,8 @@ fn details(store: &Store) -> String {
     )
 }
 
-fn table(store: &Store, rows: &[Row], digits: fn(f64) -> String) -> String {
+/// The first `count` rows that have results.
+fn table(store: &Store, count: usize, digits: fn(f64) -> String) -> String {
     let line = |(what, workload, figure): &Row| {
         let found = store.get(workload)?.comparison(figure)?;
         let [ours, theirs] = [found.ours, found.theirs?].map(|value| with_unit(figure, value, digits));
@@ -194,16 +248,15 @@ fn table(store: &Store, rows: &[Row], digits: fn(f64) -> String) -> String {
         Some(format!("| {what} | {ours} | {theirs} | {times}{note} |\n"))
     };
     head("| Workload | Zoolog | Apache Kafka or ZooKeeper | Times better |")
-        + &rows.iter().filter_map(line).collect::<String>()
+        + &ROWS.iter().filter_map(line).take(count).collect::<String>()
 }
 
-/// Lists every rate and every figure of a goal in which the peer's median is better, including those without a row.
+/// Lists every rate and every figure of a goal or a row in which the peer's median is better.
 fn peers_ahead(store: &Store) -> String {
     let mut lines = String::new();
     for workload in crate::command::published().iter().filter(|it| it.peer != Kind::Zoolog) {
         let Some(record) = store.get(&workload.name) else { continue };
-        let figures =
-            distinct(workload.goals.iter().map(|goal| goal.figure).chain([PER_SECOND, PER_CPU_SECOND]));
+        let figures = distinct(published_figures(workload).chain([PER_SECOND, PER_CPU_SECOND]));
         let behind = figures.into_iter().filter_map(|figure| {
             let found = record.comparison(figure)?;
             let factor = 1.0 / found.better.advantage(found.quotient()?);
@@ -225,6 +278,8 @@ fn with_unit(figure: &str, value: f64, digits: fn(f64) -> String) -> String {
     match figure {
         _ if figure.ends_with(" us") && value < 1_000.0 => format!("{} µs", digits(value)),
         _ if figure.ends_with(" us") => format!("{} ms", digits(value / 1_000.0)),
+        PAUSE_MS if value >= 1_000.0 => format!("{} s", digits(value / 1_000.0)),
+        CPU_PER_GB => format!("{} CPU-seconds per GB", digits(value)),
         RSS_MIB => format!("{} MiB", digits(value)),
         PER_SECOND => format!("{} per second", digits(value)),
         PER_CPU_SECOND => format!("{} per CPU-second", digits(value)),
@@ -232,10 +287,12 @@ fn with_unit(figure: &str, value: f64, digits: fn(f64) -> String) -> String {
     }
 }
 
-/// Rounds a value of at least 1 to two significant digits.
+/// Rounds a value of at least 0.1 to two significant digits.
 fn two_digits(value: f64) -> String {
     let rounded: f64 = format!("{value:.1e}").parse().unwrap_or(value);
-    if rounded < 10.0 {
+    if rounded < 1.0 {
+        format!("{rounded:.2}")
+    } else if rounded < 10.0 {
         format!("{rounded:.1}")
     } else if rounded < 100.0 {
         format!("{rounded:.0}")
@@ -252,7 +309,7 @@ mod tests {
 
     #[test]
     fn a_section_is_replaced_and_reports_where_the_peer_is_ahead() {
-        let (what, name, figure) = HEADLINE[0];
+        let (what, name, figure) = ROWS[0];
         let workload = Workload::new(name, Kind::Kafka, 3, |_, _| Ok(Vec::new()));
         let [ours, theirs] = [100.0, 200.0].map(|rate| vec![vec![Figure::higher(figure, rate)]]);
         let record = Record::new(&workload, Setup::default(), &Turns { ours, theirs });
@@ -270,14 +327,35 @@ mod tests {
 
     #[test]
     fn the_readme_has_two_digits() {
-        let values = [2.17, 9.96, 26.4, 163.0, 1_189.0, 874_617.0];
-        assert_eq!(values.map(two_digits), ["2.2", "10", "26", "160", "1,200", "870,000"]);
+        let values = [0.846, 2.17, 9.96, 26.4, 163.0, 1_189.0, 874_617.0];
+        assert_eq!(values.map(two_digits), ["0.85", "2.2", "10", "26", "160", "1,200", "870,000"]);
+    }
+
+    #[test]
+    fn the_readme_has_eight_rows_with_tls_and_failover() {
+        let record = |&(_, name, figure): &Row| {
+            let [ours, theirs] = [2.5, 14_000.0].map(|value| vec![vec![Figure::lower(figure, value)]]);
+            let workload = Workload::new(name, Kind::Kafka, 3, |_, _| Ok(Vec::new()));
+            Record::new(&workload, Setup::default(), &Turns { ours, theirs })
+        };
+        let store = Store { records: ROWS.iter().map(record).collect(), ..Store::default() };
+        let text = table(&store, README_ROWS, two_digits);
+        assert_eq!(text.lines().count(), 2 + 8);
+        assert!(text.contains("TLS and SCRAM, 12 partitions, 1 node | 2.5 CPU-seconds per GB |"), "{text}");
+        assert!(text.contains("is killed, 3 nodes | 2.5 ms | 14 s |"), "{text}");
+    }
+
+    #[test]
+    fn every_workload_has_a_row_or_a_goal() {
+        for workload in crate::command::published() {
+            assert!(published_figures(&workload).next().is_some(), "{}", workload.name);
+        }
     }
 
     #[test]
     fn every_row_has_a_workload() {
         let workloads = crate::command::published();
-        for (what, name, _) in HEADLINE.into_iter().chain(DETAILS) {
+        for &(what, name, _) in ROWS {
             assert!(workloads.iter().any(|workload| workload.name == name), "{what}: {name}");
         }
     }

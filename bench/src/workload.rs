@@ -9,6 +9,8 @@ use std::time::Duration;
 
 /// The default number of runs per side.
 pub(crate) const ROUNDS: usize = 5;
+/// The same for workloads whose runs take long.
+pub(crate) const ROUNDS_SLOW: usize = 3;
 
 /// The parameters of one run.
 #[derive(Clone, Copy, Debug)]
@@ -109,9 +111,20 @@ impl Workload {
         round_trip: Duration,
         run: impl Fn(&mut Cluster, &Plan) -> Result<Vec<Figure>> + 'static,
     ) -> Workload {
-        let name = format!("distance/{}ms/{name}", round_trip.as_millis());
-        let variant = Variant { is_delayed: true, ..Variant::default() };
-        Workload { variant, round_trip: Some(round_trip), ..Workload::new(name, peer, 3, run) }
+        Workload::new(format!("distance/{}ms/{name}", round_trip.as_millis()), peer, 3, run)
+            .delayed(round_trip)
+    }
+
+    /// Runs the clusters in the namespace of `network`.
+    pub(crate) fn delayed(mut self, round_trip: Duration) -> Workload {
+        (self.variant.is_delayed, self.round_trip) = (true, Some(round_trip));
+        self
+    }
+
+    /// Runs the clusters with the settings of `security`.
+    pub(crate) fn secure(mut self) -> Workload {
+        self.variant.is_secure = true;
+        self
     }
 
     pub(crate) fn variant(mut self, variant: Variant) -> Workload {
@@ -121,6 +134,11 @@ impl Workload {
 
     pub(crate) fn state(mut self, state: State) -> Workload {
         self.state = state;
+        self
+    }
+
+    pub(crate) fn rounds(mut self, rounds: usize) -> Workload {
+        self.rounds = rounds;
         self
     }
 

@@ -12,7 +12,7 @@ const JAR_SETS: [&str; 2] = ["zookeeper-3.9.5", "kafka-4.3.1"];
 
 /// Benchmarks the server against other systems, and writes bench/results and the figures of docs/internals/performance.md.
 pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
-    programs::require(&[programs::JDK, programs::MAVEN, programs::IPROUTE])?;
+    programs::require(&[programs::JDK, programs::MAVEN, programs::IPROUTE, programs::OPENSSL])?;
     let jars = root.join("target").join("bench").join("jars");
     toolbox::copy_jars(&root.join("bench").join("pom.xml"), &JAR_SETS, &jars)?;
     if arguments.iter().any(|argument| argument == "--flames") {

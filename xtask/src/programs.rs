@@ -27,7 +27,7 @@ pub(crate) const JDK: Tool =
     Tool { probe: "command -v javac && command -v keytool", packages: &["default-jdk-headless"] };
 pub(crate) const MAVEN: Tool = Tool { probe: "command -v mvn", packages: &["maven"] };
 pub(crate) const IPROUTE: Tool = Tool { probe: "command -v ip", packages: &["iproute2"] };
-const OPENSSL: Tool = Tool { probe: "command -v openssl", packages: &["openssl"] };
+pub(crate) const OPENSSL: Tool = Tool { probe: "command -v openssl", packages: &["openssl"] };
 pub(crate) const VALGRIND: Tool = Tool { probe: "command -v valgrind", packages: &["valgrind"] };
 /// For building librdkafka's own tests.
 const NPM: Tool = Tool { probe: "command -v npm", packages: &["npm"] };

@@ -12,7 +12,7 @@ use super::write::{Leader, Write};
 use super::{ALL, TWICE, base};
 use crate::figures::{Figure, P99_US, TOOK_MS};
 use crate::server::{Cluster, Kind};
-use crate::workload::{Baseline, State, Workload};
+use crate::workload::{Baseline, ROUNDS_SLOW, State, Workload};
 use anyhow::{Context as _, Result, bail, ensure};
 use kafka_wire::ApiKey;
 use kafka_wire::messages::alter_partition_reassignments::balancer_action;
@@ -28,8 +28,6 @@ const REPLICATION_FACTOR: usize = 3;
 /// Each topic has one partition, filled with 128 MiB.
 const TOPICS: usize = 8;
 const FILL_BYTES: u64 = 128 << 20;
-/// The batches that are moved, in KiB: the Java producer's default size, and a large one. A fetch cannot split a batch.
-const BATCH_KIB: [usize; 2] = [16, 512];
 /// The interval between two writes of one producer.
 const CADENCE_US: u64 = 8_000;
 const BASELINE_TIME: Duration = Duration::from_secs(8);
@@ -37,25 +35,21 @@ const RETRY: Duration = Duration::from_millis(1);
 const POLL: Duration = Duration::from_millis(100);
 const TIMEOUT_US: u64 = 120_000_000;
 
-pub(super) fn workloads() -> [Workload; 2] {
-    BATCH_KIB.map(|kib| {
-        let name = format!("kafka/drain/{kib}KiB-batches/4nodes");
-        let workload = Workload::new(name, Kind::Zoolog, NODES, move |cluster, _| run(cluster, kib << 10))
-            .state(State::Fresh);
-        // Each takes minutes, so only the default size is published.
-        if kib == BATCH_KIB[0] { workload.goal_by(USUAL, ROW, P99_US, TWICE) } else { workload }
-    })
+pub(super) fn workload() -> Workload {
+    Workload::new("kafka/drain/16KiB-batches/4nodes", Kind::Zoolog, NODES, |cluster, _| run(cluster))
+        .state(State::Fresh)
+        .rounds(ROUNDS_SLOW)
+        .goal_by(USUAL, ROW, P99_US, TWICE)
 }
 
-fn run(cluster: &mut Cluster, batch_bytes: usize) -> Result<Vec<Figure>> {
-    let cluster = &*cluster;
+fn run(cluster: &Cluster) -> Result<Vec<Figure>> {
     let mut client = Client::open(first(cluster)?)?;
     // The nodes share the host's disk, which may be too full for the default limits.
     client.set_config(BROKER_RESOURCE, "", "balancer.disk.threshold.percent", "100")?;
     let topics: Vec<String> = (0..TOPICS).map(|index| format!("drain{index}")).collect();
     for topic in &topics {
         request_creation(&mut client, REPLICATION_FACTOR, topic, 1)?;
-        fill(cluster, topic, batch_bytes)?;
+        fill(cluster, topic)?;
     }
     // Writeback of the 3 GiB above would stall whichever phase it falls into.
     ensure!(std::process::Command::new("sync").status()?.success(), "sync failed");
@@ -73,10 +67,10 @@ fn run(cluster: &mut Cluster, batch_bytes: usize) -> Result<Vec<Figure>> {
     ])
 }
 
-fn fill(cluster: &Cluster, name: &str, batch_bytes: usize) -> Result<()> {
+fn fill(cluster: &Cluster, name: &str) -> Result<()> {
     let topic = Topic::wait(cluster, name, 1)?;
-    let produce = Produce { batch_bytes, producers: 1, ..base(ALL) };
-    let template = Template::with_bytes(cluster.clock(), produce.payload, batch_bytes)?;
+    let produce = Produce { producers: 1, ..base(ALL) };
+    let template = Template::with_bytes(cluster.clock(), produce.payload, produce.batch_bytes)?;
     Consume { produce, readers: 1 }.fill(cluster, &topic, &template, FILL_BYTES)
 }
 

@@ -49,7 +49,7 @@ pub(super) fn workloads(quick: bool) -> Vec<Workload> {
     if quick {
         return vec![plain(SINGLE), cold(SINGLE)];
     }
-    vec![plain(SINGLE), cold(SINGLE), plain(CLUSTER), cold(CLUSTER)]
+    vec![plain(SINGLE), cold(SINGLE), cold(CLUSTER)]
 }
 
 fn load() -> Produce {

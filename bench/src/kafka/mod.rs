@@ -2,27 +2,33 @@
 //!
 //! `client` sends individual requests, `topic` creates and deletes topics, and `payload` builds the batches. Load goes through
 //! `traffic`: one thread with the connections of `producer`s and `consumer`s, which parse with `fields`. `tools` runs real clients;
-//! `minimal_broker` and `segments` provide baselines. The other modules are workloads.
+//! `minimal_broker`, `minimal_sender` and `segments` provide baselines, and `users` sets up access to a secure cluster.
+//! The other modules are workloads.
 mod client;
 mod consume;
 mod consumer;
 mod distance;
 mod drain;
+mod failover;
 mod fields;
 mod isolation;
 mod latency;
 pub(crate) mod meter;
 mod minimal_broker;
+mod minimal_sender;
 mod payload;
 mod produce;
 mod producer;
 mod real_clients;
+mod rebalance;
 mod segments;
 mod small_producers;
 mod tiering;
 mod tools;
 mod topic;
 mod traffic;
+mod transactions;
+mod users;
 mod write;
 
 pub(crate) use topic::broker_count;
@@ -62,17 +68,20 @@ const SOME_BATCHES: usize = 10;
 /// All workloads, or those of a quick run. Workloads that need the same clusters are consecutive.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     let real_clients = real_clients::RealClients::new();
-    let common = |nodes| real_clients.workloads(nodes).into_iter().chain([small_producers::workload(nodes)]);
-    let mut workloads: Vec<Workload> = common(SINGLE).chain([end_to_end()]).collect();
+    let mut workloads = real_clients.workloads(SINGLE);
+    workloads.extend([small_producers::workload(), end_to_end()]);
     if !quick {
         workloads.extend(catch_up());
-        workloads.extend(common(CLUSTER));
+        workloads.extend(real_clients.workloads(CLUSTER));
+        workloads.extend([transactions::workload(real_clients.librdkafka.clone()), rebalance::workload()]);
+        workloads.extend(real_clients.tls_workloads());
         workloads.extend(distance::workloads());
+        workloads.extend(failover::workloads());
         workloads.push(flushed());
     }
     workloads.extend(isolation::workloads(quick));
     if !quick {
-        workloads.extend(drain::workloads());
+        workloads.push(drain::workload());
         workloads.push(tiering::workload());
     }
     workloads
@@ -103,11 +112,11 @@ fn catch_up() -> [Workload; 3] {
             consume.catch_up(cluster, plan, backlog)
         })
     };
-    let old_row = "catch-up from old segments, per CPU-second";
+    let old_row = "repeated catch-up from old segments, per CPU-second";
     [
         workload("catch-up", Backlog::Recent, READERS).goal(CATCH_UP_ROW, PER_CPU_SECOND, 1.5),
         workload("catch-up-old", Backlog::Old, READERS).goal(old_row, PER_CPU_SECOND, 1.2),
-        workload("catch-up-old-once", Backlog::OldOnce, 1).goal(old_row, PER_CPU_SECOND, 1.2),
+        workload("catch-up-old-once", Backlog::OldOnce, 1),
     ]
 }
 

@@ -4,10 +4,13 @@
 //! partition is expensive in Kafka (see `produce`).
 use super::consume::SENDFILE_PER_CPU_SECOND;
 use super::meter::Meter;
+use super::payload::LARGE;
 use super::tools::{Action, Job, Library, Tool};
 use super::topic::{Topic, first};
-use super::{FEW, SENDFILE, SINGLE, SOME, TWICE, minimal_broker, on, segments};
-use crate::figures::{Figure, PER_CPU_SECOND, PER_SECOND, RSS_MIB};
+use super::{
+    CLUSTER, FEW, SENDFILE, SINGLE, SOME, TWICE, minimal_broker, minimal_sender, on, segments, users,
+};
+use crate::figures::{CPU_PER_GB, Figure, PER_CPU_SECOND, PER_SECOND, RSS_MIB};
 use crate::server::{Cluster, Kind};
 use crate::workload::{Baseline, Plan, Workload};
 use anyhow::{Result, ensure};
@@ -18,6 +21,10 @@ const PRODUCE_ROW: &str = "produce with real clients, per CPU-second";
 const CONSUME_ROW: &str = "consume with Apache's tool, per CPU-second";
 const MINIMAL: Baseline =
     Baseline { name: "the minimal broker", figure: "per CPU-second of the minimal broker" };
+const TLS_PRODUCE_ROW: &str = "produce over TLS, three nodes, CPU per byte";
+const TLS_CONSUME_ROW: &str = "consume over TLS, CPU per byte";
+const MINIMAL_SENDER: Baseline =
+    Baseline { name: "the minimal sender", figure: "CPU-seconds per GB of the minimal sender" };
 /// The records of one job, on one node and on three.
 const RECORDS: [u64; 2] = [200_000, 80_000];
 /// A catch-up job has this many times more records, because consuming is faster.
@@ -28,30 +35,20 @@ const JOB_TIME: Duration = Duration::from_secs(2);
 /// A client, its action, the codec and the number of partitions.
 type Case = (Library, Action, &'static str, usize);
 
-/// The rows of the summary, and for each client and action the combination with Zoolog's smallest lead per CPU-second. `Tail` is
-/// first, so that the long initial warm-up covers both the produce and the fetch path.
+/// `Tail` is first, so that the long initial warm-up covers both the produce and the fetch path.
 const SINGLE_NODE_CASES: &[Case] = &[
     (Library::Java, Action::Tail, "none", SOME),
-    (Library::Java, Action::Produce, "lz4", SOME),
     (Library::Librdkafka, Action::Produce, "lz4", SOME),
     (Library::Java, Action::Produce, "none", FEW),
     (Library::Java, Action::CatchUp, "none", SOME),
 ];
-const CLUSTER_CASES: &[Case] = &[
-    (Library::Java, Action::Tail, "none", FEW),
-    (Library::Java, Action::Tail, "lz4", SOME),
-    (Library::Java, Action::Produce, "none", SOME),
-    (Library::Librdkafka, Action::Produce, "lz4", FEW),
-    (Library::Java, Action::Produce, "none", FEW),
-    (Library::Java, Action::CatchUp, "none", SOME),
-    // The smallest lead per second.
-    (Library::Java, Action::CatchUp, "lz4", SOME),
-];
+const CLUSTER_CASES: &[Case] =
+    &[(Library::Java, Action::Tail, "none", FEW), (Library::Java, Action::Produce, "none", FEW)];
 
 /// The client processes that all workloads share.
 pub(super) struct RealClients {
     java: Rc<Tool>,
-    librdkafka: Rc<Tool>,
+    pub(super) librdkafka: Rc<Tool>,
 }
 
 impl RealClients {
@@ -68,13 +65,41 @@ impl RealClients {
                 Library::Librdkafka => ("librdkafka", &self.librdkafka),
             };
             let name = format!("kafka/{client}-{}/{codec}/{partitions}p/{}", action.name(), on(nodes));
-            let load = Load { tool: tool.clone(), action, topic: name.replace('/', "-"), partitions, codec };
+            let load = Load {
+                tool: tool.clone(),
+                action,
+                topic: name.replace('/', "-"),
+                partitions,
+                codec,
+                is_secure: false,
+            };
             with_goals(
                 Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| load.run(cluster, plan)),
                 action,
             )
         };
         cases.iter().map(workload).collect()
+    }
+
+    /// librdkafka with TLS and SCRAM, on secure clusters.
+    pub(super) fn tls_workloads(&self) -> [Workload; 4] {
+        let workload = |verb: &str, action, nodes| {
+            let name = format!("tls/{verb}/{FEW}p/{}", on(nodes));
+            let (tool, topic) = (self.librdkafka.clone(), name.replace('/', "-"));
+            let load = Load { tool, action, topic, partitions: FEW, codec: "none", is_secure: true };
+            Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| load.run(cluster, plan)).secure()
+        };
+        [
+            workload("produce", Action::Produce, SINGLE),
+            workload("consume", Action::CatchUp, SINGLE).goal(TLS_CONSUME_ROW, CPU_PER_GB, 0.4).goal_by(
+                MINIMAL_SENDER,
+                TLS_CONSUME_ROW,
+                CPU_PER_GB,
+                1.2,
+            ),
+            workload("produce", Action::Produce, CLUSTER).goal(TLS_PRODUCE_ROW, CPU_PER_GB, 0.3),
+            workload("consume", Action::CatchUp, CLUSTER),
+        ]
     }
 }
 
@@ -85,8 +110,13 @@ fn with_goals(workload: Workload, action: Action) -> Workload {
         // The minimal broker does not replicate.
         Action::Produce if workload.nodes == SINGLE => workload.goal_by(MINIMAL, row, PER_CPU_SECOND, 0.85),
         Action::CatchUp => workload.goal_by(SENDFILE, row, PER_CPU_SECOND, 0.9),
-        Action::Produce | Action::Tail => workload,
+        _ => workload,
     }
+}
+
+/// The size of the values of so many records.
+fn gigabytes(records: u64) -> f64 {
+    records as f64 * LARGE as f64 / 1e9
 }
 
 struct Load {
@@ -95,19 +125,30 @@ struct Load {
     topic: String,
     partitions: usize,
     codec: &'static str,
+    is_secure: bool,
 }
 
 impl Load {
     fn run(&self, cluster: &Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         let (context, is_single) = (cluster.context(), cluster.kafka().len() == SINGLE);
         let writes = self.action != Action::CatchUp;
+        let (bootstrap, settings) = if self.is_secure {
+            (cluster.secure_kafka()[0], users::client_settings(cluster))
+        } else {
+            (first(cluster)?, String::new())
+        };
+        // The user precedes the topic in the metadata, so every node that serves the topic knows the user.
+        if self.is_secure && plan.is_warm_up {
+            users::create(cluster)?;
+        }
         let (topic, is_new) = Topic::replacing_others(cluster, &self.topic, self.partitions)?;
         let job = Job {
             action: self.action,
-            bootstrap: first(cluster)?,
+            bootstrap,
             topic: topic.name.as_str(),
             records: RECORDS[usize::from(!is_single)] * if writes { 1 } else { CATCH_UP_FACTOR },
             codec: self.codec,
+            settings: &settings,
         };
         if is_new && !writes {
             self.tool.run(context, Job { action: Action::Produce, ..job })?;
@@ -132,6 +173,9 @@ impl Load {
             Figure::higher(PER_CPU_SECOND, records as f64 / cpu.as_secs_f64()),
             Figure::lower(RSS_MIB, cluster.usage()?.rss as f64 / f64::from(1 << 20)),
         ];
+        figures.extend(
+            self.is_secure.then(|| Figure::lower(CPU_PER_GB, cpu.as_secs_f64() / gigabytes(records))),
+        );
         if cluster.kind() == Kind::Zoolog && !plan.is_warm_up {
             figures.extend(self.baseline(cluster, &topic, job)?);
         }
@@ -140,13 +184,17 @@ impl Load {
 
     fn baseline(&self, cluster: &Cluster, topic: &Topic, job: Job<'_>) -> Result<Option<Figure>> {
         let (name, cpu_seconds) = match self.action {
-            Action::Produce if cluster.kafka().len() == SINGLE => {
+            Action::CatchUp if self.is_secure => {
+                let cpu_seconds = minimal_sender::cpu_seconds(&segments::of_leaders(cluster, topic)?)?;
+                return Ok(Some(Figure::lower(MINIMAL_SENDER.figure, cpu_seconds / gigabytes(job.records))));
+            }
+            Action::Produce if cluster.kafka().len() == SINGLE && !self.is_secure => {
                 segments::recycle_page_cache(cluster, topic)?;
                 let client = |bootstrap| self.tool.run(cluster.context(), Job { bootstrap, ..job }).map(drop);
                 (MINIMAL.figure, minimal_broker::cpu_seconds(cluster.context(), topic, job.records, client)?)
             }
             Action::CatchUp => (SENDFILE_PER_CPU_SECOND, segments::sendfile_cpu_seconds(cluster, topic)?),
-            Action::Produce | Action::Tail => return Ok(None),
+            _ => return Ok(None),
         };
         Ok(Some(Figure::higher(name, job.records as f64 / cpu_seconds)))
     }

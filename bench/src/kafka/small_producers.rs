@@ -6,7 +6,7 @@ use super::produce::{begin, pump};
 use super::producer::{Producer, ProducerOptions};
 use super::topic::Topic;
 use super::traffic::Traffic;
-use super::{ALL, FEW, on};
+use super::{ALL, FEW, SINGLE, on};
 use crate::figures::{Figure, PER_CPU_SECOND};
 use crate::server::{Cluster, Kind};
 use crate::workload::{Plan, Workload};
@@ -16,9 +16,9 @@ use log::Codec;
 const ROW: &str = "1,000 small producers, per CPU-second";
 const PRODUCERS: usize = 1_000;
 
-pub(super) fn workload(nodes: usize) -> Workload {
-    let name = format!("kafka/1000-producers/100B/{FEW}p/{}", on(nodes));
-    Workload::new(name, Kind::Kafka, nodes, run).goal(ROW, PER_CPU_SECOND, 3.0)
+pub(super) fn workload() -> Workload {
+    let name = format!("kafka/1000-producers/100B/{FEW}p/{}", on(SINGLE));
+    Workload::new(name, Kind::Kafka, SINGLE, run).goal(ROW, PER_CPU_SECOND, 3.0)
 }
 
 fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {

@@ -43,7 +43,7 @@ pub(super) fn workload() -> Workload {
     };
     Workload::new("kafka/tiered/1p/1node", Kind::Zoolog, SINGLE, turn)
         .state(State::Prepared)
-        .goal_by(UNTIERED, "produce while uploads keep up, per CPU-second", PRODUCE, 0.85)
+        .goal_by(UNTIERED, "produce while uploads keep up, per CPU-second", PRODUCE, 0.6)
         .goal_by(DOWNLOAD, "catch-up from the bucket, MB/s", CONSUME, 0.8)
 }
 

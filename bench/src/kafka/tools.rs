@@ -31,6 +31,8 @@ pub(super) enum Action {
     CatchUp,
     /// Produce and consume at the same time.
     Tail,
+    /// Produce in small transactions.
+    Transactions,
 }
 
 impl Action {
@@ -39,6 +41,7 @@ impl Action {
             Action::Produce => "produce",
             Action::CatchUp => "catch-up",
             Action::Tail => "tail",
+            Action::Transactions => "transactions",
         }
     }
 }
@@ -51,6 +54,8 @@ pub(super) struct Job<'a> {
     pub(super) topic: &'a str,
     pub(super) records: u64,
     pub(super) codec: &'a str,
+    /// Additional settings of librdkafka, as `KEY=VALUE` separated by spaces.
+    pub(super) settings: &'a str,
 }
 
 pub(super) struct Tool {
@@ -63,17 +68,17 @@ impl Tool {
         Tool { library, running: RefCell::default() }
     }
 
-    /// Returns the records per second that the tool reports. After a failure, the next job gets a new process.
+    /// Returns what the tool reports: records per second, or the median microseconds of a transaction. After a failure, the next job gets a new process.
     pub(super) fn run(&self, context: &Context, job: Job<'_>) -> Result<f64> {
         let mut running = self.running.take().map_or_else(|| Running::start(context, self.library), Ok)?;
-        let Job { action, bootstrap, topic, records, codec } = job;
+        let Job { action, bootstrap, topic, records, codec, settings } = job;
         let input = running.child.stdin.as_mut().context("the client has no input")?;
-        writeln!(input, "{} {bootstrap} {topic} {records} {codec}", action.name())?;
+        writeln!(input, "{} {bootstrap} {topic} {records} {codec} {settings}", action.name())?;
         let output = running.child.stdout.as_mut().context("the client has no output")?;
         let Some(line) = BufReader::new(output).lines().next() else {
             bail!("the client failed: {}", fs::read_to_string(running.directory.path().join(STDERR))?);
         };
-        let rate = line?.parse().context("the client did not report a rate")?;
+        let rate = line?.parse().context("the client did not report a number")?;
         self.running.replace(Some(running));
         Ok(rate)
     }
@@ -96,7 +101,7 @@ impl Running {
                 (java, "PerfTools.java", include_str!("../../clients/PerfTools.java"))
             }
             Library::Librdkafka => {
-                (Command::new(&context.python), "produce.py", include_str!("../../clients/produce.py"))
+                (Command::new(&context.python), "librdkafka.py", include_str!("../../clients/librdkafka.py"))
             }
         };
         fs::write(path.join(name), source)?;

@@ -226,6 +226,12 @@ pub(super) fn request_creation(
         replication_factor: i16::try_from(replicas)?,
         ..CreatableTopic::default()
     };
+    request_creation_of(client, topic)
+}
+
+/// The same with any description of the topic.
+pub(super) fn request_creation_of(client: &mut Client, topic: CreatableTopic) -> Result<()> {
+    let name = topic.name.clone();
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
     let response: CreateTopicsResponse = client.call(ApiKey::CreateTopics, &request)?;
     let topic = response.topics.first().context("the response lacks the topic")?;

@@ -18,14 +18,14 @@ const ALL: i16 = -1;
 
 /// A record to write to the first partition of a topic.
 pub(super) struct Write {
-    name: Str,
+    pub(super) name: Str,
     pub(super) records: Bytes,
 }
 
 /// A connection to a partition's leader.
 pub(super) struct Leader {
-    topic_id: Uuid,
-    client: Client,
+    pub(super) topic_id: Uuid,
+    pub(super) client: Client,
 }
 
 impl Write {

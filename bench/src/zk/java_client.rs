@@ -4,6 +4,7 @@
 use super::throughput::nodes_name;
 use crate::figures::{Figure, PER_CPU_SECOND, PER_SECOND};
 use crate::launch::ZOOKEEPER;
+use crate::security;
 use crate::server::{Cluster, Context, Kind};
 use crate::workload::{Plan, Workload};
 use anyhow::{Context as _, Result};
@@ -16,19 +17,21 @@ use tempfile::NamedTempFile;
 const PROGRAM: &str = include_str!("../../clients/SyncSessions.java");
 const ROW: &str = "Java ZooKeeper client, 100 synchronous sessions, 90% reads";
 
-pub(super) fn workloads() -> [Workload; 2] {
+pub(super) fn workloads() -> [Workload; 3] {
     let shared = Rc::new(Cell::new(None));
-    [1, 3].map(|nodes| {
+    [(1, false), (3, false), (3, true)].map(|(nodes, is_secure)| {
         let shared = Rc::clone(&shared);
         let run = move |cluster: &mut Cluster, plan: &Plan| {
             // A client that fails is not used again.
             let mut client = shared.take().map_or_else(|| Client::start(cluster.context()), Ok)?;
-            let figures = client.measure(cluster, plan)?;
+            let figures = client.measure(cluster, plan, is_secure)?;
             shared.set(Some(client));
             Ok(figures)
         };
-        let name = format!("zk/java-mixed90-10/100B/100x1/{}", nodes_name(nodes));
-        Workload::new(name, Kind::ZooKeeper, nodes, run).goal(ROW, PER_CPU_SECOND, 5.0)
+        let prefix = if is_secure { "tls/zk-" } else { "zk/" };
+        let name = format!("{prefix}java-mixed90-10/100B/100x1/{}", nodes_name(nodes));
+        let workload = Workload::new(name, Kind::ZooKeeper, nodes, run);
+        if is_secure { workload.secure() } else { workload.goal(ROW, PER_CPU_SECOND, 5.0) }
     })
 }
 
@@ -52,9 +55,11 @@ impl Client {
         Ok(Client { process, output, _source: source })
     }
 
-    fn measure(&mut self, cluster: &Cluster, plan: &Plan) -> Result<Vec<Figure>> {
-        let addresses: Vec<String> = cluster.zookeeper().iter().map(ToString::to_string).collect();
-        self.execute(&format!("open {}", addresses.join(",")))?;
+    fn measure(&mut self, cluster: &Cluster, plan: &Plan, is_secure: bool) -> Result<Vec<Figure>> {
+        let addresses = if is_secure { cluster.secure_zookeeper() } else { cluster.zookeeper() };
+        let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+        let stores = if is_secure { security::stores(cluster.directory()).join(" ") } else { String::new() };
+        self.execute(&format!("open {} {stores}", addresses.join(",")))?;
         let (cpu_before, start_us) = (cluster.usage()?.cpu, crate::now_us(cluster.clock()));
         let requests = self.execute(&format!("run {}", plan.seconds.as_millis()))?;
         let (cpu, elapsed_us) =

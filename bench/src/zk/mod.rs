@@ -1,6 +1,6 @@
 //! Workloads of ZooKeeper clients, and the load generators behind them.
 mod distance;
-mod footprint;
+mod failover;
 mod java_client;
 mod load;
 mod script;
@@ -16,13 +16,15 @@ use std::net::SocketAddr;
 
 /// All workloads, or those of a quick run.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
-    let mut workloads = Vec::from(java_client::workloads());
+    let [single, cluster, secure] = java_client::workloads();
+    let mut workloads = vec![single, cluster];
     workloads.extend(throughput::workloads());
     // Workloads that need the same clusters run consecutively.
     workloads.sort_by_key(|workload| workload.nodes);
     if !quick {
+        workloads.push(secure);
         workloads.extend(distance::workloads());
-        workloads.push(footprint::workload());
+        workloads.extend(failover::workloads());
     }
     workloads
 }
@@ -41,12 +43,15 @@ impl Role {
 
     /// The client address of a node with this role, or of the only node.
     pub(crate) fn address(self, cluster: &Cluster) -> Result<SocketAddr> {
-        let mode = format!("Mode: {}", self.name());
         for address in cluster.zookeeper() {
-            if cluster.zookeeper().len() == 1 || session::command(*address, "srvr")?.contains(&mode) {
+            if cluster.zookeeper().len() == 1 || self.is_reported_by(*address)? {
                 return Ok(*address);
             }
         }
-        bail!("no node reports `{mode}`")
+        bail!("no node reports the mode `{}`", self.name())
+    }
+
+    fn is_reported_by(self, address: SocketAddr) -> Result<bool> {
+        Ok(session::command(address, "srvr")?.contains(&format!("Mode: {}", self.name())))
     }
 }

@@ -1,7 +1,7 @@
 //! The requests of a load: frames that are encoded once, in which only the xid and the digits in the paths change.
-use super::session::{create, creation, delete, frame, set};
+use super::session::{create, delete, frame, set};
 use bytes::Bytes;
-use jute::{MultiOp, MultiRequest, PathWatchRequest, Request, SetDataRequest};
+use jute::{PathWatchRequest, Request, SetDataRequest};
 
 /// The placeholder for a number in a path.
 const PLACE: &str = "##########";
@@ -9,10 +9,7 @@ const PLACE: &str = "##########";
 const XID_AT: usize = 4;
 const REPLY_HEADER_BYTES: usize = 16;
 const STAT_BYTES: usize = 68;
-const MULTI_HEADER_BYTES: usize = 9;
 const LENGTH_BYTES: usize = 4;
-/// The operations of a multi.
-pub(crate) const MULTI_OPS: usize = 10;
 /// One in this many requests of a mixed load is a write.
 const MIXED_WRITE_EVERY: u64 = 10;
 /// Znodes that gets and sets go to.
@@ -20,10 +17,10 @@ pub(super) const KEYS: u64 = 1_000;
 /// Spreads connections over the keys.
 const KEY_STRIDE: u64 = 31;
 
-/// A frame whose numbers are filled in when it is sent.
+/// A frame whose number is filled in when it is sent.
 pub(super) struct Template {
     bytes: Vec<u8>,
-    places: Vec<usize>,
+    place: Option<usize>,
     /// The length of its response, without the length prefix.
     response_bytes: usize,
 }
@@ -31,20 +28,19 @@ pub(super) struct Template {
 impl Template {
     fn new(request: &Request, response_bytes: usize) -> Template {
         let bytes = frame(0, request).to_vec();
-        let windows = bytes.windows(PLACE.len()).enumerate();
-        let places = windows.filter(|(_, window)| *window == PLACE.as_bytes()).map(|(at, _)| at).collect();
-        Template { bytes, places, response_bytes: REPLY_HEADER_BYTES + response_bytes }
+        let place = bytes.windows(PLACE.len()).position(|window| window == PLACE.as_bytes());
+        Template { bytes, place, response_bytes: REPLY_HEADER_BYTES + response_bytes }
     }
 
-    /// Appends the frame, with the placeholders filled in order.
-    fn put(&self, xid: i32, mut number: impl FnMut(u64) -> u64, out: &mut Vec<u8>) -> usize {
+    /// Appends the frame, with `number` in its placeholder.
+    fn put(&self, xid: i32, number: u64, out: &mut Vec<u8>) -> usize {
         let start = out.len();
         out.extend_from_slice(&self.bytes);
         let frame = &mut out[start..];
         frame[XID_AT..XID_AT + 4].copy_from_slice(&xid.to_be_bytes());
-        for (index, place) in self.places.iter().enumerate() {
-            let mut rest = number(index as u64);
-            for digit in frame[*place..*place + PLACE.len()].iter_mut().rev() {
+        if let Some(place) = self.place {
+            let mut rest = number;
+            for digit in frame[place..place + PLACE.len()].iter_mut().rev() {
                 *digit = b'0' + (rest % 10) as u8;
                 rest /= 10;
             }
@@ -75,19 +71,6 @@ impl Script {
             let path = own_path(root, connection);
             let response_bytes = LENGTH_BYTES + path.len();
             Template::new(&create(&path, &payload(bytes), 0), response_bytes)
-        };
-        Script::Own((0..connections).map(template).collect())
-    }
-
-    /// The same by multis of ten creates.
-    pub(super) fn create_many(root: &str, connections: usize, bytes: usize) -> Script {
-        let template = |connection| {
-            let path = own_path(root, connection);
-            let response_bytes =
-                MULTI_OPS * (MULTI_HEADER_BYTES + LENGTH_BYTES + path.len()) + MULTI_HEADER_BYTES;
-            let op = || MultiOp::Create(creation(&path, &payload(bytes), 0));
-            let ops = (0..MULTI_OPS).map(|_| op()).collect();
-            Template::new(&Request::Multi(MultiRequest { ops }), response_bytes)
         };
         Script::Own((0..connections).map(template).collect())
     }
@@ -127,12 +110,9 @@ impl Script {
 
     /// Appends request `number` of `connection`, and returns the length of its response.
     pub(super) fn put(&self, connection: usize, number: u64, xid: i32, out: &mut Vec<u8>) -> usize {
-        let key = |index| (number + index + connection as u64 * KEY_STRIDE) % KEYS;
+        let key = (number + connection as u64 * KEY_STRIDE) % KEYS;
         match self {
-            Script::Own(templates) => {
-                let template = &templates[connection];
-                template.put(xid, |index| number * template.places.len() as u64 + index, out)
-            }
+            Script::Own(templates) => templates[connection].put(xid, number, out),
             Script::Keys(template) => template.put(xid, key, out),
             Script::Mixed { set, .. } if number.is_multiple_of(MIXED_WRITE_EVERY) => set.put(xid, key, out),
             Script::Mixed { get, .. } => get.put(xid, key, out),
@@ -175,10 +155,7 @@ pub(super) fn payload(bytes: usize) -> Vec<u8> {
 mod tests {
     use super::*;
     use bytes::BytesMut;
-    use jute::{
-        DataResponse, MultiResponse, MultiResult, PathResponse, ReplyHeader, RequestHeader, Response, Stat,
-        StatResponse, Wire,
-    };
+    use jute::{DataResponse, PathResponse, ReplyHeader, RequestHeader, Response, Stat, StatResponse, Wire};
 
     const XID: i32 = 7;
 
@@ -214,20 +191,6 @@ mod tests {
         let Request::Delete(delete) = deleted else { panic!("a delete") };
         assert_eq!(delete.path, "/t/c02/n0000012345");
         assert_eq!(response_bytes, length(&Response::Delete));
-    }
-
-    #[test]
-    fn a_multi_creates_the_next_ten() {
-        let (multi, response_bytes) = request(&Script::create_many("/t", 3, 100), 2, 3);
-        let Request::Multi(multi) = multi else { panic!("a multi") };
-        let paths = multi.ops.into_iter().map(|op| match op {
-            MultiOp::Create(create) => create.path,
-            other => panic!("{other:?} is no create"),
-        });
-        let paths: Vec<_> = paths.collect();
-        assert_eq!((&*paths[0], &*paths[9]), ("/t/c02/n0000000030", "/t/c02/n0000000039"));
-        let results = paths.into_iter().map(|path| MultiResult::Create(PathResponse { path })).collect();
-        assert_eq!(response_bytes, length(&Response::Multi(MultiResponse { results })));
     }
 
     #[test]

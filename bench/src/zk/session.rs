@@ -78,14 +78,6 @@ impl Session {
         Ok(Response::decode(op as i32, &mut response)?)
     }
 
-    /// Waits for a watch event.
-    pub(crate) fn receive_event(&mut self) -> Result<()> {
-        let header =
-            ReplyHeader::decode(&mut read_frame(&mut self.stream).context("waiting for a watch event")?)?;
-        ensure!(header.xid == jute::xid::WATCH_EVENT, "response {} instead of a watch event", header.xid);
-        Ok(())
-    }
-
     /// Sets a znode, whatever its version is.
     pub(crate) fn set(&mut self, path: &str, data: &[u8]) -> Result<()> {
         self.call(&set(path, data)).map(drop)
@@ -146,12 +138,7 @@ pub(crate) fn frame(xid: i32, request: &Request) -> BytesMut {
 
 /// A create request with an open ACL.
 pub(crate) fn create(path: &str, data: &[u8], flags: i32) -> Request {
-    Request::Create(creation(path, data, flags))
-}
-
-/// The same as part of a multi.
-pub(super) fn creation(path: &str, data: &[u8], flags: i32) -> CreateRequest {
-    CreateRequest {
+    Request::Create(CreateRequest {
         path: path.into(),
         data: Some(Bytes::copy_from_slice(data)),
         acl: vec![Acl {
@@ -159,7 +146,7 @@ pub(super) fn creation(path: &str, data: &[u8], flags: i32) -> CreateRequest {
             id: Id { scheme: Some("world".into()), id: Some("anyone".into()) },
         }],
         flags,
-    }
+    })
 }
 
 /// A get without a watch.

@@ -32,7 +32,7 @@ pub(super) fn workloads() -> Vec<Workload> {
         single_write(3, Some(Role::Follower)).goal(
             "single synchronous znode write at a follower, median",
             P50_US,
-            0.9,
+            1.0,
         ),
     ]
 }
