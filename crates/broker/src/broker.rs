@@ -139,6 +139,7 @@ impl Broker {
             base::spawn(broker.clone().follow_views(views)),
             base::spawn(broker.partitions.clone().run_maintenance()),
             base::spawn(broker.clone().move_replicas()),
+            base::spawn(broker.clone().store_log_starts()),
         ];
         if let Some(keeper) = in_sync_replicas {
             tasks.push(base::spawn(broker.partitions.clone().report_logs(keeper.clone())));
@@ -203,6 +204,22 @@ impl Broker {
                     return;
                 }
             }
+        }
+    }
+
+    /// Stores changed log start offsets, and has the followers report them to their leaders.
+    async fn store_log_starts(self: Arc<Broker>) {
+        // Each round visits all replicas, and retention changes many of them in a row.
+        const PAUSE: Duration = Duration::from_millis(50);
+        loop {
+            self.partitions.log_start_changed().await;
+            let partitions = self.partitions.clone();
+            match (self.world.workers.blocking(move || partitions.store_log_starts()).await, &self.fetchers) {
+                (Ok(stored), Some(fetchers)) => stored.iter().for_each(|it| fetchers.report_position(it)),
+                (Ok(_), None) => {}
+                (Err(error), _) => tracing::error!(%error, "storing log start offsets failed"),
+            }
+            tokio::time::sleep(PAUSE).await;
         }
     }
 

@@ -87,6 +87,12 @@ impl Log {
         file.and_then(|file| file.sync_data()).map_err(|error| LogError::io("flushing", &path, error))
     }
 
+    /// Makes the removal of segments durable.
+    pub fn flush_removals(&self) -> Result<(), LogError> {
+        self.check_open()?;
+        self.sync_dir().map_err(|error| self.fail_unless_out_of_space(error))
+    }
+
     /// Fsyncs the directory.
     pub(crate) fn sync_dir(&self) -> Result<(), LogError> {
         self.world.disk.sync_dir(&self.dir).map_err(|error| LogError::io("flushing", &self.dir, error))

@@ -63,12 +63,13 @@ impl Partition {
 
     /// Where this replica stands. A corrupt one claims only what it is going to keep.
     pub(crate) fn position(&self) -> Position {
+        let log_start = self.confirmed_start(self.log.log_start_offset());
         if let Some(log_end) = self.log.refetch_offset() {
             let last_epoch = self.log.epoch_at(log_end - 1).unwrap_or(-1);
-            return Position { log_start: self.log.log_start_offset(), log_end, last_epoch };
+            return Position { log_start, log_end, last_epoch };
         }
         Position {
-            log_start: self.log.log_start_offset(),
+            log_start,
             log_end: self.log.log_end_offset(),
             last_epoch: self.log.latest_epoch().unwrap_or(-1),
         }

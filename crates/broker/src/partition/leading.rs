@@ -298,7 +298,7 @@ impl Partition {
         Ok(offset)
     }
 
-    /// The smallest log start offset of all live replicas (Kafka's low watermark).
+    /// The smallest stored log start offset of all live replicas (Kafka's low watermark).
     ///
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER` if this node is not the leader.
@@ -308,6 +308,6 @@ impl Partition {
         let followers = leadership.followers.iter();
         let starts =
             followers.filter(|(id, _)| self.peer_brokers.is_alive(**id)).map(|(_, state)| state.log_start);
-        Ok(starts.fold(self.log_start_offset(), i64::min))
+        Ok(starts.fold(self.confirmed_start(self.log_start_offset()), i64::min))
     }
 }

@@ -17,6 +17,7 @@ mod integrity;
 mod leadership;
 mod leading;
 mod linked;
+mod log_start;
 mod reading;
 mod repair;
 mod space;
@@ -78,6 +79,8 @@ pub struct Partition {
     beyond_end: linked::BeyondEnd,
     /// The offset below which a cluster link has written the records back to its source.
     written_back: AtomicI64,
+    /// The local log start offset that survives a crash.
+    stored_start: AtomicI64,
     tier: OnceLock<Arc<Tier>>,
     /// Its traffic counters.
     traffic: Traffic,
@@ -117,6 +120,7 @@ impl Partition {
             topic,
             index,
             topic_id,
+            stored_start: AtomicI64::new(log.log_start_offset()),
             log,
             peer_brokers,
             leadership,

@@ -4,6 +4,7 @@
 //! log whose disk fails reports that once and is skipped afterwards.
 use super::follow::run_in_parallel;
 use super::{Partitions, Replica};
+use crate::partition::Partition;
 use base::Mutex;
 use controller::config::BrokerConfig;
 use log::{Checkpoint, LogDir, LogError};
@@ -185,6 +186,31 @@ impl Partitions {
             let start = log.log_start_offset();
             (log.segment_offsets().first().is_some_and(|first| start > *first)).then_some(start)
         });
+    }
+
+    /// Waits until a replica has a log start offset that is not stored yet.
+    pub(crate) async fn log_start_changed(&self) {
+        self.peer_brokers.log_start_changed.notified().await;
+    }
+
+    /// Stores the log start offsets that have changed, and returns their partitions.
+    pub(crate) fn store_log_starts(&self) -> Vec<Arc<Partition>> {
+        let replicas = self.replicas();
+        let changed: Vec<_> =
+            replicas.iter().filter_map(|it| Some((&it.partition, it.partition.unstored_start()?))).collect();
+        for (partition, _) in &changed {
+            // The checkpoint omits a log that starts with its first segment.
+            if partition.until_unblocked()
+                && let Err(error) = partition.log().flush_removals()
+            {
+                partition.note_failure(&error);
+            }
+        }
+        if !changed.is_empty() {
+            self.checkpoint_log_starts();
+        }
+        changed.iter().for_each(|(partition, start)| partition.note_stored_start(*start));
+        changed.into_iter().map(|(partition, _)| partition.clone()).collect()
     }
 
     pub(crate) fn checkpoint_high_watermarks(&self) {

@@ -59,6 +59,14 @@ impl Fetchers {
         }
     }
 
+    /// Sends a follower's position to its leader, without waiting for a response to the last fetch.
+    pub(crate) fn report_position(&self, partition: &Partition) {
+        let (key, inner) = ((partition.topic_id(), partition.index()), self.inner.lock());
+        if let Some(fetcher) = inner.places.get(&key).and_then(|place| inner.fetchers.get(place)) {
+            fetcher.touch(key);
+        }
+    }
+
     /// Stops fetching a replica whose I/O hangs. Its fetcher may be in that call, so the other partitions of it get a new fetcher.
     pub(crate) fn abandon(&self, partition: &Partition) {
         let mut inner = self.inner.lock();

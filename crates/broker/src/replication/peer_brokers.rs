@@ -65,6 +65,8 @@ pub struct PeerBrokers {
     pub(crate) suspect_offsets: Queue<(Arc<str>, i32, i64)>,
     /// Signalled when a follower has truncated flushed records, so that the checkpoints claim too much.
     pub(crate) recovery_point_lowered: Notify,
+    /// Signalled when a replica has a log start offset that is not stored yet.
+    pub(crate) log_start_changed: Notify,
     /// Set when a replica's I/O has failed, until the log directories have been checked.
     pub(crate) has_storage_failure: AtomicBool,
     pub(crate) lease: BrokerLease,
@@ -92,6 +94,7 @@ impl PeerBrokers {
             copying: Default::default(),
             suspect_offsets: Queue::default(),
             recovery_point_lowered: Notify::new(),
+            log_start_changed: Notify::new(),
             has_storage_failure: AtomicBool::new(false),
             contact_ms: AtomicU64::new(0),
         })

@@ -308,7 +308,6 @@ async fn a_topic_created_again_inherits_no_log_start_after_a_crash() {
     node.produce(batch(&["a", "b", "c"])).await;
     let delete = crate::DeleteRecords { topic: "t".into(), partition: 0, offset: 2 };
     node.broker.delete_records(vec![delete], 1_000).await;
-    // A shutdown checkpoints the start offset. On a running node, the next checkpoint is a minute later.
     let node = restart(&setup, node, false).await;
     assert_eq!(earliest(&node, "t"), 2);
     setup.cluster.recreate("t", 1);

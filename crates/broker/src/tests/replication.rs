@@ -321,6 +321,19 @@ async fn kafka_2_21_deleted_records_are_removed_from_every_replica() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn every_replica_stores_its_log_start_offset_before_a_deletion_is_acknowledged() {
+    let cluster = TestCluster::start(3, &[]).await;
+    cluster.create(&[1, 2, 3], &[]).await;
+    cluster.produce(1, Acks::All, super::batch(&["a", "b", "c"])).await;
+    let wanted = DeleteRecords { topic: "t".into(), partition: 0, offset: 2 };
+    assert_eq!(cluster.broker(1).delete_records(vec![wanted], 5_000).await[0].error, ErrorCode::NONE);
+    for id in 1..=3 {
+        let stored = std::fs::read_to_string(cluster.path(id).join(log::Checkpoint::LogStart.file_name()));
+        assert!(stored.is_ok_and(|text| text.lines().any(|line| line == "t 0 2")), "node {id}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_below_the_leaders_start_offset_starts_over() {
     let mut cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;

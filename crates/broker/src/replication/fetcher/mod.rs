@@ -237,6 +237,18 @@ impl Fetcher {
         all.into_iter().flatten().map(|(key, it)| (key, it.partition, it.leader_epoch)).collect()
     }
 
+    /// Requests a partition again at once.
+    pub(crate) fn touch(&self, key: Key) {
+        for shared in [false, true].map(|it| self.loops.get(it)) {
+            let mut state = shared.state.lock();
+            if state.followed.contains_key(&key) {
+                state.touched.insert(key);
+                state.is_urgent = true;
+                shared.urgent.notify_one();
+            }
+        }
+    }
+
     /// Stops following a partition.
     pub(crate) fn remove(&self, key: Key) {
         let _membership = self.loops.membership.lock();

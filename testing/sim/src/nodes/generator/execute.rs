@@ -16,8 +16,6 @@ pub(super) const PROGRESS_MS: u64 = 20_000;
 pub(super) const ATTEMPT_MS: u64 = 2_500;
 /// How long it tries through a link without faults.
 const FORWARDED_MS: u64 = 9_000;
-/// A little more than `log.flush.start.offset.checkpoint.interval.ms`.
-const START_CHECKPOINT_MS: u64 = 6_000;
 const PARTITIONS_MAX: usize = 4;
 /// The errors of a producer whose transaction has timed out.
 const TIMED_OUT: [ErrorCode; 3] =
@@ -242,7 +240,7 @@ impl Simulation {
             DeleteRecords { percent, .. } => {
                 let outcome =
                     self.attempt(cluster, false, async |it| it.delete_records(topic, percent).await);
-                self.start_checkpoint_ms = self.hosts.now_ms + START_CHECKPOINT_MS;
+                // A replica that is down or has a full disk does not store the new log start offset.
                 if !self.is_calm(self.active) {
                     model.borrow_mut().allow_deleted_records();
                 }

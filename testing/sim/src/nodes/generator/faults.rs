@@ -19,9 +19,6 @@ const START_MS: u64 = 5_000;
 impl Simulation {
     pub(super) fn disturb(&mut self, cluster: usize) {
         self.clusters[cluster].calm_since_ms = None;
-        if self.hosts.now_ms < self.start_checkpoint_ms {
-            self.model.borrow_mut().allow_deleted_records();
-        }
     }
 
     pub(super) fn inject_at_node(&mut self, action: Action, node: usize) -> Outcome {

@@ -35,13 +35,12 @@ const DRIFT_MAX: u64 = 30;
 const CLOCK_ERROR_MS: u64 = 100;
 
 /// Idle nodes cost CPU time for each timer, so these are longer than in the scripted scenarios.
-const SETTINGS: [(&str, &str); 24] = [
+const SETTINGS: [(&str, &str); 23] = [
     ("zookeeper.session.timeout.ms", "3000"),
     ("replica.lag.time.max.ms", "2000"),
     ("replica.fetch.wait.max.ms", "500"),
     ("replica.socket.timeout.ms", "2000"),
     ("replica.high.watermark.checkpoint.interval.ms", "2000"),
-    ("log.flush.start.offset.checkpoint.interval.ms", "5000"),
     ("log.dir.ballast.bytes", "65536"),
     ("log.scrub.interval.ms", "20000"),
     ("log.initial.task.delay.ms", "200"),
@@ -135,8 +134,6 @@ pub(super) struct Simulation {
     pub(super) corrupt_node: Option<usize>,
     /// When an application last changed something.
     pub(super) changed_ms: u64,
-    /// From when on the last DeleteRecords is in a checkpoint, and so survives a crash.
-    pub(super) start_checkpoint_ms: u64,
     /// Until when a transaction may be open.
     pub(super) transactions_until_ms: u64,
     /// The time that was skipped while all nodes were down.
@@ -223,7 +220,6 @@ impl Simulation {
             failing_disks: BTreeSet::new(),
             corrupt_node: None,
             changed_ms: 0,
-            start_checkpoint_ms: 0,
             transactions_until_ms: 0,
             downtime_ms: 0,
             clients: 0,
