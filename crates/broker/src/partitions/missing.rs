@@ -27,7 +27,8 @@ impl Partitions {
         };
         let message = format!(
             "the directory of a partition's only replica is missing from log.dirs, so {partition} is offline; mount this \
-             node's volume and restart{stray}. Only if the data is gone, {last_resort}"
+             node's volume and restart{stray}. Only if the data is gone, {last_resort}. If a restore of the znodes has brought \
+             back a deleted topic, delete that topic again"
         );
         tracing::error!(%partition, "{message}");
         self.world.problems.raise(PROBLEM, &partition.to_string(), message);

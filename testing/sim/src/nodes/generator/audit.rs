@@ -12,8 +12,8 @@ use base::Problem;
 use bytes::Bytes;
 use health::Severity;
 use kafka_wire::Response;
-use kafka_wire::messages::AlterPartitionReassignmentsRequest;
 use kafka_wire::messages::alter_partition_reassignments::bucket_take_over::{ALLOW_MISSING, REQUESTED};
+use kafka_wire::messages::{AlterPartitionReassignmentsRequest, DeleteTopicsRequest};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -126,10 +126,13 @@ impl Simulation {
                 continue;
             };
             let mut has_loss = false;
-            for Problem { kind, message, .. } in ensemble.world().problems.list() {
+            for Problem { kind, subject, message, .. } in ensemble.world().problems.list() {
                 // A new replica cannot start from a bucket that lacks objects.
                 if kind == "bucket_bootstrap_failed" && self.clusters[cluster].may_need_take_over {
                     self.take_over_bucket(cluster)?;
+                }
+                if kind == "partition_directory_missing" {
+                    self.delete_returned_topic(cluster, &subject)?;
                 }
                 if is_judged_elsewhere(kind) {
                     continue;
@@ -153,6 +156,33 @@ impl Simulation {
             }
         }
         Ok(last)
+    }
+
+    /// Deletes the topic of a partition again, if the applications had deleted it before a restore of the znodes.
+    fn delete_returned_topic(&mut self, cluster: usize, partition: &str) -> Result<(), Ended> {
+        let mut client = self.client(cluster, 0);
+        let topics = self.complete(client.metadata(None))?.into_iter().flat_map(|it| it.topics);
+        let name = partition.rsplit_once('-').map(|(name, _)| name);
+        for topic in topics
+            .filter(|it| it.name.as_deref() == name && self.clusters[cluster].may_report_losses)
+            .collect::<Vec<_>>()
+        {
+            let model = self.model.borrow();
+            let was_deleted = model.topic_ids.get(&topic.topic_id).is_some_and(|incarnation| {
+                model.history.current.values().all(|current| current != incarnation)
+            });
+            drop(model);
+            if let Some(name) = topic.name.filter(|_| was_deleted) {
+                let request = DeleteTopicsRequest {
+                    topic_names: vec![name],
+                    timeout_ms: READ_MS as i32,
+                    ..Default::default()
+                };
+                // If it fails, the problem remains.
+                let _outcome = self.complete(client.send(Target::Controller, request, 5))?;
+            }
+        }
+        Ok(())
     }
 
     /// `zoolog bucket take-over --allow-missing`. The judge knows which records were really destroyed.

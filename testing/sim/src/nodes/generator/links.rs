@@ -2,7 +2,7 @@
 //!
 //! Invariant: after a command the operator waits for a lasting state, and a cluster that has taken over the writes is judged at once.
 use super::client::Target;
-use super::execute::{ATTEMPT_MS, Outcome, skipped};
+use super::execute::{ATTEMPT_MS, Outcome, PROGRESS_MS, skipped};
 use super::judge::{Failover, Occasion};
 use super::model::Check;
 use super::simulation::{CLUSTER_NAMES, Ended, KnownLink, Simulation};
@@ -284,7 +284,7 @@ impl Simulation {
         began_ms: u64,
         accepted_loss: Option<String>,
     ) -> Result<(), Ended> {
-        let record = status.map(|it| it.link);
+        let (record, warnings) = status.map(|it| (it.link, it.warnings)).unzip();
         let before = std::mem::replace(&mut self.clusters[cluster].link, record.as_ref().map(|it| it.state));
         let role = |state: Option<LinkState>| state.map(LinkState::is_mirror);
         self.backup.take_if(|_| role(before) != role(self.clusters[cluster].link));
@@ -330,8 +330,27 @@ impl Simulation {
         };
         self.audit(occasion)?;
         self.model.borrow_mut().forget_copies();
+        self.remove_reported_fences(&warnings.unwrap_or_default())?;
         self.check_local_groups()?;
         if has_failed_over { self.check_fencing() } else { Ok(()) }
+    }
+
+    /// A topic that the link has left out is an outdated copy, and keeps an earlier promotion's fence. The operator raises its limit,
+    /// as the status advises.
+    fn remove_reported_fences(&mut self, warnings: &[String]) -> Result<(), Ended> {
+        let is_named = |name: TopicName| {
+            warnings.iter().any(|it| it.contains("earlier promotion's fence") && it.contains(name.as_str()))
+        };
+        let current = self.model.borrow().history.current.clone();
+        for (name, incarnation) in current.into_iter().filter(|(name, _)| is_named(*name)) {
+            let mut client = self.client(self.active, PROGRESS_MS);
+            if let Err(failure) =
+                self.complete(client.configure(incarnation, "max.message.bytes", 1 << 20))?
+            {
+                self.report(Check::NoProgress, format!("{name} keeps its fence: {failure}"));
+            }
+        }
+        Ok(())
     }
 
     fn note_settings(&mut self, cluster: usize, record: &LinkRecord) {

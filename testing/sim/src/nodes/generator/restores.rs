@@ -10,7 +10,7 @@ use crate::nodes::damage::ZNODES;
 use crate::nodes::disk::Medium;
 use crate::nodes::network::address;
 use crate::nodes::node::DATA;
-use crate::nodes::process::{Process, Start};
+use crate::nodes::process::{Process, Start, WALL_MS};
 use base::Mutex;
 use controller::ClusterLevel;
 use health::{LossAction, TopicRestore};
@@ -22,6 +22,9 @@ use std::sync::Arc;
 const DETECTION_MS: u64 = 3_000;
 /// How long after its last request to the bucket a replica may still delete a segment.
 const DELETION_MS: u64 = 100;
+/// The first zxid of a timeline is at least this many for each millisecond since 2025; see docs/internals/timelines.md.
+const ZXIDS_PER_MS: i64 = 1_024;
+const ZXID_ORIGIN_MS: i64 = 1_735_689_600_000;
 
 /// A copy of all disks of a cluster, and what was acknowledged at that time.
 #[derive(Clone)]
@@ -196,6 +199,10 @@ impl Simulation {
         model.numbers.retain(|kind, _| {
             recover != RecoveredNodes::None && matches!(kind, Number::Zxid | Number::ProducerId)
         });
+        // A timeline that began less than 100 s after another is ahead of the clock, and an older backup cannot know by how much.
+        let skew_ms = self.hosts.plan.settings.wall_skew_ms[self.hosts.nodes_of(self.active).start];
+        let by_clock = (WALL_MS + skew_ms + now_ms as i64 - ZXID_ORIGIN_MS) * ZXIDS_PER_MS;
+        model.numbers.entry(Number::Zxid).or_default().retain(|zxid| *zxid <= by_clock);
     }
 
     /// Forces a new quorum although no data is lost.

@@ -92,6 +92,10 @@ impl Simulation {
             };
             match self.call_registry(node, request, 2 * PROGRESS_MS)? {
                 Ok(found) if found.to_string().contains(&format!("schema_{number}_")) => continue,
+                // The cluster still has the history in which a failover to a standby without the registry has lost this ID.
+                Ok(_)
+                    if may_be_lost && matches!(occasion, Occasion::Failover(it) if !it.is_of_one_history) => {
+                }
                 Ok(found) => {
                     self.report(Check::NumberReused, format!("schema ID {id} is {found}, and was {number}"))
                 }

@@ -185,12 +185,17 @@ impl Client {
         result
     }
 
-    async fn configure(&mut self, incarnation: Incarnation, key: &str, ms: u64) -> Result<(), Failure> {
+    pub(super) async fn configure(
+        &mut self,
+        incarnation: Incarnation,
+        key: &str,
+        value: u64,
+    ) -> Result<(), Failure> {
         let resource_name = self.model.borrow_mut().topic(incarnation).name.as_str().into();
         let configs = vec![AlterableConfig {
             name: key.into(),
             config_operation: 0,
-            value: Some(ms.to_string().into()),
+            value: Some(value.to_string().into()),
         }];
         let resources = vec![AlterConfigsResource { resource_type: TOPIC_RESOURCE, resource_name, configs }];
         let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
@@ -199,7 +204,7 @@ impl Client {
         let topic = model.topic(incarnation);
         topic.changed_ms = self.now_ms();
         topic.settings.remove(key);
-        topic.settings.extend(result.is_ok().then(|| (key.to_owned(), ms.to_string())));
+        topic.settings.extend(result.is_ok().then(|| (key.to_owned(), value.to_string())));
         result.map(drop)
     }
 }
