@@ -41,6 +41,10 @@ pub(crate) async fn run(context: &LinkContext) {
 async fn advance(context: &LinkContext, removal: &KeyRemoval) -> Result<(), String> {
     let (controller, view) = (&context.controller, context.controller.view());
     let (Some(link), missing) = (&view.link, missing_replicas(&view, removal)) else { return Ok(()) };
+    // The view has neither the ID nor the replicas of a topic whose znode was invalid when this node started.
+    if view.topic_by_id(removal.topic_id).is_none() && view.unreadable.iter().any(|name| link.links(name)) {
+        return Ok(());
+    }
     if missing.is_empty() && controller.is_active() {
         return controller.delete_key_removal(link, removal).await.map_err(|error| error.to_string());
     }

@@ -58,7 +58,7 @@ async fn populated() -> Node {
 }
 
 /// A source, and a standby with these settings.
-async fn following(settings: &[(&str, &str)], topic_filter: Option<&str>) -> (Node, Node) {
+pub(crate) async fn following(settings: &[(&str, &str)], topic_filter: Option<&str>) -> (Node, Node) {
     let (source, target) = (populated().await, Node::with(&[SMALL, settings].concat()).await);
     let options = StartOptions { topic_filter: topic_filter.map(Into::into), ..options(&source) };
     alter(&target, LinkRequest::Start(options)).await.unwrap();

@@ -15,6 +15,7 @@ mod from_files;
 mod groups;
 mod hostile;
 mod isolation;
+mod link_metadata;
 mod linked_offsets;
 mod listeners;
 mod live_settings;

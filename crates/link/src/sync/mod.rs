@@ -219,6 +219,11 @@ impl MetadataSync {
     }
 }
 
+/// Whether the tree has no such topic. The view also omits a topic whose znode was invalid when this node started.
+fn is_deleted(view: &controller::ClusterView, name: &str) -> bool {
+    view.topic(name).is_none() && !view.unreadable.contains(name)
+}
+
 /// The results of the futures, in order.
 pub(crate) async fn concurrently<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
     stream::iter(futures).buffered(CONCURRENCY).collect().await

@@ -6,7 +6,7 @@
 use super::configs::{self, TOPICS_PER_REQUEST, replication_factor};
 use super::recreated::{Delays, Outcome, source_id};
 use super::translation::{MIN_ISR_KEY, SourceConfig, changes_at_source, overrides_at_source};
-use super::{Report, Result, Round};
+use super::{Report, Result, Round, SyncError, examples, is_deleted};
 use client::Error;
 use client::kafka::{Cluster, NewTopic, Resource, Topic};
 use controller::config::ConfigMap;
@@ -28,8 +28,7 @@ impl Round<'_> {
         report: &mut Report,
     ) -> Result<()> {
         let view = self.context.controller.view();
-        let deleted: Vec<_> =
-            self.link.topics.iter().filter(|(name, _)| view.topic(name).is_none()).collect();
+        let deleted: Vec<_> = self.link.topics.iter().filter(|(name, _)| is_deleted(&view, name)).collect();
         self.record_deleted(&deleted).await?;
         self.end_delays(delays);
         let mut entries: Vec<_> = deleted.into_iter().map(|(name, _)| (name.clone(), None)).collect();
@@ -75,9 +74,16 @@ impl Round<'_> {
             }
         }
         for Topic { name, .. } in &cluster.topics {
-            if view.topic(name).is_none() && self.selects_name(name) && !is_internal_topic(name) {
+            if is_deleted(&view, name) && self.selects_name(name) && !is_internal_topic(name) {
                 report.warn("topics are not deleted at the source, so a demotion copies these again", name);
             }
+        }
+        let invalid: Vec<_> = view.unreadable.iter().filter(|name| self.link.links(name)).collect();
+        if !invalid.is_empty() {
+            return Err(SyncError::Refused(format!(
+                "these topics have an invalid znode below /brokers/topics, which must be corrected: {}",
+                examples(invalid)
+            )));
         }
         outcome
     }

@@ -65,7 +65,7 @@ impl Round<'_> {
         for (name, entry) in self.link.topics.iter().filter(|(name, _)| !selected.contains_key(&***name)) {
             let reason = if is_deselected(self.link, name) { DESELECTED } else { DELETED };
             let held = LinkedTopic { hold: Some(reason.to_owned()), ..(**entry).clone() };
-            entries.push((name.clone(), view.topic(name).map(|_| held)));
+            entries.push((name.clone(), (!super::is_deleted(&view, name)).then_some(held)));
         }
         let (mut new, mut existing) = (Vec::new(), Vec::new());
         for (name, topic) in selected {

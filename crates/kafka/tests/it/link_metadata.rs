@@ -1,0 +1,99 @@
+//! A cluster link with an invalid topic znode, and with delayed requests.
+use crate::forwarding::{SMALL, alter, end_offset, following};
+use crate::requests::TOPIC;
+use bytes::Bytes;
+use controller::link::{LinkRequest, PromoteOptions};
+use controller::{ClusterLevel, layout};
+use ensemble::link::{Promotion, StoredState, TreeRequest};
+use ensemble::{Coordinator, Identities, Write};
+use testkit::kafka::{Node, batch};
+use testkit::{until, wait_until};
+use uuid::Uuid;
+
+/// Replaces the data of the topic's znode, and returns the previous data.
+async fn replace_znode(node: &Node, data: Option<Bytes>) -> Option<Bytes> {
+    let path = layout::topic_path(TOPIC);
+    let (previous, _) = node.tree.get(&path).await.unwrap().unwrap();
+    node.tree.multi(vec![Write::Set { path, data, version: -1 }]).await.unwrap();
+    previous
+}
+
+/// Returns the node, whose view omits the topic, and the valid data of the znode.
+async fn restart_with_invalid_znode(node: Node) -> (Node, Option<Bytes>) {
+    let valid = replace_znode(&node, Some(Bytes::from_static(b"no json"))).await;
+    let node = node.restart(SMALL).await;
+    assert!(node.controller.view().unreadable.contains(TOPIC));
+    (node, valid)
+}
+
+fn topic_id(node: &Node, topic: &str) -> Option<Uuid> {
+    node.controller.view().topic(topic).map(|it| it.id)
+}
+
+#[tokio::test]
+async fn a_topic_with_an_invalid_znode_does_not_count_as_deleted_after_a_promotion() {
+    let (source, target) = following(&[], None).await;
+    alter(&target, LinkRequest::Promote(PromoteOptions { quiet_ms: 0, ..Default::default() })).await.unwrap();
+    let (target, valid) = restart_with_invalid_znode(target).await;
+    // The source gets this topic in a round that has seen the other one.
+    target.client().await.create_topic("later", 1).await;
+    wait_until(|| topic_id(&source, "later").is_some()).await;
+    assert!(target.controller.view().link.as_ref().unwrap().links(TOPIC));
+    until(|| async {
+        alter(&target, LinkRequest::Status).await.is_ok_and(|it| it.contains("invalid znode"))
+    })
+    .await;
+
+    replace_znode(&target, valid).await;
+    until(|| async { !target.client().await.produce(TOPIC, 0, batch(&["c"])).await.error_code.is_error() })
+        .await;
+    wait_until(|| end_offset(&source, TOPIC) == 3).await;
+    tokio::join!(target.stop(), source.stop());
+}
+
+#[tokio::test]
+async fn a_copy_with_an_invalid_znode_stays_linked_and_keeps_its_key_removals() {
+    let (source, target) = following(&[], None).await;
+    let id = topic_id(&target, TOPIC).unwrap();
+    let (target, valid) = restart_with_invalid_znode(target).await;
+    let controller = &target.controller;
+    source.controller.delete_topic(TOPIC, None, 30_000).await.unwrap();
+    source.client().await.create_topic("later", 1).await;
+    wait_until(|| topic_id(&target, "later").is_some()).await;
+    assert!(controller.view().link.as_ref().unwrap().holds(TOPIC));
+
+    // The second removal is deleted in a round that has seen the first one.
+    for topic in [id, topic_id(&target, "later").unwrap()] {
+        until(|| async {
+            let (link, keys) = (controller.view().link.clone().unwrap(), [(1, -1)].into());
+            controller.add_key_removals(&link, (topic, 0), &keys, 1).await.is_ok()
+        })
+        .await;
+    }
+    until(|| async { controller.key_removals().await.unwrap().iter().all(|it| it.topic_id == id) }).await;
+    assert_eq!(controller.key_removals().await.unwrap().len(), 1);
+    replace_znode(&target, valid).await;
+    until(|| async { controller.key_removals().await.unwrap().is_empty() }).await;
+    tokio::join!(target.stop(), source.stop());
+}
+
+#[tokio::test]
+async fn a_delayed_request_of_an_earlier_promotion_neither_sets_nor_removes_the_fence() {
+    let source = Node::start().await;
+    let (ensemble, auth) = (source.node.ensemble(), Identities::default());
+    wait_until(|| ensemble.cluster_level() >= ClusterLevel::LINKS).await;
+    let promotion = |generation| Promotion { cluster_id: "standby".to_owned(), generation };
+    for (request, is_accepted, expected) in [
+        (TreeRequest::Unfence(promotion(1)), true, (1, false)),
+        (TreeRequest::Fence(promotion(1)), false, (1, false)),
+        (TreeRequest::Fence(promotion(2)), true, (2, true)),
+        (TreeRequest::Unfence(promotion(1)), true, (2, true)),
+        (TreeRequest::Unfence(promotion(2)), true, (2, false)),
+        (TreeRequest::Fence(promotion(1)), false, (2, false)),
+    ] {
+        assert_eq!(history::link::serve(ensemble, &auth, request).await.is_ok(), is_accepted);
+        let fence = ensemble.read(|view| StoredState::of(view.tree())).state.fence.unwrap();
+        assert_eq!((fence.promotion.generation, fence.is_active), expected);
+    }
+    source.stop().await;
+}
