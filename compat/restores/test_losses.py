@@ -62,6 +62,17 @@ def test_a_younger_topic_is_reported_until_it_is_restored(single):
     assert (losses(single), records(single, YOUNG)) == ([], RECORDS | {0: ["a", "b", "d"]})
 
 
+def test_a_younger_topic_is_reported_at_the_next_start_if_its_notice_cannot_be_written(single):
+    revert_znodes(single, lambda: create_young(single))
+    root = single.cluster.nodes[1].folder
+    (next(root.glob(f"*/{YOUNG}-0")) / "records_stray.txt").symlink_to("missing/file")
+    single.start(1)
+    single.stop(1)
+    (next(root.glob(f"*/{YOUNG}-0*")) / "records_stray.txt").unlink()
+    single.start(1)
+    assert (1, "records_stray", f"{YOUNG}-0") in losses(single)
+
+
 def test_an_acknowledged_topic_is_restored_beside_a_new_one_of_its_name(single):
     def change():
         create_young(single)

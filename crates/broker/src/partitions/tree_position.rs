@@ -56,28 +56,30 @@ impl Partitions {
     /// Reports what the tree has lost since the log directories were last used. It precedes the opening of any log.
     pub(super) fn compare_tree_position(&self, view: &ClusterView) {
         let Some(ensemble) = self.znodes.as_ref().and_then(|znodes| znodes.ensemble()) else { return };
-        let mut created = NO_ENTRY;
+        let (mut created, mut is_reported) = (NO_ENTRY, true);
         for directory in self.dirs.all() {
             // Apache Kafka leaves the file in place, and its metadata is converted to an unrelated log.
             let is_own = directory.had_extents() && !directory.found.lock().is_empty();
             let path = directory.dir.path();
             let Some(recorded) = TreePosition::read(&self.world, path).filter(|_| is_own) else { continue };
             if ensemble.entry_status(recorded.applied) == EntryStatus::Reverted {
-                self.report_revert(ensemble, path, recorded.applied);
+                is_reported &= self.report_revert(ensemble, path, recorded.applied);
             }
             if ensemble.entry_status(recorded.created) != EntryStatus::Kept {
-                self.set_unknown_aside(directory, view);
+                is_reported &= self.set_unknown_aside(directory, view);
             } else if recorded.created.offset > created.offset {
                 created = recorded.created;
             }
         }
-        *self.tree_position.lock() = Some(TreePosition { applied: NO_ENTRY, created });
+        // Without a position the files stay as they are, so the next start finds the same losses.
+        *self.tree_position.lock() = is_reported.then_some(TreePosition { applied: NO_ENTRY, created });
     }
 
-    fn report_revert(&self, ensemble: &Ensemble, log_dir: &Path, seen: EntryId) {
+    /// Returns whether a notice exists.
+    fn report_revert(&self, ensemble: &Ensemble, log_dir: &Path, seen: EntryId) -> bool {
         // A node that has set its own log aside has reported that.
         if self.peer_brokers.has_lost_znodes() {
-            return;
+            return true;
         }
         base::mark!("broker.tree_reverted");
         let text = format!(
@@ -87,7 +89,9 @@ impl Partitions {
             seen.offset
         );
         tracing::error!("{text}");
-        Notice::RecordsLost.report(&self.world, &ensemble.config().dir.join(ZNODES_DIR), &text);
+        let dir = ensemble.config().dir.join(ZNODES_DIR);
+        Notice::RecordsLost.report(&self.world, &dir, &text);
+        self.world.disk.exists(&Notice::RecordsLost.path(&dir))
     }
 
     /// Records the position if these topics have a new partition.

@@ -35,8 +35,9 @@ pub(super) fn find(world: &World, log_dir: &LogDir) -> Vec<FoundLog> {
 }
 
 impl Partitions {
-    /// Reports and renames the directories that the tree does not assign to this node.
-    pub(super) fn set_unknown_aside(&self, directory: &LogDirectory, view: &ClusterView) {
+    /// Reports and renames the directories that the tree does not assign to this node. Returns false if the next start has to
+    /// repeat that.
+    pub(super) fn set_unknown_aside(&self, directory: &LogDirectory, view: &ClusterView) -> bool {
         let is_known = |found: &FoundLog| {
             let TopicPartition { topic: name, partition } = &found.partition;
             view.unreadable.contains(name.as_str())
@@ -50,6 +51,7 @@ impl Partitions {
         let mut unknown: Vec<FoundLog> =
             directory.found.lock().extract_if(|_, found| !is_known(found)).map(|(_, found)| found).collect();
         unknown.sort_by(|one, other| one.dir.cmp(&other.dir));
+        let mut is_complete = true;
         for found in unknown {
             base::mark!("broker.unknown_partition_set_aside");
             let partition = &found.partition;
@@ -60,12 +62,14 @@ impl Partitions {
             );
             tracing::error!("{text}");
             Notice::RecordsStray.record(&self.world, &found.dir, &text);
-            let named = self
-                .world
-                .disk
-                .write_file_atomic(&found.dir.join(NAME_FILE), partition.to_string().as_bytes());
+            let disk = &self.world.disk;
+            let named = match disk.exists(&Notice::RecordsStray.path(&found.dir)) {
+                true => disk.write_file_atomic(&found.dir.join(NAME_FILE), partition.to_string().as_bytes()),
+                false => Err(std::io::Error::other("its notice could not be written")),
+            };
             let dir = named.and_then(|()| self.dirs.rename_to_stray(directory, &found)).unwrap_or_else(|error| {
                 tracing::warn!(dir = %found.dir.display(), %error, "cannot rename a stray partition directory");
+                is_complete = false;
                 found.dir.clone()
             });
             Notice::restore_all(&self.world, &dir);
@@ -73,7 +77,9 @@ impl Partitions {
         }
         if let Err(error) = self.dirs.settle(directory) {
             tracing::error!(%error, "cannot fsync the names of stray partition directories");
+            return false;
         }
+        is_complete
     }
 
     /// The directories that become logs again when their partitions are restored. It blocks on the disk.
