@@ -103,3 +103,29 @@ fn lower_priority() {
     #[cfg(target_os = "linux")]
     let _lowered = rustix::process::nice(10);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::sync::oneshot;
+
+    #[tokio::test]
+    async fn a_request_holds_its_permit_after_its_caller_has_given_up() {
+        let runner = Runner::start(Duration::from_secs(60)).unwrap();
+        let permits = runner.permits[Queue::Uploads as usize].clone();
+        let all = permits.available_permits();
+        let ((start, started), (finish, finished)) = (oneshot::channel(), oneshot::channel::<()>());
+        let request = runner.run(Queue::Uploads, async move {
+            start.send(()).unwrap();
+            Ok(finished.await.is_ok())
+        });
+        tokio::select! {
+            biased;
+            _ = request => panic!("the request has ended"),
+            _ = started => {}
+        }
+        assert_eq!(permits.available_permits(), all - 1);
+        finish.send(()).unwrap();
+        drop(permits.acquire_many(all as u32).await.unwrap());
+    }
+}

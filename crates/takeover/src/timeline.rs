@@ -1,6 +1,7 @@
 //! Advances Kafka's metadata when a timeline begins: in a stopped node's tree, or in a tree that a restore builds.
 //!
-//! Invariant: an invalid znode does not prevent a timeline. It stays as it is, as in a running cluster.
+//! Invariant: an invalid znode does not prevent a timeline. An invalid counter is replaced. Any other stays as it is, as in a
+//! running cluster.
 use crate::KAFKA_CHROOT_ZNODE;
 use crate::kafka::layout::TreeWriter;
 use crate::source::{Converted, Position};
@@ -135,4 +136,28 @@ pub(crate) fn continue_own_snapshot(world: &World, converted: Converted) -> Resu
         .push(format!("a new timeline begins at offset {} of epoch {}", timeline.zxid, timeline.epoch));
     let position = Position { end: tree.last.0 + 1, epoch: timeline.epoch, last: position.last };
     Ok(Converted { znodes: tree.znodes, position, report, ensemble_config })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_znodes_do_not_prevent_a_timeline() {
+        let mut tree = TreeWriter { znodes: Znodes::new_tree(), last: Zxid(1), time_ms: 0 };
+        tree.put(&layout::topic_path(ZNODES_TOPIC), Some(br#"{"version":1,"partitions":{"0":[1]}}"#), 0)
+            .unwrap();
+        let kept = [layout::state_path(ZNODES_TOPIC, 0), layout::topic_path("t"), layout::LINK.to_owned()];
+        let counters = [layout::CONTROLLER_EPOCH, layout::PRODUCER_ID_BLOCK];
+        for path in kept.iter().map(String::as_str).chain(counters) {
+            tree.put(path, Some(b"invalid"), 0).unwrap();
+        }
+        let cause = TimelineCause::BucketImport;
+        let timeline =
+            Timeline { zxid: 100, epoch: 100, epoch_margin: 100, parent_end: 50, time_ms: 0, cause };
+        begin(&mut tree, &timeline).unwrap();
+        let is_invalid = |path: &str| tree.znodes.data(path) == Some(b"invalid".as_slice());
+        assert!(kept.iter().all(|path| is_invalid(path)));
+        assert!(!counters.into_iter().any(is_invalid));
+    }
 }

@@ -220,3 +220,23 @@ impl Metadata {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_with_an_invalid_znode_is_reported_and_the_others_are_restored() {
+        let mut tree = TreeWriter { znodes: Znodes::new_tree(), last: tree::Zxid(1), time_ms: 0 };
+        tree.put(&layout::topic_path("good"), Some(br#"{"version":1,"partitions":{"0":[1]}}"#), 0).unwrap();
+        for path in
+            [layout::topic_path("bad"), layout::state_path("good", 0), layout::config_path("topics/good")]
+        {
+            tree.put(&path, Some(b"invalid"), 0).unwrap();
+        }
+        let (metadata, mut lost) = (Metadata { tree, chroot: Chroot::default() }, Vec::new());
+        let partitions = metadata.partitions(&*base::World::system().random, &mut lost);
+        assert_eq!(partitions.iter().map(|it| it.name.to_string()).collect::<Vec<_>>(), ["good-0"]);
+        assert_eq!(lost, ["topic bad: its znode is invalid"]);
+    }
+}

@@ -47,6 +47,10 @@ impl Fetchers {
         if before != place
             && let Some(before) = before
         {
+            debug_assert!(
+                inner.fetchers.contains_key(&before),
+                "{partition} belongs to a fetcher that has stopped"
+            );
             inner.places.remove(&key);
             if let Some(fetcher) = inner.fetchers.get(&before) {
                 fetcher.remove(key);
@@ -74,6 +78,7 @@ impl Fetchers {
         let Some(blocked) = inner.fetchers.remove(&place) else { return };
         let fetcher = self.start(place);
         for (key, other, leader_epoch) in blocked.into_partitions() {
+            debug_assert!(inner.places.get(&key).is_none_or(|it| *it == place), "{other} is in two fetchers");
             if inner.places.contains_key(&key) {
                 fetcher.put(key, other, leader_epoch);
             }

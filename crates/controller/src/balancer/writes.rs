@@ -160,6 +160,7 @@ fn apply(
     let mut writes = Vec::new();
     match change {
         Change::Start(next) => {
+            debug_assert!(!planned.is_reassigning(), "a move replaces a running reassignment");
             stored.towards(&next.applied_to(&stored.replicas)).put_into(assignment, index);
             assignment.balancer_moves.insert(index, next.reason);
         }
@@ -169,6 +170,7 @@ fn apply(
             Assignment { replicas, ..Assignment::default() }.put_into(assignment, index);
         }
         Change::Cancel => {
+            debug_assert!(planned.move_reason.is_some(), "the balancer cancels a manual reassignment");
             // The old replica gets its position back, which restores the preferred leader.
             let (from, to) = (*planned.removing.first()?, *planned.adding.first()?);
             let replicas =

@@ -113,6 +113,10 @@ impl Controller {
                 next
             }
         };
+        debug_assert!(
+            current.znode.pending_mark.as_ref() == Some(&mark),
+            "the tree lacks the token of a mark"
+        );
         if !store.put_mark(&mark).await? {
             return Err(self.verify_ownership(store).await.err().unwrap_or(TieringError::Outdated));
         }

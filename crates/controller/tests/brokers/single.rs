@@ -3,10 +3,11 @@ use super::{Broker, Cluster, TIMEOUT_MS, options};
 use controller::admin::{AdminError, ConfigChanges, ConfigResource, NewTopic};
 use controller::config::{AlterOperation, Alteration};
 use controller::layout::{self, BrokerRegistration, ControllerRegistration, PartitionState, TopicAssignment};
+use controller::link::{LinkRecord, LinkState, LinkedTopic};
 use controller::view::ClusterView;
 use controller::{IsrChange, IsrError};
 use ensemble::{Coordinator, Write};
-use security::authorizer::{AclOperation, ResourceType};
+use security::authorizer::{AclBindingFilter, AclOperation, ResourceType};
 use security::sasl::ScramMechanism;
 use security::{Proof, SubjectRules};
 use std::collections::BTreeMap;
@@ -384,6 +385,9 @@ async fn kafka_acls_are_znodes() {
     // What can't be read might have been a Deny.
     cluster.write("/kafka-acl/Topic/payroll", Some("no json")).await;
     broker.until(|view| !may_read(view, "ann", "payroll")).await;
+    let filter = AclBindingFilter { name: Some("payroll".to_owned()), ..AclBindingFilter::default() };
+    let deleted = broker.controller.delete_acls(&[filter], TIMEOUT_MS).await;
+    assert!(matches!(deleted[..], [Err(AdminError::InvalidRequest(_))]), "{deleted:?}");
     cluster
         .client
         .multi(vec![Write::Delete { path: "/kafka-acl/Topic/payroll".into(), version: -1 }])
@@ -426,5 +430,42 @@ async fn scram_credentials_are_znodes() {
     broker.until(|view| has(view, ScramMechanism::Sha256).is_some()).await;
     cluster.write("/config/users/a%20b%2Ac", Some("no json")).await;
     broker.until(|view| view.access.scram_users().next().is_none()).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_rejects_outdated_writes_and_invalid_znodes_make_no_copy_writable() {
+    let (cluster, broker) = start(&[]).await;
+    let (controller, record) = (&broker.controller, LinkRecord::default());
+    let outdated = controller.create_link(&record).await.unwrap();
+    let following = LinkRecord { state: LinkState::Following, ..record.clone() };
+    let link = controller.update_link(&outdated, &following).await.unwrap();
+    let topics = [("t".into(), Some(LinkedTopic::default()))];
+    assert!(controller.update_link(&outdated, &record).await.is_err());
+    assert!(controller.update_linked_topics(&outdated, &topics).await.is_err());
+    assert!(controller.delete_link(&outdated).await.is_err());
+    controller.update_linked_topics(&link, &topics).await.unwrap();
+
+    cluster.write(layout::LINK, Some("no json")).await;
+    cluster.write(&layout::linked_topic_path("t"), Some("no json")).await;
+    let view = broker.until(|view| view.link.as_ref().is_some_and(|link| link.holds("t"))).await;
+    assert!(view.link.as_ref().unwrap().mirrors("t"));
+    let (cluster, broker) = cluster.restart(broker).await;
+    assert!(broker.controller.view().link.as_ref().unwrap().mirrors("t"));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pending_key_removals_are_limited() {
+    let (cluster, broker) = start(&[]).await;
+    let (controller, id) = (&broker.controller, uuid::Uuid::from_u128(7));
+    let link = controller.create_link(&LinkRecord::default()).await.unwrap();
+    // The name of a removal has the number of its keys.
+    let parent = format!("{}/key-removals", layout::LINK);
+    cluster.write(&parent, None).await;
+    cluster.write(&format!("{parent}/{}.0.499998.0-0", log::id::format_id(id)), None).await;
+    let keys = [(1, 0), (2, 0), (3, 0)].into();
+    assert_eq!(controller.add_key_removals(&link, (id, 0), &keys, 1).await, Ok(2));
+    assert_eq!(controller.add_key_removals(&link, (id, 0), &keys, 2).await, Ok(0));
     cluster.stop().await;
 }

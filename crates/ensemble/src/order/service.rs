@@ -71,3 +71,20 @@ impl Service {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sync_that_completes_after_the_stop_has_begun_does_not_resume_serving() {
+        let service = Service::new(base::World::system().clock, Arc::new(Metrics::new(true, 0)));
+        service.begin();
+        assert!(service.is_on());
+        service.pause();
+        assert!(service.try_begin_request());
+        service.end();
+        service.finish_request(true);
+        assert!(!service.is_on());
+    }
+}

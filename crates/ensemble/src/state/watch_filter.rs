@@ -32,3 +32,19 @@ fn kind_of(path: &str) -> usize {
     let last = path.as_bytes().last().copied().unwrap_or_default();
     usize::from((path.len() as u8).wrapping_mul(37).wrapping_add(last))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_path_is_not_ruled_out_by_the_removal_of_another_in_its_bucket() {
+        let mut filter = WatchFilter::default();
+        assert_eq!(kind_of("/a/x"), kind_of("/b/x"));
+        ["/a/x", "/a/x", "/b/x"].into_iter().for_each(|path| filter.add(path));
+        ["/a/x", "/b/x"].into_iter().for_each(|path| filter.remove(path));
+        assert!(!filter.rules_out("/a/x"));
+        filter.remove("/a/x");
+        assert!(filter.rules_out("/a/x"));
+    }
+}

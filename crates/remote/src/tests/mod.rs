@@ -1,6 +1,7 @@
 //! The stores against a directory and a mock server. Each client has static keys and a loopback endpoint.
 mod cloud;
 mod encryption;
+mod marks;
 mod mock;
 
 use crate::store::PART_BYTES;

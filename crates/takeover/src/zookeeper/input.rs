@@ -116,3 +116,25 @@ impl<R: Read> Input<R> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An empty stream that records the largest buffer that it was asked to fill.
+    struct Empty(usize);
+
+    impl Read for Empty {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            self.0 = self.0.max(buffer.len());
+            Ok(0)
+        }
+    }
+
+    #[test]
+    fn a_length_without_its_bytes_takes_one_step_of_memory() {
+        let (length, mut rest) = ((VALUE_BYTES_MAX as i32).to_be_bytes(), Empty(0));
+        assert!(matches!(Input(length.as_slice().chain(&mut rest)).buffer(), Err(FormatError::Cut)));
+        assert_eq!(rest.0, STEP_BYTES);
+    }
+}

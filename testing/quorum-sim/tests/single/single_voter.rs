@@ -181,3 +181,13 @@ fn a_log_position_covers_another_by_epoch_first() {
     assert!(LogOffset::new(9, 1).covers(LogOffset::new(9, 1)));
     assert!(!LogOffset::new(9, 1).covers(LogOffset::new(10, 1)));
 }
+
+#[test]
+fn a_fetch_cannot_be_parked_for_the_whole_fetch_timeout() {
+    let local = quorum::ReplicaId::new(1, uuid::Uuid::from_u128(1));
+    let voters = quorum::VoterSet::new([quorum::Voter { replica: local, endpoints: Vec::new() }]);
+    let mut config = quorum::Config::new(local, voters);
+    assert!(config.validate().is_ok());
+    config.fetch_max_wait_ms = config.fetch_timeout_ms;
+    assert!(matches!(config.validate(), Err(quorum::ConfigError::FetchWait { .. })));
+}

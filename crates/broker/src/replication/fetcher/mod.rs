@@ -223,6 +223,10 @@ impl Fetcher {
         let (target, other) = (self.loops.get(is_throttled), self.loops.get(!is_throttled));
         let _membership = self.loops.membership.lock();
         let other_epoch = other.state.lock().followed.get(&key).map(|followed| followed.leader_epoch);
+        debug_assert!(
+            other_epoch.is_none() || !target.state.lock().followed.contains_key(&key),
+            "{partition} is in both fetch loops"
+        );
         if other_epoch == Some(leader_epoch) {
             return other.put(key, partition, leader_epoch);
         }

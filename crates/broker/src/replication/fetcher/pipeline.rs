@@ -54,6 +54,10 @@ impl FetchLoop {
             && view.level >= ClusterLevel::PIPELINED_FETCHES
             && view.broker_config.replication.pipelines_fetches
             && self.session.has_only_advanced(replaced);
+        debug_assert!(
+            !is_pipelined || self.in_flight.front().is_none_or(|oldest| oldest.is_pipelined),
+            "a pipelined fetch follows a plain one that has no response yet"
+        );
         let pipelining = &mut self.pipelining;
         pipelining.sequence = if is_pipelined { pipelining.sequence + 1 } else { 0 };
         if is_pipelined {
