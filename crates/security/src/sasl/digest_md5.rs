@@ -322,4 +322,17 @@ mod tests {
         };
         assert_eq!(login.response, b"rspauth=f4a0c0b99fa6c9e271ed768ad28aad53");
     }
+
+    #[test]
+    fn a_learner_accepts_only_a_leader_that_knows_the_password() {
+        let respond = |password: &str| {
+            QuorumDigestResponse::new(b"nonce=\"abc\"", "learner", &password.into(), &[7; RANDOM_BYTES])
+                .unwrap()
+        };
+        let (response, guessed) = (respond("secret"), respond("guess"));
+        assert!(response.verify(respond("secret").rspauth.as_bytes()).is_ok());
+        for message in [guessed.rspauth.as_bytes(), &[], &response.message] {
+            assert!(matches!(response.verify(message), Err(SaslError::ServerNotProven)));
+        }
+    }
 }
