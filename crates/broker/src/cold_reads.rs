@@ -7,6 +7,7 @@
 //!
 //! Invariants: the threads and their memory are bounded, and the prefetches of one partition take only a few of them; a reader makes
 //! progress even if the page cache keeps nothing.
+//! Tested in `crates/kafka/tests/it/isolation.rs`.
 use crate::source::Source;
 use crate::znodes::Znodes;
 use base::{Mutex, World};

@@ -1,6 +1,6 @@
 //! A partition's traffic counters, since this node opened it.
 //!
-//! Invariant: an update is a few relaxed atomic additions, without a lock.
+//! An update is a few relaxed atomic additions, without a lock.
 use crate::partition::Appended;
 use base::Counter;
 

@@ -2,6 +2,7 @@
 //!
 //! Invariant: invalid data grants no access. Unparsable Kafka ACLs deny access to the resources that they cover, and an
 //! unparsable credential authenticates no client. Both are logged.
+//! Tested in `crates/controller/tests/brokers/single.rs`.
 use crate::config::{AccessSettings, ConfigMap};
 use crate::layout::{self, ConfigEntity, UsersSecret};
 use crate::tokens::DelegationToken;

@@ -3,6 +3,7 @@
 //!
 //! Invariants: it acts only by writing znodes. Other components see the cluster only through the published [`ClusterView`]. When
 //! the coordination session is lost, everything restarts with a new one.
+//! Tested in `crates/controller/tests/brokers/main.rs`.
 use crate::balancer::BalancerShared;
 use crate::config::{BrokerConfig, Listener};
 use crate::event_loop::Command;

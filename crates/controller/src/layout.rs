@@ -2,6 +2,7 @@
 //!
 //! Invariants: everything written can be read by the tools of Kafka 3.x. Any client may have written what is read, so an invalid
 //! payload is an error that names its path, never a panic. Unknown fields are ignored.
+//! Tested in `crates/controller/tests/brokers/single.rs`.
 use crate::config::ConfigMap;
 use crate::evidence::Evidence;
 use crate::level::ClusterLevel;

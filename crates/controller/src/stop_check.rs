@@ -2,6 +2,7 @@
 //!
 //! Invariants: the check is pure. Missing information makes a stop unsafe. The reasons name no topic, so they
 //! can be shown without authentication.
+//! Tested in `crates/controller/src/placement/tests.rs`.
 use crate::election::ElectionContext;
 use crate::placement::NodeState;
 use crate::view::ClusterView;

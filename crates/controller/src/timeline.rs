@@ -3,6 +3,7 @@
 //!
 //! Invariant: a partition whose epoch is advanced has no leader. Its state proves nothing new about any replica, so the controller elects
 //! as after a restart of all of them.
+//! Tested in `compat/restarts/test_older_znodes.py` and `compat/restores/test_directories.py`.
 use crate::admin::{AdminError, CLOCK_IDS_FROM, clock_id, next_start};
 use crate::controller::Controller;
 use crate::evidence::Evidence;

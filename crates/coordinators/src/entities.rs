@@ -1,6 +1,7 @@
 //! The state machines of one shard, with their timers. New and replayed records are applied by the same code.
 //!
 //! Invariant: [`Entities::settle`] removes an entity that is empty.
+//! Tested in `crates/coordinators/src/tests/groups.rs`.
 use super::machine::{Machine, Now, Record, RecordPosition};
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap, HashMap};

@@ -3,6 +3,7 @@
 //!
 //! The coordinators are not loaded meanwhile: they would send a decision to partitions in which an earlier transaction of the
 //! same producer is open. Invariant: every step can be repeated on any leader, and succeeds only when its records are committed.
+//! Tested in `compat/links/test_transitions.py` and `compat/links/test_records.py`.
 use crate::Coordinators;
 use crate::machine::Record;
 use crate::transactions::outputs::Outputs;

@@ -4,6 +4,7 @@
 //! Invariant: only [`Machine::apply`] and [`Machine::decided`] change persistent state, for new and replayed
 //! records alike. A loaded shard therefore equals the live one, and a failed append needs no rollback. Events
 //! and requests change only soft state: sessions, timers and pending responses.
+//! Tested in `crates/coordinators/src/groups/tests/random.rs` and `crates/coordinators/src/transactions/tests.rs`.
 use super::effects::Effects;
 use crate::internal_topics::NewTopic;
 use bytes::Bytes;

@@ -1,6 +1,7 @@
 //! The shards of one coordinator on this node, and the lookup of a key's coordinator.
 //!
 //! Invariant: a key maps to the same partition as in Kafka, so data directories are interchangeable.
+//! Tested in `crates/kafka-wire/src/hash.rs` and `compat/moving/test_kafka.py`.
 use super::effects::Effects;
 use super::entities::Entities;
 use super::machine::{Context, Machine};

@@ -3,6 +3,7 @@
 //! A full stream is the newest snapshot, if there is one, followed by the log. Reading it takes no new snapshot.
 //!
 //! Invariant: every batch is verified before it is returned, and no offset is skipped.
+//! Tested in `crates/ensemble/tests/suite/link.rs`.
 use crate::ensemble::Ensemble;
 use crate::log::{DecodeMemory, SnapshotFile, Summary, decode_snapshot_record, decode_txn};
 use crate::retained_log::{RetainedReader, invalid};

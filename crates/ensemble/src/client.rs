@@ -2,6 +2,7 @@
 //!
 //! Invariant: the session lives as long as the client exists and the node is serving. Sessions left by an earlier incarnation of
 //! this node are closed before a new one opens, so that their ephemeral znodes never block the new session.
+//! Tested in `crates/ensemble/tests/suite/cluster.rs` and `crates/controller/tests/brokers/main.rs`.
 use crate::chroot::Chroot;
 use crate::coordinator::{Coordinator, CoordinatorError, CoordinatorFuture, Write, Written};
 use crate::ensemble::{ConnectError, Ensemble, Session};

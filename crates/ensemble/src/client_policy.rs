@@ -1,6 +1,7 @@
 //! What the ZooKeeper configuration requires of a client, for the paths to the tree that bypass the ZooKeeper port.
 //!
 //! Invariant: the policy applies before znode ACLs and regardless of `skipACL`. Only super users are exempt.
+//! Tested in `compat/security/test_access.py` and `crates/node/tests/it/console.rs`.
 use crate::state::Identities;
 use std::net::IpAddr;
 use std::sync::Arc;

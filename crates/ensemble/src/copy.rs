@@ -1,6 +1,6 @@
 //! On-demand consistent copies of the tree, either streamed to the caller or written as a snapshot.
 //!
-//! Invariant: writes continue during a copy; the tree lock is held for a few thousand znodes at a time.
+//! Writes continue during a copy; the tree lock is held for a few thousand znodes at a time.
 use crate::ensemble::Ensemble;
 use crate::tasks;
 use std::convert::Infallible;

@@ -3,6 +3,7 @@
 //! Invariants: a log created here equals that of a node that has installed a snapshot, without voters. A tree
 //! read here includes every complete entry, because the last entries of a stopped node may have been
 //! acknowledged without its knowledge.
+//! Tested in `crates/takeover/tests/suite/zookeeper.rs`.
 use crate::config::EnsembleConfig;
 use crate::log::{AclHorizon, ApplyQueue, Content, EpochStart, SnapshotWriter, Summary, ZnodeLog};
 use crate::start::StartError;

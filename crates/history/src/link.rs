@@ -1,6 +1,7 @@
 //! Which znodes a cluster link copies, and the source's handling of its standby's requests.
 //!
 //! Invariant: a delayed request of an earlier promotion neither sets nor removes the fence of a later one.
+//! Tested in `crates/kafka/tests/it/link_metadata.rs`.
 use crate::reserved::Reserved;
 use crate::znodes::{Znodes, parent_of};
 use ensemble::link::{Chunk, Fence, Promotion, Rejection, StoredState, TreeRequest};

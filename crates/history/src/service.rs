@@ -2,6 +2,7 @@
 //!
 //! Invariants: a node runs one request at a time, and reads files only on a blocking thread. A request sees every
 //! write that was acknowledged before it. Its queue, memory and read time are limited.
+//! Tested in `crates/node/tests/it/history`.
 use crate::access::Access;
 use crate::error::Error;
 use crate::plan::Plan;

@@ -1,6 +1,6 @@
 //! A copy of a tree: znodes by path and sessions by ID.
 //!
-//! Unlike a [`Tree`], it may be temporarily inconsistent, like a fuzzy snapshot. Invariant: paths are sorted, so
+//! Unlike a [`Tree`], it may be temporarily inconsistent, like a fuzzy snapshot. Paths are sorted, so
 //! a znode precedes its descendants.
 use std::collections::BTreeMap;
 use std::ops::Bound;

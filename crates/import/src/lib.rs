@@ -3,7 +3,7 @@
 //! - `kafka/` replicates a Kafka cluster through the client protocol.
 //! - `zookeeper/` follows an Apache ZooKeeper ensemble as an observer, or copies a tree through the client protocol.
 //!
-//! `takeover` provides Apache's formats and writes the directories. Invariant: an import changes no data of the source.
+//! `takeover` provides Apache's formats and writes the directories. An import changes no data of the source.
 mod error;
 mod kafka;
 mod zookeeper;

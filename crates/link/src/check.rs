@@ -4,6 +4,7 @@
 //!
 //! Invariants: nothing is changed in either cluster. A temporary failure of the source is an error, never a finding, so it cannot
 //! make a link poll offsets for good.
+//! Tested in `crates/kafka/tests/it/forwarding.rs` and `compat/links/test_rights.py`.
 mod access;
 mod open_resources;
 mod permissions;

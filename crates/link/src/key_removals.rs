@@ -2,6 +2,7 @@
 //!
 //! Each replica rewrites its own segments, so no log is truncated, and neither the leader nor the source is needed for it.
 //! Invariant: a removal stays in the tree until every assigned replica has completed it, also across a promotion or a failover.
+//! Tested in `compat/links/test_deleted_keys.py` and `crates/kafka/tests/it/link_metadata.rs`.
 use crate::LinkContext;
 use controller::ClusterView;
 use controller::link::{KeyRemoval, LinkState, LinkView};

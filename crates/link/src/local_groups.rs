@@ -3,6 +3,7 @@
 //! While `__consumer_offsets` is a copy, they have a topic of their own. Their offsets move into it before the copy begins, and
 //! back when this cluster accepts writes. Invariant: the front end refuses their requests until a move is complete, so any
 //! driver can repeat it.
+//! Tested in `compat/links/test_standby_groups.py`.
 use crate::LinkContext;
 use controller::ClusterLevel;
 use controller::link::{

@@ -1,6 +1,7 @@
 //! Reports the failures of a link as problems of the node, which `zoolog status`, the console and the alerts show.
 //!
 //! Invariants: the problems end with the link. Messages name no topic, because the link's status has its own authorization.
+//! Tested in `compat/console/test_link.py`.
 use super::LinkContext;
 use base::Problems;
 use controller::link::{LinkService, NodeStatus, PartitionStatus};

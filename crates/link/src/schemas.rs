@@ -1,6 +1,7 @@
 //! Forwards the changes of the schema registry to the source's registry, which assigns the IDs while the source orders the writes.
 //!
 //! Invariant: a change is acknowledged only when this cluster has copied it, so a promotion cannot lose it.
+//! Tested in `compat/links/test_schemas.py`.
 use super::LinkContext;
 use base::properties::{FILE_BYTES_MAX, Properties};
 use client::kafka::{Isolation, Kafka, OffsetSpec};

@@ -4,6 +4,7 @@
 //! (see `writers`), and by batch header.
 //!
 //! Invariant: only evidence of two histories is a conflict. Compaction, retention, a missing writer ID and a corrupt batch are none.
+//! Tested in `crates/log/tests/suite/histories.rs`.
 use crate::error::LogError;
 use crate::header::BatchHeader;
 use crate::partition_log::Log;

@@ -1,4 +1,5 @@
 //! The core's configuration. Invariant: the timeouts of a [`Config`] that passed `validate` cannot starve each other.
+//! Tested in `testing/quorum-sim/tests/single/single_voter.rs`.
 
 use crate::conversion::Conversion;
 use crate::pipeline::FetchWindow;

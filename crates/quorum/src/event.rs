@@ -1,6 +1,6 @@
 //! The events that the shell passes to the core.
 //!
-//! Invariant: an event carries no offset that the log view already has, so that the two cannot disagree.
+//! An event carries no offset that the log view already has, so that the two cannot disagree.
 
 use crate::message::{Peer, Request, Response};
 use crate::voters::VoterSet;

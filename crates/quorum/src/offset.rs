@@ -1,4 +1,4 @@
-//! Positions in the log, and the clock's unit. Invariant: epochs start at 1; epoch 0 with offset 0 is the position
+//! Positions in the log, and the clock's unit. Epochs start at 1; epoch 0 with offset 0 is the position
 //! of an empty log.
 
 /// A position in the log together with the leader epoch of the entry just before it.

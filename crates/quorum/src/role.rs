@@ -1,4 +1,4 @@
-//! A replica's role. Invariant: the state of a role exists only while the role is held.
+//! A replica's role. The state of a role exists only while the role is held.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,7 @@
 //! The vote state, which a replica must persist across restarts.
 //!
 //! Invariants: the epoch never decreases, and `voted_for` is set at most once per epoch.
+//! Tested in `testing/quorum-sim/tests/model.rs`.
 
 use crate::ReplicaId;
 

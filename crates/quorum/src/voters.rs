@@ -2,6 +2,7 @@
 //!
 //! Invariants: the IDs in a set are distinct. A history is ordered by offset. The log's newest set takes effect as soon as it is
 //! appended.
+//! Tested in `testing/quorum-sim/tests/single/follower.rs` and `testing/quorum-sim/tests/model.rs`.
 
 use std::collections::BTreeMap;
 

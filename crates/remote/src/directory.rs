@@ -3,6 +3,7 @@
 //! Invariants: an object appears complete, by a rename or a link of a staging file. Files and directories are private
 //! to their owner from their creation on, because backups contain credentials. Only a root with the setgid bit shares
 //! them with its group, and other users never have access.
+//! Tested in `crates/remote/src/tests/mod.rs`.
 use crate::bucket::{Bucket, BucketFuture, ObjectInfo, Part, RemoteError, range_of};
 use crate::progress::Progress;
 use crate::runner::{Queue, Runner};

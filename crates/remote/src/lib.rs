@@ -6,6 +6,8 @@
 //! `tombstone` records deleted topics. [`backup`] has the objects of backups.
 //!
 //! Invariants: every object consists of record batches. No error contains a credential.
+//! Tested in `crates/remote/src/cloud/errors.rs`, `crates/remote/src/tests/encryption.rs` and
+//! `compat/tiered/test_apache_tools.py`.
 pub mod backup;
 mod bucket;
 mod cloud;

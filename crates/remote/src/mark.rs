@@ -5,6 +5,7 @@
 //!
 //! Invariants: a mark is only created, never replaced, so a delayed write cannot hide a newer mark. Only marks that are
 //! older than the writer's own are deleted.
+//! Tested in `crates/remote/src/tests/marks.rs`.
 use crate::bucket::RemoteError;
 use crate::document::{decode_document, encode_document};
 use crate::store::Store;

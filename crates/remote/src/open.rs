@@ -1,6 +1,6 @@
 //! Opens the bucket of `remote.log.storage.url`.
 //!
-//! Invariant: nothing here contacts the bucket.
+//! Nothing here contacts the bucket.
 use crate::backup::BackupKeys;
 use crate::bucket::Bucket;
 use crate::cloud::{Cloud, variables};

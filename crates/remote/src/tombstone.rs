@@ -3,6 +3,7 @@
 //! An upload can complete at any time after its topic was deleted. The tombstone lets a later sweep delete it.
 //!
 //! Invariant: a tombstone applies only in its own history, because another history may still have the topic.
+//! Tested in `crates/remote/src/tests/marks.rs`.
 use crate::bucket::RemoteError;
 use crate::document::encode_document;
 use crate::store::Store;

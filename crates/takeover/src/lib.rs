@@ -14,6 +14,7 @@
 //! Invariants: a conversion never changes Apache's files. It atomically creates one directory, `__znodes-0`.
 //! Servers with the same history create the same one, and a later history wins the election. The rest of the
 //! node does not know where its data came from.
+//! Tested in `crates/takeover/tests/suite`.
 mod error;
 pub mod files;
 pub mod kafka;

@@ -2,6 +2,7 @@
 //!
 //! Invariants: everything is read and validated before anything is written. The directory `__znodes-0` is created last, by one
 //! rename, and nothing is migrated once it exists. After a crash at any point, the migration therefore starts over.
+//! Tested in `crates/takeover/tests/suite/crashes.rs`.
 use crate::error::{Result, absolute, failed, refused};
 use crate::files;
 use crate::kafka::metadata_log::{self, MetadataLog};

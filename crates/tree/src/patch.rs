@@ -1,6 +1,7 @@
 //! Patches: the effects of Apache ZooKeeper's transactions on a converted tree. Unlike a [`Txn`](crate::Txn), they keep Apache's zxids.
 //!
 //! Invariant: no snapshot is in progress. The last offsets of a patched tree are not unique until they are assigned again.
+//! Tested in `crates/takeover/tests/suite/prepared.rs`.
 
 use crate::error::{Inconsistency, InconsistencyReason};
 use crate::ids::{SessionId, Zxid};

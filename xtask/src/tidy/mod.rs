@@ -3,6 +3,7 @@
 //! A rule is a pure function from files to violations, so that its test can supply a violating file. `run` applies all rules to
 //! the tracked files of the checkout; an ordinary test of this package does the same.
 
+mod invariants;
 mod mask;
 mod pages;
 mod rows;
@@ -45,6 +46,7 @@ impl fmt::Display for Violation {
 /// Applies every rule to `files`.
 fn check(files: &[File]) -> Vec<Violation> {
     let mut violations = rows::check(files);
+    violations.extend(invariants::check(files));
     violations.extend(pages::check(files));
     violations.extend(source::check(files));
     violations.extend(text::check(files));

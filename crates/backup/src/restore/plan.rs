@@ -1,6 +1,7 @@
 //! Reads the bucket and computes the new node's tree, its logs and the report.
 //!
 //! Invariant: nothing is written.
+//! Tested in `compat/tiered/test_restore.py`.
 use super::chains::{BackupEnd, replay};
 use super::metadata::{Metadata, StoredPartition, history_of};
 use super::report::{RestoreReport, unless_damaged};

@@ -4,6 +4,7 @@
 //! [`BACKED_UP_TOPICS`]. Then each broker records its offsets. `source` reads a log, and `chain` writes and prunes its backups.
 //!
 //! Invariants: only committed records are copied. Nothing else waits for this task.
+//! Tested in `compat/tiered/test_restore.py`.
 mod chain;
 mod source;
 

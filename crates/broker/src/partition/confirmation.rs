@@ -4,6 +4,7 @@
 //!
 //! Invariants: a follower counts only while the partition is in one of its fetch sessions. It counts from a time at which this broker sent a
 //! response that the follower is known to have received, so a request that was delayed proves nothing about the time of its arrival.
+//! Tested in `crates/broker/src/tests/lease.rs`.
 use super::Partition;
 use base::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

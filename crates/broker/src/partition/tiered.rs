@@ -1,6 +1,7 @@
 //! A partition over both tiers: its offsets, leader epochs and reads below the start of the local log.
 //!
 //! Invariant: a leader serves only if its log continues the uploaded records.
+//! Tested in `crates/kafka/tests/it/tiering.rs`.
 use super::{Leadership, Partition, PartitionRead, Reader};
 use crate::ErrorCode;
 use crate::requests::FetchPartition;

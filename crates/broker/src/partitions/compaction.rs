@@ -3,6 +3,7 @@
 //! Invariants: the dirtiest eligible log is compacted first. An uncleanable log is skipped until the next
 //! start and blocks no other. The cleaner offset is written before the next compaction starts, so a crash
 //! repeats at most one.
+//! Tested in `crates/broker/src/tests/partitions.rs`.
 use super::log_dirs::LogDirectory;
 use super::maintenance::millis;
 use super::{Partitions, Replica};

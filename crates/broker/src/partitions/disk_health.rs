@@ -1,6 +1,6 @@
 //! Watches the log directories: reports replicas on full disks to the controller, and failed directories to the operator.
 //!
-//! Invariant: while all directories are healthy, no partition is visited.
+//! While all directories are healthy, no partition is visited.
 use super::Partitions;
 use super::log_dirs::LogDirectory;
 use crate::replication::InSyncReplicas;

@@ -1,6 +1,7 @@
 //! Keeps the directory of a removed replica as a stray if it may hold acknowledged records that no other replica has.
 //!
 //! Invariant: only the deletion of its topic deletes a directory with a loss that the operator has not acknowledged.
+//! Tested in `crates/broker/src/tests/lease.rs`.
 use super::{Partitions, Replica};
 use log::{FoundLog, Notice};
 

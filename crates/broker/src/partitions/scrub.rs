@@ -1,6 +1,6 @@
 //! The background scrub: reads and verifies all logs at a limited rate, so that corruption is repaired while other replicas are still intact.
 //!
-//! Invariant: it holds no partition and no thread while it pauses.
+//! The scrub holds no partition and no thread while it pauses.
 use super::Partitions;
 use super::maintenance::millis;
 use crate::partition::Partition;

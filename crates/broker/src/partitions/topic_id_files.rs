@@ -3,6 +3,7 @@
 //!
 //! Invariant: each file needs fsyncs, so a node writes only a few per second, however many partitions are
 //! created.
+//! Tested in `crates/broker/src/tests/partitions.rs`.
 use crate::partition::Partition;
 use base::Workers;
 use std::sync::{Arc, Weak};

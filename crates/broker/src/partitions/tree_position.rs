@@ -6,6 +6,7 @@
 //!
 //! Invariant: the file is replaced only after what it proves has been reported durably. It is not fsynced, because an older, torn or
 //! missing file only proves less.
+//! Tested in `compat/restores/test_losses.py`.
 use super::Partitions;
 use crate::znodes::ZNODES_DIR;
 use base::{OpenMode, World};

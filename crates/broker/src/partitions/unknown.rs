@@ -4,6 +4,7 @@
 //! When a partition with its topic ID and index is assigned to this node again, under any topic name, the directory becomes its log.
 //!
 //! Invariant: the notice is durable before the directory is renamed, so that a crash cannot hide the loss.
+//! Tested in `compat/restores/test_losses.py`.
 use super::Partitions;
 use super::log_dirs::{LogDirectories, LogDirectory, LogSpec, STRAY_SUFFIX};
 use base::World;

@@ -2,6 +2,7 @@
 //!
 //! Concurrent proposals are batched. Each partition receives its own outcome, and a change with an unknown outcome is retried.
 //! Invariant: one request is in flight at a time, so that a partition's attempts are never reordered.
+//! Tested in `crates/broker/src/tests/replication.rs`.
 use crate::partitions::Partitions;
 use base::Backoff;
 use controller::layout::OfflineReplicas;

@@ -1,7 +1,7 @@
 //! The other brokers as this node's partitions see them: liveness, broker epochs, addresses and the allowed
 //! replica lag.
 //!
-//! Invariant: the view is the newest one that the broker has started to apply. Partitions never wait for it.
+//! The view is the newest one that the broker has started to apply. Partitions never wait for it.
 use crate::ErrorCode;
 use crate::lease::BrokerLease;
 use crate::partition::FollowerState;

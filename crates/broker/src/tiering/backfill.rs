@@ -5,6 +5,7 @@
 //!
 //! Invariants: a leader does not upload past a gap at the uploaded end. Records count as lost only after every replica
 //! has reported a log without them or is down and being removed, and the owned bucket has no upload of them.
+//! Tested in `compat/tiered/test_gaps.py` and `crates/kafka/tests/it/tiering.rs`.
 use super::{Tier, Tiering, until_applied};
 use crate::partition::Partition;
 use crate::partitions::Partitions;

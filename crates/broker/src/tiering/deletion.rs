@@ -2,6 +2,7 @@
 //!
 //! Invariants: each deletion rests on a statement in the current tree, never on the absence of a znode. Objects are
 //! deleted before their znodes, so a new controller finishes the work.
+//! Tested in `crates/kafka/tests/it/tiering.rs`.
 use super::Tiering;
 use controller::ClusterView;
 use controller::tiering::TieringError;

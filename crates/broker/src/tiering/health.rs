@@ -2,6 +2,7 @@
 //!
 //! Invariants: each kind of problem has one entry, however many partitions fail, and it ends by itself when the cause does. A
 //! node contacts the bucket for this only while the cluster has tiered topics.
+//! Tested in `compat/tiered/test_problems.py`.
 use super::metrics::Counters;
 use super::{Tier, Tiering};
 use crate::broker::Broker;

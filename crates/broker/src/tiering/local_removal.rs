@@ -5,6 +5,7 @@
 //! leaves a gap, which `backfill` closes with a new upload.
 //!
 //! Invariant: no local record is removed on the word of the tree alone.
+//! Tested in `compat/tiered/test_slips.py`.
 use super::sweep::missing_segments;
 use super::{Tier, Tiering};
 use crate::partition::Partition;

@@ -8,6 +8,7 @@
 //!
 //! Invariants: a segment leaves the disk only after the view shows that its offsets are deleted, or that they are uploaded and the
 //! bucket has returned their objects. No lock is held while waiting for the bucket. A failing bucket never causes OFFSET_OUT_OF_RANGE.
+//! Tested in `crates/kafka/tests/it/tiering.rs` and `compat/tiered/test_slips.py`.
 mod backfill;
 mod backup_monitor;
 mod bootstrap;

@@ -4,6 +4,7 @@
 //! deletes only after a mark that is newer than the decision, which it has just verified. A process that no mark covers
 //! yet advances the mark only if it runs where the owner ran, and only after the owner's heartbeat has stopped. An owner that
 //! has moved deletes nothing until the move is confirmed.
+//! Tested in `compat/tiered/test_history.py` and `compat/tiered/test_slips.py`.
 use super::Tiering;
 use super::heartbeat::{HeartbeatWatch, Verdict};
 use crate::partitions::millis;

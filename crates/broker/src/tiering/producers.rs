@@ -3,6 +3,7 @@
 //! That snapshot is the replica's only record of producers whose batches are all remote.
 //!
 //! Invariant: until it is replaced, the replica does not begin to lead, upload, or remove local segments.
+//! Tested in `crates/kafka/tests/it/tiering.rs`.
 use super::loading::RETRY_BACKOFF;
 use super::{Tier, Tiering};
 use crate::partition::Partition;

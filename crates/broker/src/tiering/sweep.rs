@@ -2,6 +2,7 @@
 //! whose objects are missing. Only the controller's node does.
 //!
 //! Invariants: an upload of another history is never swept. A missing object is only reported, because it may be restored.
+//! Tested in `crates/kafka/tests/it/tiering.rs`, `compat/tiered/test_gaps.py` and `compat/tiered/test_history.py`.
 use super::Tiering;
 use crate::partitions::millis;
 use controller::tiering::{RemoteLog, TieringError};

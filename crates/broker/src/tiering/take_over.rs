@@ -2,6 +2,7 @@
 //!
 //! Invariants: no object is deleted. Uploads that the tree does not list stay in the bucket under their old history. A
 //! segment's znode is removed only if its objects are missing and the operator has accepted that.
+//! Tested in `compat/tiered/test_history.py`.
 use super::Tiering;
 use super::sweep::missing_segments;
 use controller::ClusterLevel;

@@ -3,6 +3,7 @@
 //! Replicas roll at different offsets, so an upload runs from the committed end to the end of the leader's own segment.
 //!
 //! Invariant: only offsets below the last stable offset are uploaded, so the outcome of each transaction is known.
+//! Tested in `crates/kafka/tests/it/tiering.rs`.
 use super::backfill::GapState;
 use super::{Tier, Tiering, check_fence, leader_fence, wait_for_remote_log};
 use crate::cursor::{CommittedBatches, Cursor};

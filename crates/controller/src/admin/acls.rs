@@ -2,6 +2,7 @@
 //!
 //! Invariants: a znode is changed by compare-and-set, so no concurrent change is lost. A znode without entries is deleted. An
 //! unparsable znode is left unchanged, because it may contain a Deny.
+//! Tested in `crates/controller/tests/brokers/single.rs`.
 use super::AdminError;
 use crate::controller::Controller;
 use crate::layout;

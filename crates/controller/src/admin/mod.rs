@@ -1,6 +1,7 @@
 //! Kafka's administrative requests, as writes of znodes.
 //!
 //! Invariant: a request completes once the local view shows its effect, so that the client's next request sees it.
+//! Tested in `crates/controller/tests/brokers/single.rs`.
 mod acls;
 mod assignment;
 mod brokers;

@@ -2,6 +2,7 @@
 //!
 //! Invariants: the assignment and the states are written in one transaction. A state has no leader and proves nothing about a
 //! replica, so the controller elects the longest log. The topic's settings are lost, so by default no record expires or is compacted.
+//! Tested in `compat/restores/test_losses.py`.
 use super::topics::{PARTITIONS_MAX, check_new, grow};
 use super::{AdminError, NewTopic};
 use crate::controller::Controller;

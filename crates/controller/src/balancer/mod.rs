@@ -5,6 +5,7 @@
 //!
 //! Invariants: no plan is stored. Each round plans from the view, in which a move is an ordinary reassignment, so
 //! a new controller continues where the last one stopped. An idle balancer writes nothing.
+//! Tested in `compat/cluster/test_scaling.py` and `testing/sim/src/nodes/run/balancing.rs`.
 mod report;
 mod tracker;
 mod writes;

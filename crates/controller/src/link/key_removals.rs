@@ -4,6 +4,7 @@
 //! of each key, as big-endian numbers. Its children are the IDs of the nodes that have completed it.
 //!
 //! Invariant: a node adds no keys beyond [`PENDING_KEYS_MAX`], so the removals cannot fill the tree.
+//! Tested in `crates/controller/tests/brokers/single.rs`.
 use super::LinkView;
 use crate::admin::AdminError;
 use crate::controller::Controller;

@@ -5,6 +5,7 @@
 //!
 //! The crate `link` runs the link. Invariant: in every state at most one of the two clusters orders the writes that this
 //! cluster acknowledges.
+//! Tested in `crates/link/src/transition/model.rs`.
 mod copied;
 mod groups;
 mod key_removals;

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a view that shows a topic or a state of the link also shows the linked topics that were written before it. An
 //! invalid znode never makes a copy writable.
+//! Tested in `crates/controller/tests/brokers/single.rs`.
 use super::{LinkRecord, LinkedTopic};
 use crate::layout::{self, LINK, LINK_TOPICS};
 use crate::shared_map::SharedMap;

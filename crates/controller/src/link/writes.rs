@@ -1,6 +1,7 @@
 //! Changes of the link's znodes, which only nodes and super users can access.
 //!
 //! Invariant: every change is conditional on the version of the record from which it was computed.
+//! Tested in `crates/controller/tests/brokers/single.rs`.
 use super::{LinkRecord, LinkView, LinkedTopic};
 use crate::admin::AdminError;
 use crate::controller::Controller;

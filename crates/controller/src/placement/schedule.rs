@@ -2,6 +2,7 @@
 //!
 //! Invariants: a move starts only if it is an improvement without the skipped moves before it, so that repeated
 //! planning terminates. A manual reassignment is never selected.
+//! Tested in `crates/controller/src/placement/tests.rs` and `crates/controller/src/placement/tests/properties.rs`.
 use super::{Goal, Move, MoveReason, NodeState, PartitionId, Pause, Plan, PlanInput};
 use crate::view::{ClusterView, PartitionView, TopicView, is_coordinator_topic};
 use std::collections::{BTreeMap, BTreeSet};

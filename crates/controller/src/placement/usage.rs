@@ -1,6 +1,6 @@
 //! Disk use and partition sizes as the brokers report them. They are measured on demand and never stored.
 //!
-//! Invariant: a size that was not reported is unknown, not zero.
+//! A size that was not reported is unknown, not zero.
 use super::PartitionId;
 use crate::view::{ClusterView, TopicView};
 use std::collections::{BTreeMap, HashMap};

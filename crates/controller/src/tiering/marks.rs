@@ -1,7 +1,9 @@
 //! Compares the tree with the bucket's newest mark, advances the mark, and takes the bucket over.
 //!
 //! Invariants: a token is committed in the tree before it is written to the bucket, so the owner always has the token of
-//! the newest mark. Two copies of a tree choose different tokens, so after the next mark only one of them has it.
+//! the newest mark. Two copies of a tree choose different tokens, so after the next mark only one of them has it. Only a
+//! take-over writes its mark first; it is repeated if the tree does not get that mark.
+//! Tested in `testing/sim/src/nodes/bucket_history.rs`.
 use super::TieringError;
 use super::znodes::{self, Location, OwnerZnode};
 use crate::controller::Controller;

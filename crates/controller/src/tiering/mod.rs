@@ -6,6 +6,7 @@
 //!
 //! Invariants: the segments of a partition never overlap, and a committed segment is never replaced. A view that shows
 //! a leader epoch also shows every segment that earlier leaders committed.
+//! Tested in `testing/sim/src/nodes/remote_history.rs`.
 mod backup;
 mod commits;
 mod deletion;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a cluster claims one prefix only. A node with another URL or an unmounted directory therefore fails,
 //! instead of committing segments that no other node can read.
+//! Tested in `crates/kafka/tests/it/tiering.rs`.
 use super::TieringError;
 use super::znodes::{self, OwnerZnode};
 use crate::controller::Controller;

@@ -2,6 +2,7 @@
 //!
 //! Invariants: there are at most `group.share.max.share.sessions`. A session has at most the cluster's
 //! partitions plus a few unknown ones, and belongs to the connection that opened it.
+//! Tested in `crates/kafka/tests/it/share.rs`.
 use crate::share::PartitionId;
 use controller::ClusterView;
 use kafka_wire::ErrorCode;

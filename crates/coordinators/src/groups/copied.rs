@@ -1,6 +1,7 @@
 //! A read-only view of the groups in a cluster link's copy of `__consumer_offsets`, which no coordinator loads.
 //!
 //! Invariant: the view runs no timers and writes no records. The offsets in held topics are those that a failover would restore.
+//! Tested in `compat/links/test_standby_groups.py` and `crates/kafka/tests/it/forwarding.rs`.
 use super::coordinator::{Groups, OFFSETS_TOPIC};
 use super::entry::Entry;
 use super::failover::read_history;

@@ -1,6 +1,7 @@
 //! Everything under one group id: its members, of whatever kind, and its offsets.
 //!
 //! Invariant: offsets are independent of the members' records. They outlive the tombstone that a change of the kind writes.
+//! Tested in `crates/coordinators/src/groups/tests/conversion.rs`.
 use super::api::{CommitRequest, FetchedOffset, OffsetFetchRequest};
 use super::classic::{AfterCommit, Classic, Group};
 use super::coordinator::OFFSETS_TOPIC;

@@ -2,6 +2,7 @@
 //! when the link replaces records.
 //!
 //! Invariant: clients cannot reach these groups during a move, so it can be repeated.
+//! Tested in `compat/links/test_standby_groups.py`.
 use super::coordinator::Groups;
 use super::entry::Entry;
 use super::failover::moved;

@@ -3,6 +3,7 @@
 //!
 //! Invariants: every operation is idempotent, so one with an unknown outcome is retried. The log of a shard
 //! always retains a committed snapshot of each of its states.
+//! Tested in `crates/kafka/tests/it/share.rs`.
 use super::PartitionId;
 use super::calls::{self, Outcome};
 use super::progress::NO_START;

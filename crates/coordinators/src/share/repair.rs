@@ -4,6 +4,7 @@
 //! partition's next leader then moves the state back. And the state itself may be gone while the group lists it as initialized.
 //!
 //! Invariant: a repair can cause records to be delivered again, and never marks a record as done.
+//! Tested in `crates/kafka/tests/it/share.rs`.
 use super::PartitionId;
 use super::persister::Persister;
 use super::progress::NO_START;

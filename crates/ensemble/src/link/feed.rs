@@ -2,6 +2,7 @@
 //!
 //! Invariants: a reader gets every record that it needs or an error, and never a record that a consumer with its identities would not get.
 //! The source keeps no state for it.
+//! Tested in `compat/links/test_tree.py`.
 use super::{Chunk, Position, ReadStart, Rejection, StoredState};
 use crate::log::{DecodeMemory, decode_txn};
 use crate::{Ensemble, Identities, ZnodeTopic};

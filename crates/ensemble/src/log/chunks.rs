@@ -1,6 +1,7 @@
 //! Reads a snapshot or an archived segment in chunks of whole batches.
 //!
 //! Invariant: a batch length is checked against the file and a limit before memory is allocated for it. CRCs are the caller's to check.
+//! Tested in `crates/ensemble/src/log/snapshot.rs`.
 use base::File;
 use bytes::Bytes;
 use log::BatchHeader;

@@ -3,6 +3,7 @@
 //! Invariant: a checkpoint is valid only for a log that contains the last entry that it covers. Logs that share an entry are
 //! identical up to it, so everything before it is committed, regardless of later truncation or fetching. A stale, torn or lost
 //! checkpoint is therefore harmless, and the file needs no fsync.
+//! Tested in `crates/ensemble/src/log/znode_log.rs`.
 use base::{Disk, OpenMode};
 use quorum::LogOffset;
 use std::io;

@@ -2,6 +2,7 @@
 //!
 //! Invariant: only a member whose log predates the recovery, and whose files list it as a participant, requests a vote. A server that was
 //! removed from the membership stays removed.
+//! Tested in `compat/members/test_reconfig.py`.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::members::{MemberList, Role};

@@ -2,6 +2,7 @@
 //!
 //! Invariant: one lock covers a step and all its actions, so the log view of the next step shows their
 //! effects. If an action or the caller fails, the rest of the step is not executed.
+//! Tested in `crates/ensemble/tests/suite/faults.rs` and `crates/ensemble/tests/suite/cluster.rs`.
 use crate::log::{SnapshotReceiver, ZnodeLog};
 use crate::replica::catch_up_throttle::CatchUpThrottle;
 use crate::replica::confirmed::Confirmed;

@@ -1,6 +1,6 @@
 //! Measures how long the steps of replication take, from the leader's timestamp of a transaction.
 //!
-//! Invariant: each step follows one transaction at a time, and at most one per millisecond. For the others it costs a comparison
+//! Each step follows one transaction at a time, and at most one per millisecond. For the others it costs a comparison
 //! and reads no clock.
 use crate::metrics::Metrics;
 use base::Clock;

@@ -1,6 +1,7 @@
 //! The quorum's responses to other nodes and to admin tools.
 //!
 //! Invariant: the records in a response were read during the leader epoch that the response reports.
+//! Tested in `testing/sim/tests/nodes.rs`.
 use crate::log::{LogIdentity, ZnodeLog};
 use crate::replica::driver::QuorumDriver;
 use crate::replica::{Consensus, ErrorResponder, Replica, Waiting, comparison, wire};

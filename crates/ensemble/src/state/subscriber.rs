@@ -2,6 +2,7 @@
 //!
 //! Invariant: a subscriber is called under the tree lock, in log order. It must not block or call back into the ensemble. It puts
 //! the notification into its own outbox and wakes the task that drains it.
+//! Tested in `crates/zookeeper/tests/it/watches.rs`.
 use security::{Id, Subject};
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -15,7 +15,7 @@
 //! | `housekeeping` | records the flushed and committed offsets, releases memory |
 //! | `retention` | deletes old history |
 //!
-//! Invariant: nothing here changes the tree directly. Tasks propose requests as a client would, and these take effect through the
+//! Nothing here changes the tree directly. Tasks propose requests as a client would, and these take effect through the
 //! log.
 mod applier;
 mod expiry;

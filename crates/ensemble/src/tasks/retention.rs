@@ -1,6 +1,7 @@
 //! Applies the retention limits to the znode history: after each snapshot, periodically, and when space runs low.
 //!
 //! Invariant: history is deleted before the disk's reserve is reached, so it is never the reason for a full disk.
+//! Tested in `compat/disks/test_history.py`.
 use crate::core::Core;
 use crate::log::delete_previous_timelines;
 use crate::retained_log::{HistoryStatus, RetainedLog};

@@ -1,6 +1,7 @@
 //! The copy of one partition: the log in a directory that `link::follower` compares with the source's and extends.
 //!
 //! Invariant: a file marks the copy before it passes a gap that may have had a tombstone, and until it has no deleted key.
+//! Tested in `compat/moving/test_import_compacted.py`.
 use crate::error::{Result, refused};
 use base::{Mutex, World};
 use client::kafka::Kafka;

@@ -2,6 +2,7 @@
 //!
 //! Invariants: anything that the source does not return or that is unsupported here is reported. No topic gets a shorter
 //! retention than it had.
+//! Tested in `compat/moving/test_import.py` and `compat/moving/test_import_resources.py`.
 use super::resources::ResourceImport;
 use crate::error::{ImportError, Result};
 use client::Error;

@@ -6,6 +6,7 @@
 //! Invariants: batches keep their offsets and their bytes. Only directories in which an import was started are written to. The
 //! znode log is created last, once the copy has caught up and the source is idle. Until then, no node starts on the directories,
 //! and an import resumes where they end.
+//! Tested in `compat/moving/test_import.py`.
 mod copy;
 mod groups;
 mod metadata;

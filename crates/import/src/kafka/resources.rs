@@ -1,6 +1,7 @@
 //! The source's dynamic broker and group configuration, client metrics subscriptions, SCRAM users and delegation tokens.
 //!
 //! Invariant: each of them is copied or listed in the report, and so is each request for them that the source rejects.
+//! Tested in `compat/moving/test_import_resources.py`.
 use client::Error;
 use client::kafka::{Kafka, Resource, Source};
 use controller::config::{AlteredResource, BrokerConfig, ConfigMap, replace_all};

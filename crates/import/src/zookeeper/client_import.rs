@@ -5,6 +5,7 @@
 //!
 //! Invariants: no znode of the source is written. The directory is created only if every znode was readable and
 //! none changed during the copy.
+//! Tested in `compat/clickhouse/test_import.py`.
 use crate::error::{ImportError, Result, refused};
 use base::Disk;
 use client::zookeeper::{ZooKeeper, child_of};

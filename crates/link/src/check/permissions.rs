@@ -2,6 +2,7 @@
 //!
 //! Invariant: the requests change nothing. Each names a member, producer or partition that cannot exist, and a broker checks the
 //! permission before it finds that out.
+//! Tested in `compat/links/test_rights.py`.
 use super::{VERIFICATION_KEY, any_broker, optional};
 use crate::sync::{PROBE_TOPIC, concurrently};
 use client::Error;

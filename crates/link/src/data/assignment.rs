@@ -1,6 +1,7 @@
 //! Assigns each led partition to the worker of its leader at the source.
 //!
 //! Invariant: a change of the local view takes effect without waiting for the source.
+//! Tested in `compat/links/test_following.py`.
 use super::DataLink;
 use super::leader::SourceLeader;
 use super::replica::{Assigned, Conditions, Direction, Problem, Replica};

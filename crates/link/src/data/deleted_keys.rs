@@ -7,6 +7,7 @@
 //! Invariants: the tree lists a partition before its copy passes such a gap, and until no ISR member has a deleted key. No removal is
 //! pending when diverging records are set aside, because the source may then have its keys again. Removals need cluster level 5: an
 //! older leader would not cancel them, and an older controller would delete them in a finalization.
+//! Tested in `compat/links/test_deleted_keys.py`.
 use super::DataLink;
 use super::replica::{Assigned, Problem, Replica};
 use super::worker::{THROTTLE_BURST_MS, throttle_rate};

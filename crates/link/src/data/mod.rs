@@ -6,6 +6,7 @@
 //! finds the keys whose tombstones a copy has missed. `replica` has each partition's progress, and `leader` a worker's broker.
 //!
 //! Invariant: no offset is stored. A new leader derives its progress from the two logs.
+//! Tested in `compat/links/test_following.py` and `compat/links/test_moving_clients.py`.
 mod assignment;
 mod comparison;
 mod deleted_keys;

@@ -2,6 +2,7 @@
 //! throttle, and is the sink of a [`Fetcher`].
 //!
 //! A batch costs one CRC pass. Invariant: a partition is fetched only under the conditions in which its log was compared with the source's.
+//! Tested in `compat/links/test_records.py`.
 use super::DataLink;
 use super::assignment::Assignment;
 use super::comparison::delete_delay_ms;

@@ -5,6 +5,7 @@
 //! and markers are sent in the order of `pipeline`, and count as written when the source's high watermark has passed them.
 //!
 //! Invariant: nothing is sent to a partition whose last batch at the source differs from the local one.
+//! Tested in `compat/links/test_records.py`.
 use super::DataLink;
 use super::assignment::Assignment;
 use super::leader::SourceLeader;

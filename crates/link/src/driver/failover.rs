@@ -2,6 +2,7 @@
 //!
 //! Invariants: no step depends on a response of the source, and none changes it. The report lists a partition as complete only if the source has confirmed its end
 //! after the failover was requested.
+//! Tested in `compat/links/test_control.py` and `compat/links/test_transitions.py`.
 use super::run::Run;
 use super::{Driver, DriverError, Result};
 use crate::transition::require;

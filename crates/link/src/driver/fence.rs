@@ -2,6 +2,7 @@
 //!
 //! Invariants: a change completes only when every broker of the source shows it. Removing a fence leaves the entries that the source
 //! had before it, and restores the limits that this cluster had copied.
+//! Tested in `compat/links/test_transitions.py` and `compat/links/test_rights.py`.
 use super::cut::POLL_INTERVAL;
 use super::{DriverError, Result, SOURCE_TIMEOUT};
 use crate::LinkContext;

@@ -1,6 +1,7 @@
 //! Runs the state machine: writes each record, performs each action, and enforces the pause timeout.
 //!
 //! Invariant: every write is conditional on the record from which it was computed.
+//! Tested in `crates/controller/tests/brokers/single.rs`.
 use super::cut::{Cut, LaterStarts};
 use super::{Driver, DriverError, Result, SOURCE_TIMEOUT, fence, hand_back, transaction_checks};
 use crate::advice;

@@ -1,6 +1,7 @@
 //! Creates a link.
 //!
 //! Invariants: a refused start changes nothing. Nothing is copied or set aside until every node refuses local writes.
+//! Tested in `compat/links/test_transitions.py`.
 use super::run::Run;
 use super::{Driver, Result, SOURCE_TIMEOUT, check_throttle, listed, update};
 use crate::transition::Event;

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a check covers further topics only once it is stored, because that write ends their generation. A check that fails
 //! leaves the earlier one, with which a failover only returns groups to earlier offsets.
+//! Tested in `compat/links/test_standby_groups.py` and `testing/sim/regressions/failover-with-a-recreated-topic.steps`.
 use super::{Driver, Result};
 use crate::sync::unchanged_topics;
 use client::kafka::{Isolation, Kafka, OffsetSpec};

@@ -1,6 +1,7 @@
 //! Disables the source's checks of transactions during a write-back, because its coordinators do not know those transactions.
 //!
 //! Invariant: the link's record has the previous value of a key before the source gets the new one, so any driver can restore it.
+//! Tested in `compat/links/test_way_back.py`.
 use super::fence::until_all_brokers;
 use super::{Driver, DriverError, Result};
 use crate::check::{

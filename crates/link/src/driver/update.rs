@@ -1,6 +1,7 @@
 //! Changes the settings of a running link, and stores what a restarted node must know about the source.
 //!
 //! Invariants: a refused update changes nothing. An update deletes no records: a topic that is no longer selected is held.
+//! Tested in `compat/links/test_control.py`.
 use super::{Driver, Result, SOURCE_TIMEOUT, listed};
 use crate::transition::{Refusal, require};
 use crate::{check, data, status, sync};

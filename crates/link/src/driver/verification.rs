@@ -1,6 +1,7 @@
 //! Compares the clusters before a step that gives one of them up.
 //!
 //! Invariant: it runs before writes pause. The cut repeats only the comparison of offsets and topic IDs.
+//! Tested in `crates/link/src/transition/tests.rs`.
 use super::run::Run;
 use super::{Driver, DriverError, Result, SOURCE_TIMEOUT};
 use crate::verify::{self, Step};

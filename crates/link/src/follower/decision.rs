@@ -2,6 +2,7 @@
 //!
 //! Leader epochs show where the logs diverge. The last batch is compared too, because a source can lack real epochs or repeat one
 //! after a restore. Invariant: records are removed from a copy only with a release, or as the source's deletion.
+//! Tested in `crates/link/src/follower/decision/tests.rs`.
 use std::ops::Range;
 
 /// What the two logs say about each other.

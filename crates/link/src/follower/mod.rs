@@ -4,6 +4,7 @@
 //! compares them. `fetcher` extends the copies, `batches` checks what it receives, and `metadata` reads settings, ACLs and quotas.
 //!
 //! Invariant: a sink appends only after a comparison with the current leader has returned [`Action::Fetch`].
+//! Tested in `compat/links/test_records.py` and `compat/moving/test_import.py`.
 mod batches;
 mod decision;
 mod evidence;

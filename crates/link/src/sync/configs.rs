@@ -2,6 +2,7 @@
 //!
 //! Invariants: a copy keeps its records at least as long as its source, whatever the defaults of the two clusters. On a standby, a
 //! change that would remove records takes effect only after a delay, because it may be an accident.
+//! Tested in `compat/links/test_following.py` and `compat/links/test_rights.py`.
 use super::replicas::{LOWER_MIN_ISR, lowest_factor};
 use super::translation::{RETENTION_KEYS, SIZE_KEY, keep};
 pub(super) use super::translation::{SourceConfig, translate, unlimited_retention};

@@ -2,6 +2,7 @@
 //!
 //! Invariants: an entry is recorded before the source gets it. Only recorded entries are removed from the source, and all others
 //! are copied. Zoolog 0.3.0 records nothing, so all entries of its fence count as added, unless this cluster has them too.
+//! Tested in `compat/links/test_rights.py`.
 use super::resources::{acl_name, local_acls};
 use crate::LinkContext;
 use controller::admin::AdminError;

@@ -7,6 +7,7 @@
 //!
 //! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`], `recreated` and `log_starts` delete
 //! records. Whatever is not copied is reported.
+//! Tested in `compat/links/test_following.py` and `compat/links/test_log_starts.py`.
 mod configs;
 mod credentials;
 mod differences;

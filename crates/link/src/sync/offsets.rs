@@ -4,6 +4,7 @@
 //! lowers it. Each round costs one request to the source per broker and one per polled group.
 //!
 //! Invariant: an offset is stored only if the source had the same topic before and after it was read.
+//! Tested in `compat/links/test_following.py` and `crates/kafka/tests/it/linked_offsets.rs`.
 use super::{Report, Result, Round, SyncError, broker_address, concurrently};
 use client::Error;
 use client::kafka::{BrokerClient, Committed, Kafka};

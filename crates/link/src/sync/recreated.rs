@@ -3,6 +3,7 @@
 //! Invariants: nothing is written back to a topic that has the records of another. Only the source has those records, so they are
 //! deleted only after the delete delay, during which they must not change, or at an operator's request. A topic that the link has
 //! never copied or created is deleted only at that request.
+//! Tested in `compat/links/test_rights.py`.
 use super::{Result, Round, SyncError};
 use client::Error;
 use client::kafka::{Isolation, OffsetSpec, Topic};

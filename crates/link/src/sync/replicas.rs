@@ -1,6 +1,7 @@
 //! Gives a copy as many replicas as its source has, as far as this cluster's size allows, and reports the copies that have fewer.
 //!
 //! Invariant: no replica is removed.
+//! Tested in `compat/links/test_rights.py`.
 use super::configs::replication_factor;
 use super::{Report, Result, Round, TIMEOUT_MS};
 use crate::check::optional;

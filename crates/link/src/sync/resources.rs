@@ -3,6 +3,7 @@
 //! Invariants: the link removes only what the source once had, so this cluster's own entries stay. It records an entry in the tree
 //! before it copies it, so a removal at the source is also followed after a change of the controller. While ACLs change, they never
 //! allow what neither the old nor the new set allows by an entry.
+//! Tested in `compat/links/test_following.py` and `compat/links/test_rights.py`.
 use super::configs::{TOPICS_PER_REQUEST, describe};
 use super::fence_record::{self, deny, wildcard_fence};
 use super::{Report, Result, Round, SyncError, TIMEOUT_MS, broker_address};

@@ -3,6 +3,7 @@
 //!
 //! Invariants: a topic is deleted at the source only if this cluster has recreated it. A new topic is linked before the source has
 //! it, so its records are retained, and a failure to create it is reported as a lost write-back.
+//! Tested in `compat/links/test_rights.py` and `crates/kafka/tests/it/link_metadata.rs`.
 use super::configs::{self, TOPICS_PER_REQUEST, replication_factor};
 use super::recreated::{Delays, Outcome, source_id};
 use super::translation::{MIN_ISR_KEY, SourceConfig, changes_at_source, overrides_at_source};

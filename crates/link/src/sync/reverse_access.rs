@@ -1,6 +1,7 @@
 //! For a demotion: keeps the source from admitting a client that this cluster has excluded since the promotion.
 //!
 //! Invariants: only DENY ACLs are created at the source. A restriction that cannot be written back stops the demotion.
+//! Tested in `compat/links/test_rights.py`.
 use super::resources::{ACLS, acl_name, local_acls};
 use super::{Report, Result, Round, SyncError, fence_record};
 use crate::check::{is_covered, optional};

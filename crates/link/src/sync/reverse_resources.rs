@@ -1,6 +1,7 @@
 //! For a demotion: repeats this cluster's changes of ACLs, quotas and group configuration at the source.
 //!
 //! Invariants: only what was copied is removed at the source. `reverse_access` adds ACLs there. A change is written back or reported.
+//! Tested in `compat/links/test_rights.py`.
 use super::configs::describe;
 use super::resources::{
     ACLS, GROUPS, QUOTAS, acl_name, local_acls, local_groups, source_acls, source_quotas,

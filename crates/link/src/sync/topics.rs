@@ -2,6 +2,7 @@
 //!
 //! Invariants: a copy has its source's topic ID and is linked from the moment it exists. A hold that stale metadata or a missing
 //! permission caused ends by itself, if the topic ID proves that the topic is still the same.
+//! Tested in `compat/links/test_following.py` and `crates/kafka/tests/it/link_metadata.rs`.
 use super::configs::{self, SourceConfig, TOPICS_PER_REQUEST};
 use super::{Report, Result, Round, SyncError, TIMEOUT_MS, concurrently};
 use crate::error_code::check;

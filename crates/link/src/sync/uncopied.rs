@@ -1,7 +1,7 @@
 //! Reports what the source has and a link cannot copy: passwords and delegation tokens. While writes are forwarded, it also
 //! reports when this cluster admits more clients than the source.
 //!
-//! Invariant: the source is not asked while writes are paused, and a failure does not fail the round.
+//! The source is not asked while writes are paused, and a failure does not fail the round.
 use super::{Report, Round};
 use crate::check::{LinkLogin, any_broker, forwarding_obstacles, optional};
 use client::Error;

@@ -5,6 +5,7 @@
 //!
 //! Invariants: one write decides a promotion or a demotion, after all nodes have paused writes and the cut is stored. The record
 //! names a change of the source before that is made, and until it is undone. The record alone determines what a new driver does.
+//! Tested in `crates/link/src/transition/model.rs`.
 #[cfg(test)]
 mod model;
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a local transaction contains whole transactions of the source, in order, and the position after them. One request and
 //! one write are in flight at a time, so the source cannot overload the quorum.
+//! Tested in `compat/links/test_tree.py`.
 use super::source::{Source, invalid};
 use super::{changes, full_copy};
 use ensemble::link::{Chunk, Following, Position, ReadStart, Rejection, StoredState, transaction_of};

@@ -1,6 +1,7 @@
 //! Replaces the local znodes with the source's: at the start, at a fail-back, and when the source no longer has the log to continue.
 //!
 //! Invariants: nothing is written before the source's whole tree has arrived, and before znodes that the source may lack are in a file.
+//! Tested in `compat/links/test_tree.py`.
 use super::follower::Follower;
 use super::source::{Source, invalid};
 use super::{blocking, changes};

@@ -3,6 +3,7 @@
 //! `source` sends the requests, `follower` applies the log, `full_copy` replaces the tree, and `changes` computes the operations.
 //!
 //! Invariants: every step can be repeated on another node after a crash. Clients can write only after the zxids have passed the source's.
+//! Tested in `compat/links/test_tree.py` and `compat/links/test_transitions.py`.
 mod changes;
 mod follower;
 mod full_copy;

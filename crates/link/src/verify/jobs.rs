@@ -1,6 +1,6 @@
 //! Runs the verifications that clients have requested. A client repeats its request to get the progress, and then the result.
 //!
-//! Invariant: a verification ends when its client stops asking, so an interrupted command leaves no work behind.
+//! A verification ends when its client stops asking, so an interrupted command leaves no work behind.
 use super::Scope;
 use super::records::Pace;
 use crate::LinkContext;

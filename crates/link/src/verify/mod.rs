@@ -5,6 +5,7 @@
 //!
 //! Invariants: a verification changes nothing. What it cannot read is reported, and never counts as equal. A copy is behind only if
 //! it does not reach in time what the other cluster had at the start.
+//! Tested in `compat/links/test_verify.py`.
 mod groups;
 mod jobs;
 mod matching;

@@ -1,6 +1,7 @@
 //! Compares topics, the offsets of their partitions, and the first and last batches that both logs should have.
 //!
 //! Invariant: the copy is read before the original, so that writes and deletions in between cannot make it appear to be ahead.
+//! Tested in `compat/links/test_verify.py`.
 use super::rules::{Relation, is_expired};
 use super::side::{Query, Side};
 use super::{Scope, place};

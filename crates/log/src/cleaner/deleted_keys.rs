@@ -2,6 +2,7 @@
 //!
 //! Segments are replaced one at a time, as in a cleaning. Invariants: readers, and a restart after a crash, find every other record at
 //! all times. A key's earlier records are removed first, so no outdated value becomes its latest. Every batch keeps its header.
+//! Tested in `crates/log/tests/suite/compaction.rs`.
 use super::{WRITE_BYTES, corrupt, empty_batch, rebuild};
 use crate::batch::Batch;
 use crate::error::LogError;

@@ -5,6 +5,7 @@
 //!
 //! Invariants: no nonce is used twice with one key. Once a node has encrypted a backup, a node without a key writes none
 //! unless the operator allows it.
+//! Tested in `crates/remote/src/tests/encryption.rs`.
 use crate::bucket::RemoteError;
 use crate::document::encode_document;
 use crate::store::Store;

@@ -4,6 +4,7 @@
 //!
 //! Invariants: a broker encrypts only with a recorded key. It records a new key only if it has the current one, or if its file
 //! declares that key lost. A record is never replaced.
+//! Tested in `crates/remote/src/tests/encryption.rs`.
 use super::encryption::SETTING;
 use crate::bucket::RemoteError;
 use crate::document::{decode_document, encode_document};

@@ -12,6 +12,7 @@
 //! full backup begins with a snapshot. `stream` has the format of these objects, and `offsets` that of the last row.
 //!
 //! Invariants: objects of a chain are never replaced by other content. A later leader's chain has a higher ID.
+//! Tested in `crates/remote/src/backup/chain.rs`.
 mod chain;
 mod encryption;
 mod key_records;

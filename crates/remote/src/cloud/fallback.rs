@@ -3,6 +3,7 @@
 //! Servers describe an unsupported header in many ways, so the result of the second request decides.
 //!
 //! Invariant: checksums are omitted from later requests only after a request without one has succeeded.
+//! Tested in `crates/remote/src/tests/cloud.rs`.
 use super::Api;
 use super::errors::may_reject_checksum;
 use object_store::Error;

@@ -1,6 +1,7 @@
 //! The HTTP client below `object_store`. The library's own client can limit only the duration of a whole request.
 //!
 //! Invariant: a request fails when it makes no progress, and never because of its duration.
+//! Tested in `crates/remote/src/tests/cloud.rs`.
 use super::bandwidth::Bandwidth;
 use super::listing;
 use crate::open::Environment;

@@ -1,7 +1,7 @@
 //! Export to Apache Kafka: a formatted log directory with copies of a node's partitions, whose `bootstrap.checkpoint` holds all
 //! the metadata.
 //!
-//! Kafka's old metadata cannot be reused: it lacks later changes, and would allocate producer ids a second time. Invariant:
+//! Kafka's old metadata cannot be reused: it lacks later changes, and would allocate producer ids a second time. The file
 //! `meta.properties` is written last, and Kafka rejects the directory without it.
 use super::cluster::Cluster;
 use super::layout::cluster_id;

@@ -1,6 +1,7 @@
 //! The fields of KRaft's records, in Kafka's flexible encoding: lengths are varints and one too high, so that 0 is null.
 //!
 //! Invariant: every length is checked against the remaining bytes.
+//! Tested in `crates/takeover/src/kafka/tests.rs`.
 use uuid::Uuid;
 
 /// A decoded value, or a description of the error.

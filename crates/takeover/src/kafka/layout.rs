@@ -2,6 +2,7 @@
 //!
 //! Invariants: the same cluster yields the same znodes. Anything that cannot be converted in either direction is an error,
 //! because it may be a Deny ACL.
+//! Tested in `crates/takeover/src/kafka/tests.rs`.
 use super::cluster::{Cluster, Partition, Topic};
 use super::fields::Decoded;
 use controller::layout::{self, ClusterId, ConfigEntity, PartitionState, ProducerIdBlock, TopicAssignment};

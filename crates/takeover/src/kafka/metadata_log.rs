@@ -1,6 +1,7 @@
 //! Reads the directory `__cluster_metadata-0`: KRaft's latest snapshot, and the log after it.
 //!
 //! Invariants: nothing is written. A cluster is returned only if every checksum holds and no offset is missing; only the very last batch may be torn.
+//! Tested in `crates/takeover/src/kafka/tests.rs`.
 use super::records::Replay;
 use crate::error::{Result, TakeoverError, absolute, failed, refused};
 use crate::files::{self, name_of};

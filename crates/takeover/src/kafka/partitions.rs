@@ -1,6 +1,7 @@
 //! Checks the partitions in one broker's `log.dirs` before a node uses them in place.
 //!
 //! Invariants: nothing is written, and of each segment only the first bytes are read. What a node would lose or serve wrongly is rejected here.
+//! Tested in `crates/takeover/src/kafka/tests.rs`.
 use super::cluster::Cluster;
 use super::layout::places;
 use crate::error::{Result, absolute, failed, refused};

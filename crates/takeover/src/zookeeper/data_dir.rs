@@ -2,6 +2,7 @@
 //!
 //! Invariants: nothing is written. A tree is returned only if no transaction is missing between its snapshot
 //! and the end of the logs, no file refers to a later one, and its digest matches where the files have one.
+//! Tested in `crates/takeover/tests/suite/zookeeper.rs`.
 pub(crate) mod prepared;
 
 use super::digest;

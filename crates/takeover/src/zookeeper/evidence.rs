@@ -1,6 +1,6 @@
 //! What a server's files reveal about its ensemble, for comparisons with the other servers before a node relies on them.
 //!
-//! Invariant: nothing is written.
+//! Nothing is written.
 use super::data_dir::{CURRENT_EPOCH, DIR, Directory, number_in, unreadable};
 use super::fence::ServerFiles;
 use super::rolling::{Stage, read_stage};

@@ -2,6 +2,7 @@
 //!
 //! Invariants: the reported zxid is at least that of every transaction that the server has acknowledged. Only a fence that was written
 //! here can be removed here.
+//! Tested in `compat/moving/test_new_hosts.py`.
 use super::data_dir::{Directory, unreadable};
 use super::fence::ServerFiles;
 use super::new_host::require_writable;

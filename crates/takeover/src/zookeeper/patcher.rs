@@ -2,6 +2,7 @@
 //!
 //! Invariant: a converted tree with these patches equals the conversion of the later tree. A transaction for which that is not certain
 //! is rejected.
+//! Tested in `crates/takeover/tests/suite/prepared.rs`.
 use super::digest::Digests;
 use super::replay::Replay;
 use super::txn::{Change, Txn};

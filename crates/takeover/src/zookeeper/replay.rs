@@ -3,6 +3,7 @@
 //! The snapshot is fuzzy: it may already include any of them, and lack znodes that later ones delete. Invariant: the result is
 //! the same in every case. A create resets its znode, because all later changes follow in the log. A parent's counters only
 //! increase. Changes to missing znodes are skipped.
+//! Tested in `crates/takeover/tests/suite/zookeeper.rs`.
 use super::txn::{Change, Create, Txn};
 use history::znodes::{Znode, Znodes, parent_of};
 use std::collections::{BTreeSet, HashSet};

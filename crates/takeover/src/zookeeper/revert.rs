@@ -6,6 +6,7 @@
 //! Invariants: Apache ZooKeeper ranks two exports as the quorum ranks their logs, and different logs get different zxids. Its next epoch
 //! exceeds every epoch in which the node voted. The fence is removed only when the files are complete and Apache's user can read
 //! them, so every step can be repeated.
+//! Tested in `crates/takeover/tests/suite/rolling.rs` and `compat/moving/test_rolling.py`.
 use super::data_dir::{CURRENT_EPOCH, Directory};
 use super::export::{client_entries, client_sessions, lost_passwords, lost_types};
 use super::fence::{ACCEPTED_EPOCH, EXPORTED_EPOCH, ServerFiles};

@@ -8,6 +8,7 @@
 //! export on which Apache ZooKeeper began no epoch is never converted, because it would outrank the nodes that kept running. Nor is a
 //! fenced directory, because the node may have acknowledged later writes. A saved log is resumed only while Apache's files end
 //! with its export.
+//! Tested in `crates/takeover/tests/suite/rolling.rs`.
 use super::data_dir::{CURRENT_EPOCH, Directory, EPOCH_MAX};
 use super::fence::{ACCEPTED_EPOCH, ServerFiles};
 use super::ownership::copy_ownership;

@@ -5,6 +5,7 @@
 //! ```
 //!
 //! A seal is the Adler-32 of everything before it, and the text "/". Invariant: nothing is returned unless all seals are valid.
+//! Tested in `crates/takeover/tests/suite/zookeeper.rs`.
 use super::digest::{self, DIGEST_VERSION};
 use super::input::{FormatError, Input, Parsed, damaged};
 use adler2::Adler32;

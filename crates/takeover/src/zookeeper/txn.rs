@@ -1,6 +1,7 @@
 //! One transaction of Apache ZooKeeper's log, decoded (`SerializeUtils.deserializeTxn`).
 //!
 //! Invariant: an unknown type or field is an error; nothing is skipped.
+//! Tested in `crates/takeover/tests/suite/zookeeper.rs`.
 use super::digest::DIGEST_VERSION;
 use super::input::{FormatError, Input, Parsed, damaged};
 use tree::{AclList, Owner, TTL_MS_MAX, Zxid};

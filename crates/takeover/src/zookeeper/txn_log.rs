@@ -2,6 +2,7 @@
 //!
 //! Invariant: only the last entry may be torn, and only if nothing but zeros follows it. Any other incomplete entry is
 //! corruption: Apache's server would treat it as the end of the log and lose what follows.
+//! Tested in `crates/takeover/tests/suite/zookeeper.rs`.
 use super::input::{FormatError, Input, Parsed, VALUE_BYTES_MAX, damaged};
 use super::txn::Txn;
 use crate::files::{self, FileStream};

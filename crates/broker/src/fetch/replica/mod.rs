@@ -8,6 +8,8 @@
 //! Invariants: a session's epoch identifies the only request that may come next. A plain request that arrives while its predecessor is
 //! waiting completes the predecessor immediately. Responses are built in request order. A session belongs to one incarnation of
 //! one broker. `pipeline` handles the requests that do not complete their predecessor.
+//! Tested in `crates/broker/src/tests/fetching.rs`, `crates/broker/src/tests/replication.rs` and
+//! `crates/broker/src/tests/pipelining.rs`.
 mod pipeline;
 
 use super::{FetchLimits, Outcome, read_one};

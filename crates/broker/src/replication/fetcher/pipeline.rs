@@ -2,6 +2,7 @@
 //!
 //! Invariants: a pipelined fetch only advances offsets. Any other change is sent in a plain fetch, which ends the pipeline, and the next
 //! pipeline starts only after its response. Pipelined records are appended only if they were read at the replica's exact position.
+//! Tested in `crates/broker/src/tests/pipelining.rs`.
 use super::{FetchLoop, Followed};
 use crate::ErrorCode;
 use crate::replication::session::{Replaced, SessionPartition};

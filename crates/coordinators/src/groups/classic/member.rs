@@ -2,6 +2,7 @@
 //!
 //! Invariant: a member has at most one pending JoinGroup and one pending SyncGroup. A request gets its
 //! response before it is replaced.
+//! Tested in `crates/coordinators/src/groups/classic/tests.rs`.
 use bytes::Bytes;
 use std::sync::Arc;
 

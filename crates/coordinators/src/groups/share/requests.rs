@@ -3,6 +3,7 @@
 //! Invariant: an operation starts after the group's record of it is committed, and its completion is reported
 //! to the group. An unreported one is retried by the first heartbeat after
 //! `group.share.initialize.retry.interval.ms`, or by the next administrative request.
+//! Tested in `crates/coordinators/src/groups/share/tests.rs`.
 use super::group::{DescribedShareGroup, ShareGroup};
 use super::heartbeat::{ShareHeartbeat, ShareHeartbeatReply, heartbeat};
 use super::topics::StateTasks;

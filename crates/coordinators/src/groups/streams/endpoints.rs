@@ -2,6 +2,7 @@
 //!
 //! Invariant: the epoch is derived from the content. A counter would restart on the next coordinator, and a
 //! member with the same number would keep a stale list.
+//! Tested in `crates/coordinators/src/groups/tests/streams.rs`.
 use super::Role;
 use super::group::StreamsGroup;
 use super::plan::Plan;

@@ -1,6 +1,7 @@
 //! Ends the transactions that are open in the copies of a cluster link, and fences their producers.
 //!
 //! Invariant: a transaction is committed only if the copy of `__transaction_state` has the decision to commit it.
+//! Tested in `compat/links/test_records.py`.
 use super::evidence::{Evidence, OpenTransaction, UNKNOWN_MARKER_MS};
 use super::{READ_BYTES, Suspect};
 use crate::failover::{FailoverOptions, append_record, check_failing_over};

@@ -10,6 +10,7 @@
 //!
 //! Invariants: nothing is written without a complete read that began after the transaction was seen open. A marker is appended only if the
 //! producer's state in the partition is still the one that was seen then. Only requests that every release with transactions supports are sent.
+//! Tested in `crates/kafka/tests/it/power_loss.rs`.
 mod evidence;
 mod failover;
 mod manual;

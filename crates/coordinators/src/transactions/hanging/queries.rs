@@ -2,6 +2,7 @@
 //!
 //! Invariant: a read of `__transaction_state` that succeeds has seen every record that was committed when it began, or a later record of the
 //! same transactional id. Every rejection, leader change and missing response is an error.
+//! Tested in `crates/kafka/tests/it/power_loss.rs`.
 use super::READ_BYTES;
 use crate::epoch_ends::epoch_ends;
 use crate::machine::Record;

@@ -1,6 +1,6 @@
 //! Converts the quorum's messages to and from Kafka messages with one topic and one partition.
 //!
-//! Invariant: this is pure translation. Record bytes are passed separately from the core's messages, and authorization happens
+//! This is pure translation. Record bytes are passed separately from the core's messages, and authorization happens
 //! elsewhere.
 mod requests;
 mod responses;

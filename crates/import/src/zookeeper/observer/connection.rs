@@ -1,6 +1,7 @@
 //! A blocking connection to the quorum port of Apache ZooKeeper, with `sslQuorum` and quorum SASL (`SaslQuorumAuthLearner`).
 //!
 //! Invariant: with SASL, a connection is returned only after the server has proven that it knows the password.
+//! Tested in `crates/security/src/sasl/digest_md5.rs` and `compat/moving/test_new_hosts.py`.
 use super::learner::{CONNECT_TIMEOUT, LEADER_TIMEOUT};
 use base::Random;
 use net::{NodeLogin, Stream, TlsClient};

@@ -1,6 +1,7 @@
 //! The tree received from a leader so far, and the file that keeps it between runs of the import.
 //!
 //! Invariant: no node treats that file as a snapshot, so an old tree cannot be mistaken for the final one.
+//! Tested in `compat/moving/test_new_hosts.py`.
 use base::Disk;
 use history::znodes::Znodes;
 use std::path::Path;

@@ -4,6 +4,7 @@
 //! are reported as active, because their clients cannot reach a server.
 //!
 //! Invariant: a tree is returned only if it matches the leader's digest and is complete up to the requested zxid.
+//! Tested in `compat/moving/test_new_hosts.py`.
 use super::FIRST_ID;
 use super::admission::Admission;
 use super::connection::QuorumSecurity;

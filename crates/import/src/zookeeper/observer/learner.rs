@@ -2,6 +2,7 @@
 //!
 //! Invariants: it never votes, never raises an epoch and never acknowledges one. It sends its first packet as soon as it has
 //! connected, because a leader of 3.4 counts a silent connection as a follower.
+//! Tested in `compat/moving/test_import.py` and `compat/moving/test_new_hosts.py`.
 use super::connection::Connection;
 use super::followed::Followed;
 use net::Address;

@@ -5,6 +5,7 @@
 //!
 //! Invariants: the result is written only at the end, and until then a file marks the import as unfinished. The operator is told to stop
 //! the source only after the copy has passed the checks of the end.
+//! Tested in `compat/moving/test_import.py`.
 mod admission;
 pub(crate) mod connection;
 mod followed;

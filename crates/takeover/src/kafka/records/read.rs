@@ -2,6 +2,7 @@
 //!
 //! Invariants: an unknown type or version is an error, unless the type concerns the running brokers, which nodes register again.
 //! The records of a metadata transaction are applied atomically.
+//! Tested in `crates/takeover/src/kafka/tests.rs`.
 use super::*;
 use crate::kafka::cluster::{Cluster, Partition, SCRAM_MECHANISMS, Topic, acl_binding, quota_entity};
 use crate::kafka::fields::{Decoded, Reader};

@@ -1,6 +1,7 @@
 //! Encodes a cluster as the bootstrap records of a new KRaft quorum.
 //!
 //! Invariants: no partition has a leader, and each has a leader epoch that no client has seen. Every record is of version 0, which each Kafka reads.
+//! Tested in `crates/takeover/src/kafka/tests.rs`.
 use super::*;
 use crate::kafka::cluster::{CLIENT_ID, Cluster, IP, Partition, SCRAM_MECHANISMS, USER};
 use crate::kafka::fields::{Decoded, Writer};

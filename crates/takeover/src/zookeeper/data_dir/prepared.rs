@@ -3,6 +3,7 @@
 //!
 //! Invariants: only `.zoolog_prepared` is written, and no later process uses it. The resulting tree and log end equal those of a conversion
 //! of the stopped server. The server can truncate its log or replace its tree when it synchronizes with a leader; the copy is then discarded.
+//! Tested in `crates/takeover/tests/suite/prepared.rs`.
 use super::{Apply, DIGEST_MATCHES, Directory, History, INCOMPLETE, NO_DIGEST, apply_only, number_in};
 use crate::error::{Result, failed, refused};
 use crate::kafka::partitions::Partitions;
