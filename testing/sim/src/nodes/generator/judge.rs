@@ -18,6 +18,8 @@ pub(super) struct Failover {
     pub(super) is_of_one_history: bool,
     /// The link's status has said that everything before this time was copied, including the groups' offsets.
     pub(super) offsets_copied_ms: u64,
+    /// Whether the standby's cluster level is too low to tell to which topic of one name a copied commit belongs.
+    pub(super) lacks_topic_check: bool,
 }
 
 /// What has happened since the last comparison.
@@ -72,6 +74,11 @@ impl Failover {
             (it.reason, it.is_applied) == (OffsetReason::UnconfirmedTopic, false)
                 && (&*it.group, &*it.topic, it.partition as usize) == (group.as_str(), name.as_str(), index)
         })
+    }
+
+    /// Whether the operator is told that a producer's transaction was aborted.
+    fn has_aborted(&self, producer_id: i64) -> bool {
+        self.report.transactions.iter().any(|it| it.producer_id == producer_id && !it.is_committed)
     }
 
     /// Whether a write is in the time window of the report.
@@ -153,7 +160,9 @@ impl Model {
             if !occasion.reports(name.as_str()) {
                 self.judge_content(topic, observed, &mut findings);
                 self.judge_share_group(topic, observed, occasion, now_ms, &mut findings);
-                judge_groups(topic, observed, occasion, &mut findings);
+                if current == Some(&incarnation) || !failover.is_some_and(|it| it.lacks_topic_check) {
+                    judge_groups(topic, observed, occasion, &mut findings);
+                }
                 findings.extend(judge_gaps(topic, observed));
             }
             if matches!(occasion, Occasion::Steady | Occasion::Switch) && !topic.is_uncertain {
@@ -200,10 +209,17 @@ impl Model {
                     let last =
                         observed.map_or(0, |it| it.records.keys().last().map_or(it.start, |it| it + 1));
                     let copied_end = failover.end_offset(name, index).filter(|_| observed.is_some());
-                    // The source may have compacted a record because of a later one that was not copied.
+                    // Compaction may have removed a record because of a later one that was not copied, or after the failover
+                    // has aborted its transaction.
+                    let may_be_compacted = |id: WriteId| {
+                        let transaction = self.writes[&id].transaction;
+                        let transaction = transaction.and_then(|it| self.history.transactions.get(&it));
+                        self.has_unknown_successor(id)
+                            || transaction.is_some_and(|it| failover.has_aborted(it.producer_id))
+                    };
                     let was_copied = |(offset, id): &(i64, WriteId)| {
                         (*offset < last.max(copied_end.unwrap_or(0)) || partition.copied.contains(offset))
-                            && !(name == TopicName::Compacted && self.has_unknown_successor(*id))
+                            && !(name == TopicName::Compacted && may_be_compacted(*id))
                     };
                     // The standby cannot name a partition of which it has never heard.
                     let is_reported = failover.names_partition(name.as_str(), index)

@@ -321,6 +321,9 @@ impl Simulation {
                 began_ms,
                 is_of_one_history,
                 offsets_copied_ms,
+                lacks_topic_check: self.setup.level.is_some()
+                    && record.copies_coordinators
+                    && record.topic_check.is_none(),
             })),
             (None, Some(message)) => {
                 self.problems_seen = vec![message.replace("/app-", ZNODES_TOPIC)];
