@@ -60,7 +60,7 @@ def restart(standby, number, binary=None):
 
 
 def fall_behind(cluster, count, old=None):
-    """Returns a standby that has passed the gap of a tombstone, and has not caught up. Its last node runs `old`, and leads nothing."""
+    """Returns a standby that has passed the gap of a tombstone, and has not caught up. Its last node can run `old`."""
     source, standby = compacted_source(cluster), cluster(count=count, binary=old)
     # A copy from the start would stall before it has the keys.
     write_large(source, "first")
