@@ -4,7 +4,7 @@
 //! after the failover was requested.
 //! Tested in `compat/links/test_control.py` and `compat/links/test_transitions.py`.
 use super::run::Run;
-use super::{Driver, DriverError, Result};
+use super::{Driver, DriverError, Result, SYNC_INTERVAL};
 use crate::transition::require;
 use crate::{LinkRuntime, data, status};
 use controller::ClusterView;
@@ -96,6 +96,9 @@ impl LinkRuntime {
             // Without a leader that has reached the source, only the stored time shows since when records are missing.
             let complete_ms = link.complete_ms.unwrap_or(link.started_ms);
             status.lag_ms = status.lag_ms.max(self.context.world.clock.wall_ms().saturating_sub(complete_ms));
+        } else {
+            // A topic that was created up to one round before the copy was last complete is still unknown.
+            status.lag_ms = status.lag_ms.saturating_add(SYNC_INTERVAL.as_millis() as i64);
         }
         status.lag_ms = status.lag_ms.max(data::CONFIRMED_MS);
         let end_offsets = end_offsets(&status.partitions);
