@@ -404,6 +404,12 @@ impl Model {
         if matches!(occasion, Occasion::Failover(it) if it.is_of_one_history) {
             self.note_lost_records(observation, now_ms);
         }
+        if matches!(occasion, Occasion::Failover(it) if !it.is_of_one_history) {
+            // The offsets of the known tombstones can have had other records in this history.
+            for partition in self.history.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+                partition.records.retain(|_, id| !self.writes[id].is_tombstone);
+            }
+        }
         let mut current = BTreeMap::new();
         for (name, observed) in observation {
             let incarnation = self.identify(*name, observed).unwrap_or_else(|| self.next_id());
