@@ -293,15 +293,12 @@ impl Core {
         }
         self.order.led_at(turn.led_at());
         let (quorum, log) = (turn.quorum(), &self.log);
-        let writer = self.wakes.stepped(
+        self.wakes.stepped(
             quorum.has_parked_fetch(),
             quorum.awaits_flush(log),
             || self.order.has_queued(),
             || log.flushed() < log.end(),
         );
-        if let Some(writer) = writer {
-            turn.wake_after_unlock(writer);
-        }
         Ok(())
     }
 

@@ -15,7 +15,6 @@
 //! - If a fetch is waiting, the thread that queues a transaction appends it at once, which completes the
 //!   fetch without the writer.
 //! - Under low load, the thread that learns of a commit applies it instead of waking the applier.
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Notify, watch};
 
@@ -34,7 +33,7 @@ pub(crate) struct Wakeups {
     /// The high watermark.
     committed: watch::Sender<i64>,
     /// There is something to write.
-    write: Arc<Notify>,
+    write: Notify,
     /// The leader made a decision that the tree is waiting for, or the leader changed.
     decided: Notify,
     /// There is something to forward.
@@ -49,7 +48,7 @@ impl Wakeups {
             fetch_waits: AtomicBool::new(false),
             has_inline_applier: AtomicBool::new(false),
             committed: watch::Sender::new(committed),
-            write: Arc::new(Notify::new()),
+            write: Notify::new(),
             decided: Notify::new(),
             forward: Notify::new(),
         }
@@ -78,21 +77,23 @@ impl Wakeups {
     }
 
     /// Records, after a quorum step, whether new entries are useful: to a waiting fetch, or to a flush that can advance the
-    /// commit. Returns the writer's signal if it has work, for the caller to notify.
+    /// commit. Wakes the writer if it has work.
     pub(crate) fn stepped(
         &self,
         fetch_waits: bool,
         flush_helps: bool,
         has_queued: impl FnOnce() -> bool,
         has_unflushed: impl FnOnce() -> bool,
-    ) -> Option<Arc<Notify>> {
+    ) {
         let flush_helps = self.is_flush_due(flush_helps);
         self.fetch_waits.store(fetch_waits && self.has_shortcuts, Ordering::Relaxed);
         let is_awaited = fetch_waits || flush_helps;
         let was_awaited = self.is_awaited.swap(is_awaited, Ordering::SeqCst);
         // A thread that queues something after this check sees the flag.
         let has_gathered = is_awaited && !was_awaited && has_queued();
-        (has_gathered || flush_helps && has_unflushed()).then(|| self.write.clone())
+        if has_gathered || flush_helps && has_unflushed() {
+            self.write.notify_one();
+        }
     }
 
     /// Wakes the writer unconditionally.

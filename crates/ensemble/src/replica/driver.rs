@@ -6,7 +6,6 @@
 use crate::log::{SnapshotReceiver, ZnodeLog};
 use crate::replica::catch_up_throttle::CatchUpThrottle;
 use crate::replica::confirmed::Confirmed;
-use crate::replica::deferred::DeferredWakeups;
 use crate::replica::learners::Learners;
 use crate::replica::routes::Call;
 use crate::replica::{Consensus, Replica, Waiting, vote_file};
@@ -16,9 +15,8 @@ use log::Batch;
 use quorum::message::{ErrorCode, Response};
 use quorum::{Action, ControlRecord, Event, Fatal, Millis, Quorum};
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::vec;
-use tokio::sync::{Notify, oneshot};
+use tokio::sync::oneshot;
 
 /// A change in the quorum that the rest of the node handles before the step continues.
 pub(crate) enum QuorumUpdate {
@@ -84,8 +82,6 @@ pub(crate) struct QuorumDriver<'a> {
     events: Events,
     /// The payload of the response that is being handled.
     pub(super) received: Received,
-    /// Declared after `consensus`, so that it is dropped after the lock is released.
-    deferred: DeferredWakeups,
 }
 
 impl<'a> QuorumDriver<'a> {
@@ -103,7 +99,6 @@ impl<'a> QuorumDriver<'a> {
             actions,
             events: Events::default(),
             received: Received::default(),
-            deferred: DeferredWakeups::default(),
         }
     }
 
@@ -244,7 +239,8 @@ impl<'a> QuorumDriver<'a> {
                             consensus.confirmed.on_response_sent(fetcher, self.now.0);
                         }
                     }
-                    self.deferred.responses.push((reply, response));
+                    // The peer's connection may have ended.
+                    let _gone = reply.send(response);
                 }
             }
         }
@@ -284,11 +280,6 @@ impl<'a> QuorumDriver<'a> {
         }
         self.consensus.latencies.on_proposed(batches, self.replica.peers.is_some());
         self.log.append(batches).map_err(|error| error.to_string())
-    }
-
-    /// Wakes the writer when the quorum lock is released.
-    pub(crate) fn wake_after_unlock(&mut self, writer: Arc<Notify>) {
-        self.deferred.writer = Some(writer);
     }
 
     /// The consensus state machine.

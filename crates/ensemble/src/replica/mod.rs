@@ -8,13 +8,12 @@
 //! `driver` runs a step. `routes` tracks addresses and outgoing requests. `serving` responds to other nodes, and `wire` translates
 //! to and from Kafka messages. `comparison` detects forked logs, and `install` installs another node's snapshot.
 //! `catch_up_throttle` limits how fast this node catches up, and `learners` counts how other nodes do. `pipelining` sizes the
-//! fetch window. `deferred` wakes other threads after a step.
+//! fetch window.
 //!
 //! The quorum lock is taken before all other locks of the ensemble, and is held for a step and all its actions.
 mod catch_up_throttle;
 mod comparison;
 mod confirmed;
-mod deferred;
 mod driver;
 mod install;
 mod latencies;
