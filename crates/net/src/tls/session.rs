@@ -22,7 +22,7 @@ const READ_BYTES: usize = 64 << 10;
 const UNREAD_BYTES_MAX: usize = 160 << 10;
 
 /// Why a session failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum SessionError {
     #[error("{}", super::verify::describe(.0))]
     Tls(#[from] rustls::Error),
@@ -76,6 +76,8 @@ pub(crate) struct Session {
     is_closed: bool,
     /// Whether `unread` may contain a complete record.
     has_more: bool,
+    /// Why the session has failed. rustls would process an invalid record again, and send a second alert.
+    failure: Option<Box<SessionError>>,
 }
 
 impl Session {
@@ -101,6 +103,7 @@ impl Session {
             is_ready: false,
             is_closed: false,
             has_more: false,
+            failure: None,
         }
     }
 
@@ -214,6 +217,9 @@ impl Session {
 
     /// Runs steps until there is nothing more to do.
     fn run(&mut self, task: &Task<'_>, room: &mut impl BufMut) -> Result<Step, SessionError> {
+        if let Some(failure) = self.failure.as_deref() {
+            return Err(failure.clone());
+        }
         loop {
             let mut work = Work { task, room, opened: &mut self.opened, unsent: &mut self.unsent };
             let (discard, step) = match &mut self.end {
@@ -235,6 +241,7 @@ impl Session {
                 }
                 Err(error) => {
                     self.explain();
+                    self.failure = Some(Box::new(error.clone()));
                     return Err(error);
                 }
             }
