@@ -83,7 +83,7 @@ def main() -> None:
     for line in sys.stdin:
         action, servers, topic, records, codec, *pairs = line.split()
         settings = {"bootstrap.servers": servers, "compression.type": codec, "log_level": "3"}
-        settings.update(pair.split("=", 1) for pair in pairs)
+        settings.update(pair.partition("=")[::2] for pair in pairs)
         print(actions[action](settings, topic, int(records)), flush=True)
 
 
