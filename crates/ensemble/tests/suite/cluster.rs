@@ -272,6 +272,8 @@ async fn a_leader_crash_loses_no_acknowledged_write() {
             let mut acknowledged = Vec::new();
             for n in 0..2_000 {
                 let path = format!("/a/{n}");
+                // The ZooKeeper front end does this for each request.
+                session.touch();
                 match write(&session, create(&path, "", CreateMode::Persistent)).await {
                     Ok(_) => acknowledged.push(path),
                     Err(Refusal::Tree(refused)) => assert_eq!(refused.error, TreeError::NodeExists),
