@@ -100,7 +100,8 @@ def test_an_observer_without_partitions_looks_empty_and_is_fenced_once_stopped(n
     wait_until(lambda: list(describe_cluster(voter, BROKERS)[2]) == [2], what="the broker to leave")
     assert describe_cluster(voter, BROKERS, include_fenced=True)[2] == {2: (voter, "", False), 3: (observer, "c", True)}
     wait_until(is_only_on_the_voter)
-    assert "node 3" in Zoolog().fails(1, "status", "--kafka", voter)
+    # A stopped node without a vote or replicas is an error only in the first moment, and then a warning.
+    assert b"node 3 is down" in Zoolog().run("status", "--kafka", voter, "--wait").stderr
 
 
 def test_listing_the_voters_requires_describe_on_the_cluster(new_node):
