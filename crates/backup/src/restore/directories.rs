@@ -88,7 +88,7 @@ impl<'a> Target<'a> {
                 && let Some(record) = records.next()
             {
                 batch
-                    .append(record.timestamp, Some(&record.key), record.value.as_deref(), &[])
+                    .append(record.timestamp, Some(&record.key), record.value.as_deref(), &record.headers())
                     .map_err(invalid)?;
             }
             log.append_with_offsets(&[batch.build().map_err(invalid)?])?;

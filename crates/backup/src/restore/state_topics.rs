@@ -12,7 +12,7 @@ use kafka_wire::messages::share_group_state::{
     ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue, StateBatch,
 };
 use kafka_wire::{Message, OffsetsTopicKey, decode_prefixed, encode_prefixed};
-use log::{Batch, LogEntry, Scratch, TopicPartition};
+use log::{Batch, LogEntry, RecordHeader, Scratch, TopicPartition};
 use remote::Store;
 use remote::backup::{BackupObject, Chain};
 use serde_json::Value;
@@ -31,6 +31,17 @@ pub(super) struct Record {
     pub(super) timestamp: i64,
     pub(super) key: Bytes,
     pub(super) value: Option<Bytes>,
+    /// Keys and values. A header identifies the topic of a committed offset.
+    headers: Vec<(Bytes, Option<Bytes>)>,
+}
+
+impl Record {
+    pub(super) fn headers(&self) -> Vec<RecordHeader<'_>> {
+        self.headers
+            .iter()
+            .map(|(key, value)| RecordHeader { key: &key[..], value: value.as_deref() })
+            .collect()
+    }
 }
 
 /// Where the restored partitions end.
@@ -87,7 +98,12 @@ impl Replay for StateLog {
             LogEntry::Record { record, producer_id } => {
                 let Some(key) = record.key.map(Bytes::copy_from_slice) else { return };
                 let value = record.value.map(Bytes::copy_from_slice);
-                let record = Record { offset: record.offset, timestamp: record.timestamp, key, value };
+                let headers = record
+                    .headers()
+                    .map(|it| (Bytes::copy_from_slice(it.key), it.value.map(Bytes::copy_from_slice)))
+                    .collect();
+                let record =
+                    Record { offset: record.offset, timestamp: record.timestamp, key, value, headers };
                 match producer_id {
                     Some(producer_id) => self.uncommitted.entry(producer_id).or_default().push(record),
                     None => self.add(record),
@@ -276,7 +292,13 @@ mod tests {
         for (offset, (key, value)) in
             (0..).zip([update(3), (encode_prefixed(&key, 0), encode_prefixed(&value, 0)), update(20)])
         {
-            log.add(Record { offset, timestamp: 0, key: key.unwrap(), value: value.ok() });
+            log.add(Record {
+                offset,
+                timestamp: 0,
+                key: key.unwrap(),
+                value: value.ok(),
+                headers: Vec::new(),
+            });
         }
         let ends = Ends {
             topics: [(topic_id, "t".to_owned())].into(),
