@@ -127,7 +127,7 @@ pub(crate) fn append_record(partition: &Partition, record: &impl Record, now_ms:
     let encoded = record.encode().map_err(|error| error.to_string())?;
     let mut batch = BatchBuilder::new(0);
     batch
-        .append(now_ms, Some(&encoded.key), encoded.value.as_deref(), &[])
+        .append(now_ms, Some(&encoded.key), encoded.value.as_deref(), record.header().as_slice())
         .map_err(|error| error.to_string())?;
     check_failing_over(partition)?;
     partition.append_own(batch).map(drop).map_err(|error| error.to_string())

@@ -12,7 +12,7 @@ use controller::config::BrokerConfig;
 use controller::view::ClusterView;
 use kafka_wire::EncodeError;
 use kafka_wire::ErrorCode;
-use log::Compression;
+use log::{Compression, RecordHeader, RecordView};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -82,6 +82,16 @@ pub(crate) trait Record: Sized + Send {
 
     /// Reads a record. None if it is of a kind that this version does not know.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, String>;
+
+    /// The header that is written with the record, if any.
+    fn header(&self) -> Option<RecordHeader<'_>> {
+        None
+    }
+
+    /// Completes a decoded record with what [`Record::header`] has stored.
+    fn with_header(self, _stored: &RecordView<'_>) -> Self {
+        self
+    }
 }
 
 /// The configuration of a coordinator's topic.

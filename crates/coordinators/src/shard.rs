@@ -407,7 +407,9 @@ impl<M: Machine> Shard<M> {
         for record in effects.records.iter().chain(&effects.notes) {
             // Only a string or a blob that no request can carry would not fit.
             let encoded = record.encode().map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
-            let appended = batch.append(now.wall, Some(&encoded.key), encoded.value.as_deref(), &[]);
+            let header = record.header();
+            let appended =
+                batch.append(now.wall, Some(&encoded.key), encoded.value.as_deref(), header.as_slice());
             appended.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
         }
         let count = i64::from(batch.count());
@@ -470,15 +472,18 @@ fn replay<M: Machine>(partition: &Partition, load_bytes: usize, now: Now) -> Res
     scan(partition.log(), load_bytes, |entry| match entry {
         LogEntry::Marker { offset, producer_id, commits } => entities.decide(producer_id, commits, offset),
         LogEntry::Record { record: RecordView { key: None, .. }, .. } => {}
-        LogEntry::Record { record: RecordView { offset, key: Some(key), value, .. }, producer_id } => {
-            match M::Record::decode(key, value) {
-                Ok(Some(record)) => entities.apply(record, RecordPosition { offset, producer_id, now }),
-                Ok(None) => {}
-                Err(error) => {
-                    tracing::warn!(partition = %partition, offset, %error, "skipping an unreadable coordinator record");
-                }
+        LogEntry::Record {
+            record: stored @ RecordView { offset, key: Some(key), value, .. },
+            producer_id,
+        } => match M::Record::decode(key, value) {
+            Ok(Some(record)) => {
+                entities.apply(record.with_header(&stored), RecordPosition { offset, producer_id, now })
             }
-        }
+            Ok(None) => {}
+            Err(error) => {
+                tracing::warn!(partition = %partition, offset, %error, "skipping an unreadable coordinator record");
+            }
+        },
     })?;
     Ok(entities)
 }

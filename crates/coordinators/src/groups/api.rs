@@ -3,6 +3,7 @@ use crate::groups::Protocol;
 use bytes::Bytes;
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
+use uuid::Uuid;
 
 /// JoinGroup.
 #[derive(Clone, Debug)]
@@ -166,6 +167,8 @@ pub struct CommitRequest {
 pub struct OffsetToCommit {
     /// The topic's name (the front end resolves topic ids).
     pub topic: Arc<str>,
+    /// The topic's ID when the request was validated; nil if it is unknown.
+    pub topic_id: Uuid,
     pub partition: i32,
     /// The next offset to be read; any number is accepted.
     pub offset: i64,

@@ -130,7 +130,7 @@ impl Groups {
         let checks_all = changed.contains(OFFSETS_TOPIC);
         let mut questions = EpochQueries::new();
         self.shards.visit(|entry| {
-            for (topic, index, value) in entry.offsets.iter() {
+            for (topic, index, value) in entry.valid_offsets(view) {
                 // A mirror can be behind the offsets that were polled from its source.
                 let is_due = value.offset > 0
                     && LinkMode::of(view, topic).is_writable()

@@ -80,6 +80,7 @@ impl Groups {
             );
         });
         shard.sweep(&forget);
+        shard.sweep(&(Arc::new(Entry::check_topic_identities) as Sweep<Entry>));
         let was_demoted = shard.partition().view().link.as_ref().is_some_and(|link| link.demotions > 0);
         if was_demoted && self.shards.topic() == OFFSETS_TOPIC {
             shard.sweep(&(Arc::new(Entry::forget_source_epochs) as Sweep<Entry>));
@@ -231,9 +232,9 @@ impl Groups {
         request: OffsetFetchRequest,
     ) -> Result<Vec<FetchedOffset>, ErrorCode> {
         let group_id = request.group_id.clone();
-        let fetched = self.shards.execute(&group_id, |entry, _, _| {
+        let fetched = self.shards.execute(&group_id, |entry, context, _| {
             member.map_or(Ok(()), |(id, epoch)| entry.kind.admit_fetch(id, epoch))?;
-            Ok(entry.fetch_offsets(request))
+            Ok(entry.fetch_offsets(request, context.view))
         });
         match fetched.await {
             // Java consumers before 3.9 treat COORDINATOR_NOT_AVAILABLE as fatal in OffsetFetch.
@@ -297,11 +298,11 @@ impl Groups {
     /// # Errors
     /// Those of [`Groups::list`].
     pub fn list_with_offsets(&self) -> Result<Vec<(ListedGroup, Vec<FetchedOffset>)>, ErrorCode> {
-        let mut listed = Vec::new();
+        let (view, mut listed) = (self.partitions.view(), Vec::new());
         self.shards.visit(|entry| {
             let all =
                 OffsetFetchRequest { group_id: entry.id.clone(), partitions: None, require_stable: false };
-            listed.push((entry.kind.list(&entry.id), entry.fetch_offsets(all)));
+            listed.push((entry.kind.list(&entry.id), entry.fetch_offsets(all, &view)));
         })?;
         listed.sort_by(|(left, _), (right, _)| left.group_id.cmp(&right.group_id));
         Ok(listed)
@@ -342,6 +343,8 @@ impl Groups {
     }
 
     pub(crate) fn expire_now(&self) {
+        // The check at the load skips the partitions of open transactions, and its records may have been rejected.
+        self.shards.sweep(Entry::check_topic_identities);
         self.shards.sweep_expired(|entry, context, effects| entry.expire(context, effects));
     }
 }

@@ -9,10 +9,12 @@ use super::kind::Kind;
 use super::offsets::{Offsets, tombstone};
 use super::records::{GroupRecord, OffsetValue};
 use super::share;
+use super::topic_identity::{TopicIdentity, fit_batch};
 use crate::effects::Effects;
 use crate::internal_topics::NewTopic;
 use crate::machine::{Context, Event, Machine, Now, RecordPosition, StateTopic};
 use controller::config::BrokerConfig;
+use controller::view::ClusterView;
 use kafka_wire::ErrorCode;
 use log::{Codec, Compression};
 use std::sync::Arc;
@@ -163,23 +165,41 @@ impl Entry {
                 return ErrorCode::OFFSET_METADATA_TOO_LARGE;
             }
             let (offset, leader_epoch) = (one.offset, one.leader_epoch);
+            let identity = TopicIdentity::new(context.view, one.topic_id);
             effects.records.push(GroupRecord::Offset {
                 group_id: self.id.clone(),
                 topic: one.topic,
                 partition: one.partition,
-                value: Some(OffsetValue { offset, leader_epoch, metadata, committed_at, expires_at }),
+                value: Some(OffsetValue {
+                    offset,
+                    leader_epoch,
+                    metadata,
+                    committed_at,
+                    expires_at,
+                    identity,
+                }),
             });
             ErrorCode::NONE
         });
-        results.collect()
+        let results: Vec<ErrorCode> = results.collect();
+        fit_batch(&mut effects.records, context.view);
+        results
     }
 
     /// OffsetFetch: the requested offsets in request order, or all offsets.
-    pub(super) fn fetch_offsets(&self, request: OffsetFetchRequest) -> Vec<FetchedOffset> {
-        let all = || self.offsets.iter().map(|(topic, partition, _)| (topic.clone(), partition)).collect();
+    pub(super) fn fetch_offsets(
+        &self,
+        request: OffsetFetchRequest,
+        view: &ClusterView,
+    ) -> Vec<FetchedOffset> {
+        let all =
+            || self.valid_offsets(view).map(|(topic, partition, _)| (topic.clone(), partition)).collect();
         let fetched = request.partitions.unwrap_or_else(all).into_iter().map(|(topic, partition)| {
             let is_unstable = request.require_stable && self.offsets.is_undecided(&topic, partition);
-            let value = self.offsets.get(&topic, partition).filter(|_| !is_unstable);
+            let value = self
+                .offsets
+                .get(&topic, partition)
+                .filter(|value| !is_unstable && !self.is_replaced(view, &topic, value));
             FetchedOffset {
                 topic,
                 partition,

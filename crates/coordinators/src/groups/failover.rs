@@ -4,6 +4,7 @@ use super::entry::Entry;
 use super::history::{Conclusion, History, Pipelines, SafeOffset};
 use super::kind::Kind;
 use super::records::{GroupRecord, OffsetValue};
+use super::topic_identity::TopicIdentity;
 use crate::effects::Effects;
 use crate::epoch_ends::epoch_ends;
 use crate::failover::{Copies, FailoverOptions, append_record, check_failing_over};
@@ -58,8 +59,9 @@ pub(super) fn read_history(
 /// A commit with another offset. The leader epoch of that offset is unknown.
 pub(super) fn moved(current: Option<OffsetValue>, offset: i64, now_ms: i64) -> OffsetValue {
     let metadata = current.as_ref().map(|it| it.metadata.clone()).unwrap_or_default();
+    let identity = current.as_ref().and_then(|it| it.identity.clone());
     let (committed_at, expires_at) = current.map_or((now_ms, None), |it| (it.committed_at, it.expires_at));
-    OffsetValue { offset, leader_epoch: -1, metadata, committed_at, expires_at }
+    OffsetValue { offset, leader_epoch: -1, metadata, committed_at, expires_at, identity }
 }
 
 impl Copies {
@@ -137,7 +139,8 @@ impl Groups {
                     to,
                     "the failover changes a committed offset"
                 );
-                let value = Some(moved(current, to, now_ms));
+                let identity = TopicIdentity::current(&view, &topic);
+                let value = Some(OffsetValue { identity, ..moved(current, to, now_ms) });
                 append_record(
                     partition,
                     &GroupRecord::Offset { group_id, topic, partition: index, value },

@@ -308,6 +308,7 @@ mod tests {
             metadata: "".into(),
             committed_at,
             expires_at: None,
+            identity: None,
         };
         GroupRecord::Offset {
             group_id: "g".into(),

@@ -8,6 +8,7 @@ use super::entry::Entry;
 use super::failover::moved;
 use super::offsets::tombstone;
 use super::records::{GroupRecord, OffsetValue};
+use super::topic_identity::{TopicIdentity, fit_batch};
 use crate::shard::read_entities;
 use controller::link::{ExportedGroups, LinkView, MovedOffset};
 use kafka_wire::ErrorCode;
@@ -23,8 +24,9 @@ impl Groups {
             let led = self.partitions.get(topic, index).filter(|it| it.check_leader(-1).is_ok());
             let Some(partition) = led else { continue };
             let entities = read_entities::<Entry>(&self.world, &partition).await?;
+            let view = self.partitions.view();
             for entry in entities.iter().filter(|entry| link.is_local_group(&entry.id)) {
-                for (topic, partition, value) in entry.offsets.iter() {
+                for (topic, partition, value) in entry.valid_offsets(&view) {
                     exported.groups.entry(entry.id.to_string()).or_default().push(MovedOffset {
                         topic: topic.to_string(),
                         partition,
@@ -99,8 +101,10 @@ impl Groups {
                         metadata: it.metadata.as_str().into(),
                         committed_at: context.now.wall,
                         expires_at: None,
+                        identity: TopicIdentity::current(context.view, &it.topic),
                     }),
                 }));
+                fit_batch(&mut effects.records, context.view);
             });
             started.push((id, step?));
         }

@@ -4,6 +4,7 @@
 //! its members; each `kind` of group has a directory. `members` dispatches the classic protocol, and
 //! `heartbeats` the consumer and streams protocols, which share `modern`. `consistency` checks offsets and
 //! share state against other logs. `copied`, `local`, `failover` and `history` serve cluster links.
+//! `topic_identity` relates offsets to topic IDs.
 pub mod api;
 mod classic;
 mod consistency;
@@ -24,6 +25,7 @@ pub mod share;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod topic_identity;
 mod transactional_offsets;
 
 pub use classic::Protocol;

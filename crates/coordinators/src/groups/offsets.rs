@@ -158,7 +158,14 @@ mod tests {
     const WEEK_MS: i64 = 7 * 24 * 3_600_000;
 
     fn value(committed_at: i64, expires_at: Option<i64>) -> OffsetValue {
-        OffsetValue { offset: 1, leader_epoch: -1, metadata: "".into(), committed_at, expires_at }
+        OffsetValue {
+            offset: 1,
+            leader_epoch: -1,
+            metadata: "".into(),
+            committed_at,
+            expires_at,
+            identity: None,
+        }
     }
 
     fn group(state: State, protocol_type: Option<&str>, subscribed: Option<&[&str]>) -> Kind {

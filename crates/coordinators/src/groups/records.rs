@@ -4,11 +4,13 @@
 use super::consumer::ConsumerRecord;
 use super::share::ShareRecord;
 use super::streams::StreamsRecord;
+use super::topic_identity::TopicIdentity;
 use crate::machine::{Encoded, Record};
 use bytes::Bytes;
 use kafka_wire::messages::consumer_offsets::MemberMetadata;
 use kafka_wire::messages::{GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue};
 use kafka_wire::{EncodeError, OffsetsTopicKey, Str, decode_prefixed};
+use log::{RecordHeader, RecordView};
 use std::sync::Arc;
 
 /// A group as it is stored.
@@ -48,6 +50,8 @@ pub(crate) struct OffsetValue {
     pub(crate) committed_at: i64,
     /// An expiry time that is independent of the group's state. Set only if the client requested a retention.
     pub(crate) expires_at: Option<i64>,
+    /// The topic in which it was committed, if that is known. It is stored in a record header.
+    pub(crate) identity: Option<TopicIdentity>,
 }
 
 /// A decoded record.
@@ -126,6 +130,18 @@ impl Record for GroupRecord {
             }
         }
     }
+
+    fn header(&self) -> Option<RecordHeader<'_>> {
+        let GroupRecord::Offset { value: Some(value), .. } = self else { return None };
+        value.identity.as_ref().map(TopicIdentity::header)
+    }
+
+    fn with_header(mut self, stored: &RecordView<'_>) -> GroupRecord {
+        if let GroupRecord::Offset { value: Some(value), .. } = &mut self {
+            value.identity = TopicIdentity::from_record(stored);
+        }
+        self
+    }
 }
 
 impl GroupValue {
@@ -202,6 +218,7 @@ impl OffsetValue {
             metadata: shared(&wire.metadata),
             committed_at: wire.commit_timestamp,
             expires_at: (wire.expire_timestamp != -1).then_some(wire.expire_timestamp),
+            identity: None,
         })
     }
 }
@@ -229,6 +246,7 @@ mod tests {
                 metadata: "m".into(),
                 committed_at: 1000,
                 expires_at,
+                identity: None,
             }),
         }
     }

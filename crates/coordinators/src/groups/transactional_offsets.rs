@@ -143,6 +143,7 @@ mod tests {
                 metadata: "".into(),
                 committed_at: 0,
                 expires_at: None,
+                identity: None,
             };
             let (partition, value, producer_id) = match written {
                 Written::Commit { partition, producer_id } => (partition, Some(value), producer_id),

@@ -35,6 +35,7 @@ fn commit(offset: i64) -> CommitRequest {
         knows_group_id_not_found: true,
         offsets: vec![OffsetToCommit {
             topic: Arc::from("t"),
+            topic_id: uuid::Uuid::nil(),
             partition: 0,
             offset,
             leader_epoch: -1,

@@ -44,7 +44,11 @@ fn sync_request(joined: &JoinReply, assignments: Vec<(Arc<str>, Bytes)>) -> Sync
     }
 }
 
-fn commit_request(member_id: &str, generation: i32, offsets: &[(&str, i32, i64)]) -> CommitRequest {
+pub(super) fn commit_request(
+    member_id: &str,
+    generation: i32,
+    offsets: &[(&str, i32, i64)],
+) -> CommitRequest {
     CommitRequest {
         group_id: "g".into(),
         generation,
@@ -56,6 +60,7 @@ fn commit_request(member_id: &str, generation: i32, offsets: &[(&str, i32, i64)]
             .iter()
             .map(|(topic, partition, offset)| OffsetToCommit {
                 topic: Arc::from(*topic),
+                topic_id: uuid::Uuid::nil(),
                 partition: *partition,
                 offset: *offset,
                 leader_epoch: 5,
@@ -65,7 +70,7 @@ fn commit_request(member_id: &str, generation: i32, offsets: &[(&str, i32, i64)]
     }
 }
 
-fn offset_fetch(partitions: Option<&[(&str, i32)]>) -> OffsetFetchRequest {
+pub(super) fn offset_fetch(partitions: Option<&[(&str, i32)]>) -> OffsetFetchRequest {
     OffsetFetchRequest {
         group_id: "g".into(),
         partitions: partitions

@@ -1,6 +1,7 @@
 //! Tests of the coordinators on brokers that have real logs but no controller.
 mod failover;
 pub(crate) mod groups;
+mod recreated_topics;
 
 use crate::groups::{Groups, OFFSETS_TOPIC};
 use crate::{Coordinators, Created, InternalTopics, NewTopic, ProducerIdBlock, ProducerIdBlocks};

@@ -1,5 +1,6 @@
 //! OffsetCommit: stores a group's offsets.
 use super::{Call, topics};
+use controller::view::ClusterView;
 use coordinators::groups::api::{CommitRequest, OffsetToCommit};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::offset_commit::{
@@ -36,7 +37,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetCommitRequest) ->
                 if exists { Ok(name) } else { Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) }
             });
             refused.push(known.as_ref().err().copied());
-            offsets.extend(known.ok().map(|name| to_commit(name, partition)));
+            offsets.extend(known.ok().map(|name| to_commit(&view, name, partition)));
         }
     }
     let committed = match offsets.is_empty() {
@@ -82,9 +83,14 @@ fn refuse(
     })
 }
 
-fn to_commit(topic: &Arc<str>, partition: &OffsetCommitRequestPartition) -> OffsetToCommit {
+fn to_commit(
+    view: &ClusterView,
+    topic: &Arc<str>,
+    partition: &OffsetCommitRequestPartition,
+) -> OffsetToCommit {
     OffsetToCommit {
         topic: topic.clone(),
+        topic_id: view.topic(topic).map(|it| it.id).unwrap_or_default(),
         partition: partition.partition_index,
         offset: partition.committed_offset,
         leader_epoch: partition.committed_leader_epoch,

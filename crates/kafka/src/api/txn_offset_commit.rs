@@ -67,6 +67,7 @@ fn validate_offsets(
                 Ok(name) => {
                     offsets.push(OffsetToCommit {
                         topic: name.clone(),
+                        topic_id: view.topic(name).map(|it| it.id).unwrap_or_default(),
                         partition: partition.partition_index,
                         offset: partition.committed_offset,
                         leader_epoch: partition.committed_leader_epoch,

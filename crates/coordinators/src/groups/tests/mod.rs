@@ -3,6 +3,7 @@ mod consumer;
 mod conversion;
 mod random;
 mod streams;
+mod topic_identity;
 
 use super::api::{CommitRequest, OffsetToCommit};
 use super::entry::Entry;
@@ -172,6 +173,7 @@ impl Bench {
             knows_group_id_not_found: is_v9,
             offsets: vec![OffsetToCommit {
                 topic: topic.into(),
+                topic_id: Uuid::nil(),
                 partition,
                 offset: 7,
                 leader_epoch: -1,

@@ -1,0 +1,81 @@
+//! Tests of offsets whose topic ID is not the current one: copies from a cluster link, and offsets of transactions.
+use super::{Bench, GROUP};
+use crate::groups::entry::Entry;
+use crate::groups::records::{GroupRecord, OffsetValue};
+use crate::groups::topic_identity::TopicIdentity;
+use crate::machine::{Machine, RecordPosition};
+use controller::link::{LinkView, LinkedTopic};
+use std::sync::Arc;
+use uuid::Uuid;
+
+/// Applies a commit that a cluster has made in the topic "t".
+fn commit(bench: &mut Bench, cluster_id: &str, topic_id: Uuid, producer_id: Option<i64>) {
+    let mut view = bench.view.clone();
+    view.cluster_id = cluster_id.into();
+    let identity = TopicIdentity::new(&view, topic_id);
+    let value = OffsetValue {
+        offset: 7,
+        leader_epoch: -1,
+        metadata: "".into(),
+        committed_at: 0,
+        expires_at: None,
+        identity,
+    };
+    let record =
+        GroupRecord::Offset { group_id: GROUP.into(), topic: "t".into(), partition: 0, value: Some(value) };
+    // A transaction's record follows the others.
+    let origin = RecordPosition { offset: i64::from(producer_id.is_some()), producer_id, now: bench.now };
+    bench.entry.apply(record, origin);
+}
+
+fn west() -> (Bench, Uuid) {
+    let mut bench = Bench::new(&[]);
+    bench.view.cluster_id = "west".into();
+    let topic_id = bench.topic("t", 1);
+    (bench, topic_id)
+}
+
+fn has_offset_after_check(bench: &mut Bench) -> bool {
+    bench.step(Entry::check_topic_identities);
+    bench.entry.valid_offsets(&bench.view).count() == 1
+}
+
+#[test]
+fn another_clusters_offset_is_valid_until_this_cluster_replaces_the_topic() {
+    let (mut bench, _) = west();
+    commit(&mut bench, "east", Uuid::from_u128(99), None);
+    assert!(has_offset_after_check(&mut bench));
+    assert!(has_offset_after_check(&mut bench));
+    assert_eq!(bench.log.len(), 1, "it is written again only once");
+    bench.delete_topic("t");
+    bench.topic("t", 1);
+    assert!(!has_offset_after_check(&mut bench));
+    assert!(bench.entry.offsets.is_empty());
+}
+
+#[test]
+fn an_offset_that_returns_with_its_topic_in_a_failback_is_valid() {
+    let (mut bench, topic_id) = west();
+    let mut link = LinkView::default();
+    link.record.copies_coordinators = true;
+    let topic = LinkedTopic { source_id: Some(log::id::format_id(topic_id)), ..LinkedTopic::default() };
+    link.topics.insert("t".into(), Arc::new(topic));
+    bench.view.link = Some(Arc::new(link));
+    commit(&mut bench, "west", Uuid::from_u128(99), None);
+    assert!(has_offset_after_check(&mut bench));
+    bench.view.link = None;
+    assert!(has_offset_after_check(&mut bench));
+}
+
+#[test]
+fn a_transaction_keeps_its_offset_only_in_the_current_topic() {
+    for is_current in [true, false] {
+        let (mut bench, topic_id) = west();
+        let earlier = Uuid::from_u128(99);
+        commit(&mut bench, "west", earlier, None);
+        commit(&mut bench, "west", if is_current { topic_id } else { earlier }, Some(5));
+        assert!(!has_offset_after_check(&mut bench));
+        bench.entry.decided(5, true);
+        assert_eq!(has_offset_after_check(&mut bench), is_current);
+    }
+}

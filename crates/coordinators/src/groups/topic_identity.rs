@@ -1,0 +1,123 @@
+//! Identifies the topic of a committed offset, so that the offset never applies to a later topic with the same name. The tombstones
+//! of a deleted topic are not enough: a group can be without a coordinator, or its coordinator can fail to replicate them.
+//!
+//! A record header has the topic ID and the cluster ID. Linked clusters can have different IDs for the same topic, so only a commit
+//! of this cluster can prove that its topic was replaced.
+//!
+//! Invariant: an offset whose topic is not identified stays valid.
+//! Tested in `crates/coordinators/src/tests/recreated_topics.rs` and `crates/coordinators/src/groups/tests/topic_identity.rs`.
+use super::coordinator::OFFSETS_TOPIC;
+use super::entry::Entry;
+use super::offsets::tombstone;
+use super::records::{GroupRecord, OffsetValue};
+use crate::effects::Effects;
+use crate::machine::Context;
+use controller::view::ClusterView;
+use log::{RecordHeader, RecordView};
+use std::sync::Arc;
+use uuid::Uuid;
+
+const HEADER_KEY: &[u8] = b"zoolog.topic";
+const TOPIC_ID_BYTES: usize = 16;
+/// Upper bounds for the header of a batch, and for an offset's record without its strings and its identity.
+const BATCH_OVERHEAD_BYTES: usize = 64;
+const RECORD_OVERHEAD_BYTES: usize = 80;
+
+/// A topic ID, followed by the ID of the cluster in which the topic has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct TopicIdentity(Arc<[u8]>);
+
+impl TopicIdentity {
+    /// A topic of this cluster. `None` for the nil ID.
+    pub(super) fn new(view: &ClusterView, topic_id: Uuid) -> Option<TopicIdentity> {
+        let bytes = topic_id.as_bytes().iter().chain(view.cluster_id.as_bytes()).copied();
+        (!topic_id.is_nil()).then(|| TopicIdentity(bytes.collect()))
+    }
+
+    /// The topic that has this name now.
+    pub(super) fn current(view: &ClusterView, topic: &str) -> Option<TopicIdentity> {
+        TopicIdentity::new(view, view.topic(topic)?.id)
+    }
+
+    pub(super) fn from_record(record: &RecordView<'_>) -> Option<TopicIdentity> {
+        record.header(HEADER_KEY).flatten().map(|bytes| TopicIdentity(Arc::from(bytes)))
+    }
+
+    pub(super) fn header(&self) -> RecordHeader<'_> {
+        RecordHeader { key: HEADER_KEY, value: Some(&self.0[..]) }
+    }
+
+    /// The topic ID, if it is one of this cluster.
+    fn local_id(&self, view: &ClusterView) -> Option<Uuid> {
+        let (topic_id, cluster_id) = self.0.split_first_chunk::<TOPIC_ID_BYTES>()?;
+        (cluster_id == view.cluster_id.as_bytes()).then(|| Uuid::from_bytes(*topic_id))
+    }
+}
+
+/// Removes the identities from the offsets of one batch if it could otherwise exceed `max.message.bytes`.
+pub(super) fn fit_batch(records: &mut [GroupRecord], view: &ClusterView) {
+    let Some(state_topic) = view.topic(OFFSETS_TOPIC) else { return };
+    let mut bytes = BATCH_OVERHEAD_BYTES;
+    for record in records.iter() {
+        if let GroupRecord::Offset { group_id, topic, value, .. } = record {
+            bytes += RECORD_OVERHEAD_BYTES + group_id.len() + topic.len();
+            if let Some(value) = value {
+                bytes += value.metadata.len() + value.identity.as_ref().map_or(0, |it| it.0.len());
+            }
+        }
+    }
+    if bytes > usize::try_from(state_topic.config.max_message_bytes).unwrap_or(0) {
+        for record in records {
+            if let GroupRecord::Offset { value: Some(value), .. } = record {
+                value.identity = None;
+            }
+        }
+    }
+}
+
+impl Entry {
+    /// The committed offsets, except those of replaced topics.
+    pub(super) fn valid_offsets(
+        &self,
+        view: &ClusterView,
+    ) -> impl Iterator<Item = (&Arc<str>, i32, &OffsetValue)> {
+        self.offsets.iter().filter(move |(topic, _, value)| !self.is_replaced(view, topic, value))
+    }
+
+    /// Whether an offset was committed in an earlier topic with this name.
+    pub(super) fn is_replaced(&self, view: &ClusterView, topic: &str, value: &OffsetValue) -> bool {
+        let committed_in = value.identity.as_ref().and_then(|it| it.local_id(view));
+        let (Some(committed_in), Some(current)) = (committed_in, view.topic(topic)) else { return false };
+        if committed_in == current.id || current.id.is_nil() {
+            return false;
+        }
+        // A fail-back can return this cluster's commits together with their topic, which then has the source's ID.
+        let link = view.link.as_ref().filter(|it| it.copies_coordinators && !it.is_local_group(&self.id));
+        let source_id = link.and_then(|it| it.topics.get(topic)?.source_id.as_deref());
+        source_id.and_then(log::id::parse_id) != Some(current.id)
+    }
+
+    /// Removes the offsets of replaced topics, and gives the offsets that a link has copied the identity of this cluster's topic.
+    pub(super) fn check_topic_identities(&mut self, context: &Context<'_>, effects: &mut Effects<Entry>) {
+        let view = context.view;
+        for (topic, partition, value) in self.offsets.iter() {
+            let (Some(identity), Some(current)) = (&value.identity, view.topic(topic)) else { continue };
+            // A new record would take precedence over the offset of an open transaction.
+            if identity.local_id(view) == Some(current.id) || self.offsets.is_undecided(topic, partition) {
+                continue;
+            }
+            if self.is_replaced(view, topic, value) {
+                base::mark!("coordinators.offset_of_replaced_topic");
+                effects.records.push(tombstone(&self.id, topic, partition));
+            } else if let identity @ Some(_) = TopicIdentity::new(view, current.id) {
+                base::mark!("coordinators.copied_offset_identified");
+                effects.records.push(GroupRecord::Offset {
+                    group_id: self.id.clone(),
+                    topic: topic.clone(),
+                    partition,
+                    value: Some(OffsetValue { identity, ..value.clone() }),
+                });
+            }
+        }
+    }
+}

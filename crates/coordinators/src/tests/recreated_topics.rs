@@ -1,0 +1,81 @@
+//! Tests that a committed offset applies only to the topic in which it was committed.
+use super::groups::{commit_request, offset_fetch};
+use super::{Node, Setup, loaded};
+use controller::view::PartitionView;
+use kafka_wire::ErrorCode;
+use uuid::Uuid;
+
+async fn start(setup: &Setup) -> Node {
+    let node = Node::start(setup).await;
+    node.groups().find("g").await.expect("it is created");
+    loaded(&node).await;
+    node
+}
+
+fn setup(topics: &[&str]) -> Setup {
+    let setup = Setup::new(&[("offsets.topic.num.partitions", "1")]);
+    for topic in topics {
+        // The replica is on another broker, so only the offsets show that the topic was recreated.
+        setup.cluster.put_led(topic, vec![PartitionView::unelected(vec![9])], &[]);
+    }
+    setup
+}
+
+fn id_of(node: &Node, topic: &str) -> Uuid {
+    node.broker.applied().borrow().topic(topic).expect("it was created").id
+}
+
+async fn commit(node: &Node, topic: &str, topic_id: Uuid) {
+    let mut request = commit_request("", -1, &[(topic, 0, 7)]);
+    request.offsets[0].topic_id = topic_id;
+    assert_eq!(node.groups().commit(request).await, [ErrorCode::NONE]);
+}
+
+async fn topics_with_offsets(node: &Node) -> Vec<String> {
+    let fetched = node.groups().fetch_offsets(offset_fetch(None)).await.expect("loaded");
+    fetched.iter().map(|it| it.topic.to_string()).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn offsets_of_a_topic_recreated_without_a_coordinator_are_removed_on_load() {
+    let setup = setup(&["kept", "recreated", "unidentified"]);
+    let node = start(&setup).await;
+    commit(&node, "kept", id_of(&node, "kept")).await;
+    commit(&node, "recreated", id_of(&node, "recreated")).await;
+    commit(&node, "unidentified", Uuid::nil()).await;
+    node.broker.shutdown().await;
+    drop(node);
+    setup.cluster.recreate("recreated", 1);
+    setup.cluster.recreate("unidentified", 1);
+    let node = start(&setup).await;
+    assert_eq!(topics_with_offsets(&node).await, ["kept", "unidentified"]);
+    let offsets = node.broker.partition_for_test(super::OFFSETS_TOPIC, 0);
+    assert_eq!(offsets.log().log_end_offset(), 4, "three commits and a tombstone");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_offset_of_a_replaced_topic_is_not_returned_before_its_tombstone() {
+    let setup = setup(&["t"]);
+    let node = start(&setup).await;
+    commit(&node, "t", Uuid::from_u128(1)).await;
+    let fetched = node.groups().fetch_offsets(offset_fetch(Some(&[("t", 0)]))).await;
+    assert_eq!(fetched.expect("loaded")[0].offset, -1);
+    assert!(node.groups().list_with_offsets().expect("loaded")[0].1.is_empty());
+    commit(&node, "t", id_of(&node, "t")).await;
+    node.groups().expire_now();
+    assert_eq!(topics_with_offsets(&node).await, ["t"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_is_accepted_if_it_fits_a_batch_only_without_identities() {
+    let setup = setup(&["t"]);
+    let node = start(&setup).await;
+    let limited = [("cleanup.policy", "compact"), ("max.message.bytes", "1000")];
+    setup.cluster.put(super::OFFSETS_TOPIC, 1, &limited);
+    node.settle().await;
+    loaded(&node).await;
+    let offsets: Vec<_> = (0..16).map(|partition| ("t", partition, 7)).collect();
+    let mut request = commit_request("", -1, &offsets);
+    request.offsets.iter_mut().for_each(|it| it.topic_id = id_of(&node, "t"));
+    assert_eq!(node.groups().commit(request).await, [ErrorCode::NONE; 16]);
+}
