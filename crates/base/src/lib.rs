@@ -19,6 +19,7 @@ mod pipeline;
 mod problems;
 pub mod properties;
 pub mod random;
+pub mod read_buffers;
 mod removal;
 pub mod reserve;
 mod task;

@@ -643,7 +643,7 @@ impl Segment {
 
     /// Reads up to `length` bytes from `position`; fewer if the file ends or was truncated concurrently.
     pub(crate) fn read(&self, position: u64, length: usize) -> Result<bytes::Bytes, LogError> {
-        crate::read_buffers::read(length, |buffer| {
+        base::read_buffers::read(length, |buffer| {
             while buffer.len() < length {
                 let (left, from) = (length - buffer.len(), position + buffer.len() as u64);
                 match self.file.append_to(buffer, left, from) {

@@ -153,7 +153,6 @@ impl Partitions {
     }
 
     pub(super) fn housekeeping(&self) {
-        log::free_idle_read_buffers();
         self.each(|replica| {
             if replica.partition.has_served_without_lease()
                 && self.lease().holds()

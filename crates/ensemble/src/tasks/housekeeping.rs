@@ -15,13 +15,15 @@ const SETTLED_MS: u64 = 1_000;
 /// meanwhile.
 const BUSY_TXNS: u64 = 1_000;
 
-/// Periodically records the flushed and committed offsets, and clears the problems that have ended or were acknowledged.
+/// Periodically records the flushed and committed offsets, clears the problems that have ended or were acknowledged, and frees
+/// idle read buffers.
 pub(crate) async fn note_flushed(core: Arc<Core>) {
     let mut interval = tokio::time::interval(Duration::from_millis(NOTE_FLUSHED_MS));
     let mut noted = (0, 0);
     while !core.stopped() {
         interval.tick().await;
         core.replica.expire_problems();
+        base::read_buffers::free_idle(core.world.workers).await;
         if !core.world.problems.list().is_empty() {
             let world = core.world.clone();
             // The next round tries again.

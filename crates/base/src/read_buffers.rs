@@ -1,11 +1,11 @@
-//! Reuses the memory of large reads, which serve fetches over TLS and uploads.
+//! Reuses the memory of large reads.
 //!
-//! The system allocator returns such memory to the kernel as soon as a response is sent. The page faults of the next read then
+//! The system allocator returns such memory to the kernel as soon as it is freed. The page faults of the next read then
 //! cost more than encrypting it.
 //!
-//! Invariants: unused buffers take at most [`UNUSED_BYTES_MAX`] in the whole process. A buffer is at most a quarter larger than
+//! Invariants: unused buffers take at most 64 MiB in the whole process. A buffer is at most a quarter larger than
 //! its read, and shows only the bytes of that read.
-use base::Mutex;
+use crate::{Mutex, Workers};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -14,17 +14,30 @@ use std::ops::RangeInclusive;
 const REUSED_BYTES: RangeInclusive<usize> = 32 << 10..=8 << 20;
 /// Enough for a fetch response of the default maximum size, or for the parts of an upload.
 const UNUSED_BYTES_MAX: usize = 64 << 20;
+/// How much must be freed at once to justify [`Workers::trim_memory`].
+const TRIMMED_BYTES_MIN: usize = 4 << 20;
 
 static POOL: Pool = Pool::new();
 
 /// Lets `fill` append up to `length` bytes to an empty buffer, and returns them.
-pub(crate) fn read<E>(length: usize, fill: impl FnOnce(&mut Vec<u8>) -> Result<(), E>) -> Result<Bytes, E> {
+pub fn read<E>(length: usize, fill: impl FnOnce(&mut Vec<u8>) -> Result<(), E>) -> Result<Bytes, E> {
     POOL.read(length, fill)
 }
 
-/// Frees the read buffers that were not used since the previous call. Call it periodically.
-pub fn free_idle_read_buffers() {
-    POOL.free_idle();
+/// Frees the buffers that were not used since the previous call. Call it periodically.
+pub async fn free_idle(workers: Workers) {
+    let (idle, were_all_idle) = POOL.remove_idle();
+    if idle.is_empty() {
+        return;
+    }
+    let free = move || {
+        let bytes: usize = idle.into_iter().map(|buffer| buffer.capacity()).sum();
+        if were_all_idle && bytes >= TRIMMED_BYTES_MIN {
+            workers.trim_memory();
+        }
+    };
+    // This fails only while the runtime shuts down.
+    let _freed = workers.blocking(free).await;
 }
 
 struct Pool(Mutex<Unused>);
@@ -34,7 +47,7 @@ struct Unused {
     buffers: VecDeque<Vec<u8>>,
     /// The sum of their capacities.
     bytes: usize,
-    /// How many of the first buffers were not used since the last [`Pool::free_idle`].
+    /// How many of the first buffers were not used since the last [`Pool::remove_idle`].
     idle: usize,
 }
 
@@ -89,11 +102,12 @@ impl Pool {
         drop(unused);
     }
 
-    fn free_idle(&self) {
+    /// The buffers that were not used since the previous call, and whether the pool is now empty.
+    fn remove_idle(&self) -> (Vec<Vec<u8>>, bool) {
         let mut unused = self.0.lock();
-        let _idle: Vec<_> = (0..unused.idle).map(|_| unused.remove(0)).collect();
+        let idle = (0..unused.idle).filter_map(|_| unused.remove(0)).collect();
         unused.idle = unused.buffers.len();
-        drop(unused);
+        (idle, unused.buffers.is_empty())
     }
 }
 
@@ -159,12 +173,12 @@ mod tests {
     fn a_buffer_is_freed_after_a_whole_period_without_use() {
         static POOL: Pool = Pool::new();
         drop([read(&POOL, MIB, b""), read(&POOL, 2 * MIB, b"")]);
-        POOL.free_idle();
+        assert!(!POOL.remove_idle().1);
         assert_eq!(POOL.0.lock().bytes, 3 * MIB);
         assert_eq!(POOL.read(MIB, |_| Err("a failed read")), Err("a failed read"));
-        POOL.free_idle();
+        assert!(!POOL.remove_idle().1);
         assert_eq!(POOL.0.lock().bytes, MIB);
-        POOL.free_idle();
+        assert!(POOL.remove_idle().1);
         assert_eq!(POOL.0.lock().bytes, 0);
     }
 }
