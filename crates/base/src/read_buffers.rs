@@ -1,4 +1,4 @@
-//! Reuses the memory of large reads.
+//! Reuses the memory of large reads, from files and from sockets.
 //!
 //! The system allocator returns such memory to the kernel as soon as it is freed. The page faults of the next read then
 //! cost more than encrypting it.
@@ -24,6 +24,16 @@ pub fn read<E>(length: usize, fill: impl FnOnce(&mut Vec<u8>) -> Result<(), E>) 
     POOL.read(length, fill)
 }
 
+/// An empty buffer for a read of `length` bytes that takes several calls. Pass it to [`freeze`] when it is filled.
+pub fn take(length: usize) -> Vec<u8> {
+    POOL.take(length)
+}
+
+/// The content of a buffer from [`take`]. The buffer is reused after the last slice of the result is dropped.
+pub fn freeze(buffer: Vec<u8>) -> Bytes {
+    POOL.freeze(buffer)
+}
+
 /// Frees the buffers that were not used since the previous call. Call it periodically.
 pub async fn free_idle(workers: Workers) {
     let (idle, were_all_idle) = POOL.remove_idle();
@@ -38,6 +48,11 @@ pub async fn free_idle(workers: Workers) {
     };
     // This fails only while the runtime shuts down.
     let _freed = workers.blocking(free).await;
+}
+
+/// The capacity of the buffer for a read, unless that size is not reused. There are four capacities for each power of two.
+fn reused_capacity(length: usize) -> Option<usize> {
+    REUSED_BYTES.contains(&length).then(|| length.next_multiple_of(length.next_power_of_two() / 8))
 }
 
 struct Pool(Mutex<Unused>);
@@ -70,17 +85,23 @@ impl Pool {
         length: usize,
         fill: impl FnOnce(&mut Vec<u8>) -> Result<(), E>,
     ) -> Result<Bytes, E> {
-        if !REUSED_BYTES.contains(&length) {
-            let mut buffer = Vec::with_capacity(length);
-            return fill(&mut buffer).map(|()| buffer.into());
+        let mut buffer = self.take(length);
+        let outcome = fill(&mut buffer);
+        let bytes = self.freeze(buffer);
+        outcome.map(|()| bytes)
+    }
+
+    fn freeze(&'static self, buffer: Vec<u8>) -> Bytes {
+        // A buffer that has grown may have a capacity that no read would take.
+        if reused_capacity(buffer.capacity()) == Some(buffer.capacity()) {
+            Bytes::from_owner(Borrowed { buffer, pool: self })
+        } else {
+            buffer.into()
         }
-        let mut borrowed = Borrowed { buffer: self.take(length), pool: self };
-        fill(&mut borrowed.buffer).map(|()| Bytes::from_owner(borrowed))
     }
 
     fn take(&self, length: usize) -> Vec<u8> {
-        // Four sizes for each power of two.
-        let capacity = length.next_multiple_of(length.next_power_of_two() / 8);
+        let Some(capacity) = reused_capacity(length) else { return Vec::with_capacity(length) };
         let mut unused = self.0.lock();
         // The most recent one is the most likely to be in the CPU's cache.
         let index = unused.buffers.iter().rposition(|buffer| buffer.capacity() == capacity);
@@ -157,6 +178,17 @@ mod tests {
         assert_eq!(POOL.0.lock().bytes, MIB);
         let third = read(&POOL, MIB - 5_000, b"3");
         assert_eq!((third.as_ptr(), &third[..], POOL.0.lock().bytes), (address, &b"3"[..], 0));
+    }
+
+    #[test]
+    fn only_buffers_that_a_read_could_take_are_kept() {
+        static POOL: Pool = Pool::new();
+        for buffer in [POOL.take(0), POOL.take(100), POOL.take(9 * MIB), Vec::with_capacity(MIB + 1)] {
+            drop(POOL.freeze(buffer));
+        }
+        assert_eq!(POOL.0.lock().bytes, 0);
+        drop(POOL.freeze(POOL.take(MIB + 1)));
+        assert_eq!(POOL.0.lock().bytes, MIB + MIB / 4);
     }
 
     #[test]

@@ -35,34 +35,31 @@ pub struct Frames {
     max: usize,
     /// Up to this size a frame gets its whole memory at once, so that its bytes are never moved.
     upfront: usize,
+    /// Provides the empty buffer, of at least this capacity, for a frame that takes several reads.
+    take: fn(usize) -> Vec<u8>,
+    /// Converts that buffer when the frame is whole.
+    freeze: fn(Vec<u8>) -> Bytes,
 }
 
 #[derive(Debug)]
 struct Partial {
     /// What has arrived of the frame, and then of what follows it.
-    bytes: BytesMut,
+    bytes: Vec<u8>,
     size: usize,
 }
 
 impl Partial {
-    /// Allocates up to `upfront` bytes at once.
-    fn new(begin: &[u8], size: usize, upfront: usize) -> Partial {
-        let mut bytes = BytesMut::with_capacity((size + ahead(size)).min(upfront));
-        bytes.extend_from_slice(begin);
-        Partial { bytes, size }
-    }
-
     fn is_whole(&self) -> bool {
         self.bytes.len() >= self.size
     }
 
     /// The whole frame, and what follows it.
-    fn split(mut self) -> (Bytes, BytesMut) {
+    fn split(mut self, freeze: fn(Vec<u8>) -> Bytes) -> (Bytes, BytesMut) {
         let next = BytesMut::from(self.bytes.get(self.size..).unwrap_or_default());
         self.bytes.truncate(self.size);
         // A small frame must not keep the capacity of the data that was read with it.
         let frame =
-            if self.size < CHUNK_BYTES { Bytes::copy_from_slice(&self.bytes) } else { self.bytes.freeze() };
+            if self.size < CHUNK_BYTES { Bytes::copy_from_slice(&self.bytes) } else { freeze(self.bytes) };
         (frame, next)
     }
 }
@@ -72,11 +69,30 @@ fn ahead(size: usize) -> usize {
     CHUNK_BYTES.saturating_sub(size).max(AHEAD_BYTES)
 }
 
+/// A buffer of either type, to which at most `room` bytes can be appended.
+#[inline]
+fn limited(buffer: &mut dyn BufMut, room: usize) -> Limit<&mut dyn BufMut> {
+    BufMut::limit(buffer, room)
+}
+
 impl Frames {
     /// No bytes yet; frames may have up to `max` bytes. A frame of up to `upfront` bytes gets its whole memory as soon as its size is
     /// known, a larger one as its bytes arrive.
     pub fn new(max: usize, upfront: usize) -> Frames {
-        Frames { chunk: BytesMut::new(), partial: None, max, upfront }
+        Frames {
+            chunk: BytesMut::new(),
+            partial: None,
+            max,
+            upfront,
+            take: Vec::with_capacity,
+            freeze: Bytes::from,
+        }
+    }
+
+    /// Reads large frames into the buffers of a pool. `take` returns an empty buffer of at least the given capacity, and `freeze`
+    /// gets it back with the whole frame.
+    pub fn with_buffers(self, take: fn(usize) -> Vec<u8>, freeze: fn(Vec<u8>) -> Bytes) -> Frames {
+        Frames { take, freeze, ..self }
     }
 
     /// Sets other limits for the frames that follow.
@@ -91,7 +107,7 @@ impl Frames {
     /// The declared size is invalid. Nothing after it can be read.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, BadSize> {
         if let Some(partial) = self.partial.take_if(|partial| partial.is_whole()) {
-            let (frame, next) = partial.split();
+            let (frame, next) = partial.split(self.freeze);
             self.chunk = next;
             self.release_if_empty();
             return Ok(Some(frame));
@@ -110,7 +126,9 @@ impl Frames {
             self.release_if_empty();
             return Ok(Some(frame));
         }
-        self.partial = Some(Partial::new(&self.chunk, size, self.upfront));
+        let mut bytes = (self.take)((size + ahead(size)).min(self.upfront));
+        bytes.extend_from_slice(&self.chunk);
+        self.partial = Some(Partial { bytes, size });
         self.chunk = BytesMut::new();
         Ok(None)
     }
@@ -152,7 +170,7 @@ impl Frames {
     /// Those of `read`.
     pub fn fill(
         &mut self,
-        read: impl FnOnce(&mut Limit<&mut BytesMut>) -> io::Result<usize>,
+        read: impl FnOnce(&mut Limit<&mut dyn BufMut>) -> io::Result<usize>,
     ) -> io::Result<usize> {
         match &mut self.partial {
             Some(Partial { bytes, size }) => {
@@ -162,12 +180,12 @@ impl Frames {
                     bytes.reserve(missing.min(bytes.len().max(CHUNK_BYTES)));
                 }
                 let room = missing.min(bytes.capacity() - bytes.len());
-                read(&mut bytes.limit(room))
+                read(&mut limited(bytes, room))
             }
             None => {
                 let room = CHUNK_BYTES.saturating_sub(self.chunk.len());
                 self.chunk.reserve(room);
-                let filled = read(&mut (&mut self.chunk).limit(room));
+                let filled = read(&mut limited(&mut self.chunk, room));
                 self.release_if_empty();
                 filled
             }
@@ -308,6 +326,19 @@ mod tests {
                 assert!(frames.is_empty());
             }
         }
+    }
+
+    #[test]
+    fn a_larger_buffer_from_a_pool_does_not_extend_the_read() {
+        let take = |length: usize| Vec::with_capacity(2 * length);
+        let freeze = |buffer: Vec<u8>| Bytes::from(buffer.to_ascii_uppercase());
+        let stream = framed(&vec![b'a'; 20_000]).repeat(2);
+        let mut frames = frames(&stream).with_buffers(take, freeze);
+        assert_eq!(frames.next_frame(), Ok(None));
+        assert!(frames.partial.as_ref().is_some_and(|partial| partial.bytes.capacity() > 40_000));
+        let count = feed(&mut frames, &stream[CHUNK_BYTES..]);
+        assert_eq!(CHUNK_BYTES + count, PREFIX_BYTES + 20_000 + AHEAD_BYTES);
+        assert!(frames.next_frame() == Ok(Some(Bytes::from(vec![b'A'; 20_000]))));
     }
 
     #[test]
