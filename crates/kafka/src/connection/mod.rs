@@ -23,6 +23,7 @@ use crate::login::{Admission, Login, LoginFault};
 use crate::meters::{Meter, Phase};
 use crate::outgoing::{Outgoing, SENDS_FILES, SendError};
 use crate::quorum;
+use base::read_buffers;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{Either, join};
@@ -204,7 +205,7 @@ impl Connection {
         };
         let stages = acceptor.stages();
         Some(Connection {
-            frames,
+            frames: frames.with_buffers(read_buffers::take, read_buffers::freeze),
             arriving: Arriving::default(),
             peer,
             login: logins.map(|logins| Box::new(Login::new(logins))),
