@@ -7,6 +7,7 @@ use super::lane::{Calls, Queued};
 use super::rejection::Rejections;
 use super::tcp::RESPONSE_BYTES_MAX;
 use crate::Stream;
+use base::read_buffers;
 use bytes::{Buf, Bytes};
 use kafka_wire::{BadSize, DecodeError, Frames};
 use std::collections::VecDeque;
@@ -79,7 +80,8 @@ pub(crate) async fn run_connection(
     renew_at: Option<Instant>,
     rejections: &mut Rejections,
 ) -> (End, u64) {
-    let frames = Frames::new(RESPONSE_BYTES_MAX, UPFRONT_BYTES);
+    let frames =
+        Frames::new(RESPONSE_BYTES_MAX, UPFRONT_BYTES).with_buffers(read_buffers::take, read_buffers::freeze);
     let mut connection = Connection {
         stream,
         rejections,
