@@ -69,6 +69,17 @@ pub fn check(file: BorrowedFd<'_>, offset: u64, length: usize) -> io::Result<()>
     Ok(())
 }
 
+/// Reads from a file descriptor, and returns the number of bytes.
+///
+/// # Errors
+/// `WouldBlock` inside [`only`], if the first byte is not cached. Otherwise the read has failed.
+pub fn read_at(file: BorrowedFd<'_>, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+    match read(file, buffer, offset)? {
+        Some(count) => Ok(count),
+        None => Ok(rustix::io::pread(file, buffer, offset)?),
+    }
+}
+
 /// Inside [`only`], reads what is cached. None means that the caller has to do an ordinary read.
 #[cfg(target_os = "linux")]
 pub(crate) fn read(file: BorrowedFd<'_>, buffer: &mut [u8], offset: u64) -> io::Result<Option<usize>> {

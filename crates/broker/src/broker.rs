@@ -476,7 +476,7 @@ impl Broker {
             },
             cold_reads: self.partitions.cold_reads.clone(),
             allows_zstd: request.allows_zstd,
-            takes_files: request.takes_files,
+            file_ranges: request.file_ranges,
             identities: request.identities.clone(),
         }
     }

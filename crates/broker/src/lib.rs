@@ -47,8 +47,8 @@ pub use replication::{
 };
 pub use requests::{
     Acks, DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchPartition, FetchReply, FetchRequest,
-    FetchedPartition, FollowerReply, History, Isolation, ListOffset, ListedOffset, LogDirDescription,
-    ProducePartition, ProduceRequest, ProducedPartition, Replica, ReplicaSize, TopicKey,
+    FetchedPartition, FileRanges, FollowerReply, History, Isolation, ListOffset, ListedOffset,
+    LogDirDescription, ProducePartition, ProduceRequest, ProducedPartition, Replica, ReplicaSize, TopicKey,
 };
 pub use runner::{Lag, PartitionTask, Step, TaskRunner};
 pub use source::Source;

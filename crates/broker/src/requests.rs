@@ -104,6 +104,16 @@ impl ProducedPartition {
     }
 }
 
+/// Which records a reader accepts as file ranges instead of bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FileRanges {
+    Never,
+    /// Those in the tail cache. The reader copies them from the file in small pieces.
+    Recent,
+    /// All. The reader sends them with `sendfile`.
+    All,
+}
+
 /// Fetch, with the session fields of KIP-227.
 #[derive(Clone, Debug)]
 pub struct FetchRequest {
@@ -119,8 +129,8 @@ pub struct FetchRequest {
     pub allows_zstd: bool,
     /// Whether the request version allows fetching from a follower (11 and later, KIP-392).
     pub allows_follower: bool,
-    /// Whether records may be returned as file ranges, which the front end sends directly from the file.
-    pub takes_files: bool,
+    /// Which records may be returned as file ranges.
+    pub file_ranges: FileRanges,
     /// The client's authenticated identities, which determine what it sees of `__znodes`.
     pub identities: Identities,
     /// The consumer's rack; empty if it sent none.

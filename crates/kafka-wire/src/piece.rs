@@ -3,6 +3,7 @@
 //! Only a socket writer can send a range, so responses contain ranges only if the caller requested them.
 
 use std::fmt;
+use std::io;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
@@ -15,6 +16,10 @@ pub trait BatchFile: AsFd + Send + Sync {
     /// Whether the file has not been truncated since the range was created. Truncated data may have been replaced by other
     /// batches, so a range of a file that is not intact must not be sent.
     fn is_intact(&self) -> bool;
+
+    /// Reads for a connection that cannot send directly from the file. Returns the number of bytes, or 0 at the end of the file.
+    /// Other tasks keep running if this has to wait for the disk.
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize>;
 }
 
 /// A range of record batches in a file.

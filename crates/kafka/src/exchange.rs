@@ -40,8 +40,8 @@ pub(crate) struct Peer {
     pub(crate) subject: Arc<Subject>,
     /// The subject and address as ZooKeeper identities.
     pub(crate) identities: Identities,
-    /// Whether records may be sent to it as file ranges.
-    pub(crate) takes_files: bool,
+    /// Which records may be sent to it as file ranges.
+    pub(crate) file_ranges: broker::FileRanges,
     /// The client software that it reported.
     pub(crate) software: Software,
     /// Its share sessions, which close with the connection.
@@ -77,7 +77,7 @@ impl Peer {
             is_link: false,
             subject,
             identities,
-            takes_files: false,
+            file_ranges: broker::FileRanges::Never,
             software: Software::default(),
             share_connection: OnceLock::new(),
             unserved_since_ms: Some(u64::MAX.into()),

@@ -1,15 +1,19 @@
 //! Writes a response to a socket, in order: memory pieces with vectored writes, and file pieces with sendfile.
 //!
+//! Over TLS, file pieces are read one write at a time, so that the bytes are still in the CPU's cache when they are encrypted.
+//!
 //! Invariants: memory and files are released as soon as they are sent. Only memory counts against the budget. Nothing is sent
 //! from a file that was truncated in the meantime, because the range may then contain other data.
 use crate::budget::{Budget, ResponseShare};
+use broker::FileRanges;
 use bytes::Buf;
 use kafka_wire::{FileRange, Piece};
-use net::Stream;
+use net::{Stream, TlsStream};
 #[cfg(target_os = "linux")]
 use rustix::event::{PollFd, PollFlags, Timespec};
 #[cfg(target_os = "linux")]
 use rustix::net::{SendAncillaryBuffer, SendFlags};
+use std::cell::Cell;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use tokio::io::Interest;
@@ -18,7 +22,21 @@ use tokio::net::TcpStream;
 /// The maximum number of pieces per system call.
 pub(crate) const WRITE_SLICES: usize = 64;
 /// Whether this platform supports sendfile.
-pub(crate) const SENDS_FILES: bool = cfg!(target_os = "linux");
+const SENDS_FILES: bool = cfg!(target_os = "linux");
+
+thread_local! {
+    /// The buffer of [`Outgoing::send_copy`].
+    static COPY: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
+
+/// Which file ranges the responses on this connection should have.
+pub(crate) fn file_ranges(stream: &Stream) -> FileRanges {
+    match stream {
+        Stream::Plain(_) if SENDS_FILES => FileRanges::All,
+        Stream::Tls(_) => FileRanges::Recent,
+        Stream::Plain(_) | Stream::Memory(_) => FileRanges::Never,
+    }
+}
 
 /// Why the rest of a response cannot be sent.
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +68,9 @@ impl<'a> Outgoing<'a> {
 
     /// Sends the next pieces without blocking; `WouldBlock` if the socket is full.
     pub(crate) fn send_to(&mut self, stream: &Stream) -> Result<(), SendError> {
+        if stream.plain().is_none() && self.next_write_reaches_file() {
+            return self.send_copy(stream);
+        }
         match self.pieces.get_mut(self.next) {
             None => return Ok(()),
             Some(Piece::Memory(_)) => {
@@ -57,7 +78,6 @@ impl<'a> Outgoing<'a> {
                 self.advance(sent);
             }
             Some(Piece::File(range)) => {
-                // File ranges are only given to plaintext connections.
                 send_range(stream.plain().ok_or(io::Error::from(io::ErrorKind::Unsupported))?, range)?;
                 if range.len == 0 {
                     self.drop_first();
@@ -65,6 +85,48 @@ impl<'a> Outgoing<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Whether a file piece begins within the next write over TLS.
+    fn next_write_reaches_file(&self) -> bool {
+        let mut before = 0;
+        for piece in self.pieces.iter().skip(self.next).take(WRITE_SLICES) {
+            let Piece::Memory(bytes) = piece else { return before < TlsStream::WRITE_BYTES };
+            before += bytes.len();
+        }
+        false
+    }
+
+    /// Copies as much of the next pieces as one write over TLS accepts, and sends it.
+    fn send_copy(&mut self, stream: &Stream) -> Result<(), SendError> {
+        // Do not read what cannot be written yet.
+        stream.tls().map_or(Ok(()), TlsStream::try_flush)?;
+        let mut buffer = COPY.take();
+        buffer.resize(TlsStream::WRITE_BYTES, 0);
+        let sent = self
+            .copy_to(&mut buffer)
+            .and_then(|count| stream.try_write(&buffer[..count]).map_err(SendError::Io));
+        COPY.set(buffer);
+        self.advance(sent?);
+        Ok(())
+    }
+
+    /// Fills the start of `buffer` with the next unsent bytes, and returns their number.
+    fn copy_to(&self, buffer: &mut [u8]) -> Result<usize, SendError> {
+        let mut filled = 0;
+        for piece in self.pieces.iter().skip(self.next) {
+            let count = length(piece).min(buffer.len() - filled);
+            let target = &mut buffer[filled..filled + count];
+            match piece {
+                Piece::Memory(bytes) => target.copy_from_slice(&bytes[..count]),
+                Piece::File(range) => read_range(range, target)?,
+            }
+            filled += count;
+            if filled == buffer.len() {
+                break;
+            }
+        }
+        Ok(filled)
     }
 
     /// Sends memory pieces up to the next file piece, and returns the number of bytes sent.
@@ -86,18 +148,26 @@ impl<'a> Outgoing<'a> {
         if sent == 0 { Err(io::ErrorKind::WriteZero.into()) } else { Ok(sent) }
     }
 
-    /// Records that `sent` bytes of memory were sent.
+    /// Records that the next `sent` bytes were sent.
     fn advance(&mut self, sent: usize) {
-        self.share.sent(sent);
-        let mut left = sent;
-        while let Some(Piece::Memory(bytes)) = self.pieces.get_mut(self.next) {
-            if left < bytes.len() {
-                bytes.advance(left);
-                return;
+        let (mut left, mut memory) = (sent, 0);
+        while let Some(piece) = self.pieces.get_mut(self.next) {
+            let size = length(piece);
+            memory += piece.memory().min(left);
+            if left < size {
+                match piece {
+                    Piece::Memory(bytes) => bytes.advance(left),
+                    Piece::File(range) => {
+                        range.position += left as u64;
+                        range.len -= left;
+                    }
+                }
+                break;
             }
-            left -= bytes.len();
+            left -= size;
             self.drop_first();
         }
+        self.share.sent(memory);
     }
 
     /// Releases the piece that has been sent.
@@ -107,6 +177,26 @@ impl<'a> Outgoing<'a> {
         }
         self.next += 1;
     }
+}
+
+fn length(piece: &Piece) -> usize {
+    match piece {
+        Piece::Memory(bytes) => bytes.len(),
+        Piece::File(range) => range.len,
+    }
+}
+
+/// Fills `buffer` from the start of the range.
+fn read_range(range: &FileRange, buffer: &mut [u8]) -> Result<(), SendError> {
+    let mut filled = 0;
+    while filled < buffer.len() {
+        match range.file.read_at(&mut buffer[filled..], range.position + filled as u64)? {
+            0 => return Err(SendError::Cut { left: range.len }),
+            count => filled += count,
+        }
+    }
+    // A truncation is counted before it changes the file, so this also detects one during the read.
+    if range.file.is_intact() { Ok(()) } else { Err(SendError::Cut { left: range.len }) }
 }
 
 /// Sends as much as the socket accepts and advances the range; `WouldBlock` if part of it remains.
@@ -196,6 +286,12 @@ mod tests {
     impl BatchFile for Stored {
         fn is_intact(&self) -> bool {
             self.is_intact.load(Ordering::Relaxed)
+        }
+
+        /// Returns short reads, as a partly cached file does.
+        fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+            let count = buffer.len().min(50_000);
+            base::page_cache::read_at(self.file.as_fd(), &mut buffer[..count], position)
         }
     }
 
@@ -288,6 +384,61 @@ mod tests {
         assert!(got == expected);
         assert_eq!((Arc::strong_count(&a), Arc::strong_count(&b)), (1, 1), "what is gone is let go");
         assert_eq!(budget.fetch_bytes(), room);
+    }
+
+    /// Sends the rest of a response over a connection without a socket. Returns the outcome and what arrived.
+    async fn send_copied(outgoing: &mut Outgoing<'_>) -> (Result<usize, SendError>, Vec<u8>) {
+        let [sender, reader] = Stream::pair();
+        let sending = async {
+            let outcome = send_all(outgoing, &sender).await;
+            drop(sender);
+            outcome
+        };
+        let reading = async {
+            let mut got = Vec::new();
+            while reader.read_buf(&mut got).await.expect("read") > 0 {}
+            got
+        };
+        tokio::join!(sending, reading)
+    }
+
+    #[tokio::test]
+    async fn ranges_are_copied_in_order_to_a_connection_without_sendfile() {
+        let (bytes, large) = (pattern(900_000, 1), pattern(300_000, 2));
+        let file = stored(&bytes);
+        let pieces = vec![
+            Piece::Memory("head".into()),
+            range(&file, 17, 700_000),
+            range(&file, 3, 5),
+            Piece::Memory(large.clone().into()),
+            range(&file, 600_000, 300_000),
+            Piece::Memory("tail".into()),
+        ];
+        let expected =
+            [&b"head"[..], &bytes[17..700_017], &bytes[3..8], &large[..], &bytes[600_000..], &b"tail"[..]]
+                .concat();
+        let budget = Budget::new(-1, 1 << 20);
+        let room = budget.fetch_bytes();
+        let mut outgoing = Outgoing::new(&budget, pieces);
+        let (outcome, got) = send_copied(&mut outgoing).await;
+        outcome.expect("all is sent");
+        assert!(got == expected);
+        assert_eq!((Arc::strong_count(&file), budget.fetch_bytes()), (1, room));
+    }
+
+    #[tokio::test]
+    async fn copying_stops_at_a_truncation() {
+        let bytes = pattern(400_000, 9);
+        let (shortened, replaced) = (stored(&bytes), stored(&bytes));
+        shortened.file.set_len(200_000).expect("cut");
+        replaced.is_intact.store(false, Ordering::Relaxed);
+        for (file, sent) in [(&shortened, TlsStream::WRITE_BYTES), (&replaced, 0)] {
+            let budget = Budget::new(-1, 1 << 20);
+            let mut outgoing = Outgoing::new(&budget, vec![range(file, 0, bytes.len())]);
+            let (outcome, got) = send_copied(&mut outgoing).await;
+            assert!(matches!(outcome, Err(SendError::Cut { .. })), "{outcome:?}");
+            assert!(got[..] == bytes[..sent]);
+        }
     }
 
     #[tokio::test]

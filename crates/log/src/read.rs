@@ -19,6 +19,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The minimum size in bytes for zero-copy. Below it, copying is cheaper than an additional system call.
 const ZERO_COPY_BYTES_MIN: usize = 16 << 10;
+/// The size up to which [`Log::lend_recent`] copies. A response of this size stays in the CPU's cache anyway.
+const RECENT_COPY_BYTES_MAX: usize = 128 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {
@@ -163,8 +165,25 @@ impl Log {
 
     /// [`Log::read`] for a response that can be sent from files: what is not small is only found.
     pub fn lend(&self, offset: i64, limits: ReadLimits) -> Result<ZeroCopyRead, LogError> {
-        match self.find(offset, limits, ZERO_COPY_BYTES_MIN - 1, true)? {
-            Some((run, Some(file))) if run.size >= ZERO_COPY_BYTES_MIN => {
+        self.lend_above(offset, limits, ZERO_COPY_BYTES_MIN - 1, ZERO_COPY_BYTES_MIN - 1)
+    }
+
+    /// [`Log::lend`] for a sender that reads the range itself. Only batches in the tail cache are lent, so exactly the same batches
+    /// are verified as by [`Log::read`], and none is read twice.
+    pub fn lend_recent(&self, offset: i64, limits: ReadLimits) -> Result<ZeroCopyRead, LogError> {
+        self.lend_above(offset, limits, RECENT_COPY_BYTES_MAX, usize::MAX)
+    }
+
+    /// Lends batches of more than `recent_max` bytes if they are in the tail cache, and others of more than `older_max` bytes.
+    fn lend_above(
+        &self,
+        offset: i64,
+        limits: ReadLimits,
+        recent_max: usize,
+        older_max: usize,
+    ) -> Result<ZeroCopyRead, LogError> {
+        match self.find_with(offset, limits, recent_max, older_max, true)? {
+            Some((run, Some(file))) if run.size > recent_max && run.chunks.is_none() => {
                 Ok(ZeroCopyRead::Lent(ZeroCopyData {
                     file,
                     position: run.position,
@@ -186,6 +205,18 @@ impl Log {
         copies_max: usize,
         verify: bool,
     ) -> Result<Option<(Run, Option<ZeroCopyFile>)>, LogError> {
+        self.find_with(offset, limits, copies_max, copies_max, verify)
+    }
+
+    /// [`Log::find`] with separate limits on copies, for batches in the tail cache and for older ones.
+    fn find_with(
+        &self,
+        offset: i64,
+        limits: ReadLimits,
+        recent_max: usize,
+        older_max: usize,
+        verify: bool,
+    ) -> Result<Option<(Run, Option<ZeroCopyFile>)>, LogError> {
         self.check_open()?;
         let (start, end) = (self.log_start_offset(), self.log_end_offset());
         if offset < start || offset > end {
@@ -198,13 +229,13 @@ impl Log {
         let portion = (limits.max_bytes, limits.at_least_one);
         {
             let mut tail = self.tail.lock();
-            if let Some(run) = tail.read(offset, until, portion, copies_max) {
+            if let Some(run) = tail.read(offset, until, portion, recent_max) {
                 // A truncation empties the cache under this lock before it shortens the file.
-                let file = if run.size > copies_max { run.segment.lend() } else { None };
+                let file = if run.size > recent_max { run.segment.lend() } else { None };
                 return Ok(Some((run, file)));
             }
         }
-        self.confirming(|reached| self.find_in_files(offset, limits, copies_max, verify, reached))
+        self.confirming(|reached| self.find_in_files(offset, limits, older_max, verify, reached))
     }
 
     /// The same for batches that are not in the tail cache. `reached` is for [`Log::confirming`].

@@ -15,7 +15,7 @@ mod session;
 use crate::ErrorCode;
 use crate::cold_reads::{ColdReads, Prefetch};
 use crate::partition::{PartitionRead, ReadOptions, Reader};
-use crate::requests::{FetchPartition, FetchedPartition};
+use crate::requests::{FetchPartition, FetchedPartition, FileRanges};
 use crate::source::Source;
 use crate::waiters::{Mark, Waiter, Woken};
 use ensemble::Identities;
@@ -39,8 +39,8 @@ pub(crate) struct FetchLimits {
     pub(crate) reader: Reader,
     pub(crate) cold_reads: Arc<ColdReads>,
     pub(crate) allows_zstd: bool,
-    /// Whether records may be returned as file ranges.
-    pub(crate) takes_files: bool,
+    /// Which records may be returned as file ranges.
+    pub(crate) file_ranges: FileRanges,
     /// The fetcher's authenticated identities.
     pub(crate) identities: Identities,
 }
@@ -327,7 +327,7 @@ fn read_one(
 ) -> Outcome {
     let may_block = prefetch.is_exhausted(request.fetch_offset);
     let max_bytes = left.min(request.max_bytes.max(0).unsigned_abs() as usize);
-    let portion = ReadOptions { max_bytes, at_least_one, takes_files: limits.takes_files, may_block };
+    let portion = ReadOptions { max_bytes, at_least_one, file_ranges: limits.file_ranges, may_block };
     let read = source.as_ref().map_err(|error| *error);
     match read.and_then(|source| source.read(request, limits, portion, fresh)) {
         Err(error) => {

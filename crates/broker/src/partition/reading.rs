@@ -3,11 +3,12 @@
 //! Consumers read committed records, and replicas read up to the log end offset. Nothing here changes the log.
 use super::{FollowerFetch, LinkMode, Partition};
 use crate::ErrorCode;
-use crate::requests::{EpochEnd, FetchPartition, History, Isolation, ListedOffset, Replica};
+use crate::requests::{EpochEnd, FetchPartition, FileRanges, History, Isolation, ListedOffset, Replica};
 use crate::throttle::ThrottleKind;
 use base::page_cache;
 use kafka_wire::{BatchFile, FileRange, Records};
 use log::{FetchData, LogError, ReadLimits, ZeroCopyData, ZeroCopyFile, ZeroCopyRead};
+use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
@@ -58,8 +59,8 @@ pub struct ReadOptions {
     pub max_bytes: usize,
     /// Whether the first batch may be larger than that.
     pub at_least_one: bool,
-    /// Whether records may be returned as a file range.
-    pub takes_files: bool,
+    /// Which records may be returned as a file range.
+    pub file_ranges: FileRanges,
     /// Whether the read waits for the disk instead of returning [`PartitionRead::is_cold`].
     pub may_block: bool,
 }
@@ -84,6 +85,13 @@ impl AsFd for ZeroCopySource {
 impl BatchFile for ZeroCopySource {
     fn is_intact(&self) -> bool {
         self.0.is_intact()
+    }
+
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        let mut read = || page_cache::read_at(self.0.as_fd(), buffer, position);
+        // The fetch found the range in the page cache, so a miss is rare.
+        let cached = page_cache::only(&mut read);
+        cached.unwrap_or_else(|| super::blocking(read))
     }
 }
 
@@ -301,12 +309,12 @@ impl Partition {
         };
         // A throttled fetch returns no data, but its offset is still range-checked.
         let held_back = throttle.is_some_and(|kind| self.peer_brokers.is_leader_throttled(kind));
-        let ReadOptions { max_bytes, at_least_one, takes_files, may_block } = portion;
+        let ReadOptions { max_bytes, at_least_one, file_ranges, may_block } = portion;
+        let file_ranges = if may_block { FileRanges::Never } else { file_ranges };
         let (max_bytes, at_least_one) = if held_back { (0, false) } else { (max_bytes, at_least_one) };
         let limits = ReadLimits { max_bytes, at_least_one, until };
-        let size = portion.attempt(|| {
-            self.read_local(&mut read, request.fetch_offset, reader, limits, takes_files && !may_block)
-        });
+        let size =
+            portion.attempt(|| self.read_local(&mut read, request.fetch_offset, reader, limits, file_ranges));
         let Some(size) = size else { return Ok((read.missed(max_bytes > 0 || at_least_one), log_end)) };
         match size {
             Ok(size) => {
@@ -338,11 +346,12 @@ impl Partition {
         offset: i64,
         reader: &Reader,
         limits: ReadLimits,
-        takes_files: bool,
+        file_ranges: FileRanges,
     ) -> Result<usize, LogError> {
-        let size = read.take(match takes_files {
-            true => self.log.lend(offset, limits)?,
-            false => ZeroCopyRead::Copied(self.log.read(offset, limits)?),
+        let size = read.take(match file_ranges {
+            FileRanges::All => self.log.lend(offset, limits)?,
+            FileRanges::Recent => self.log.lend_recent(offset, limits)?,
+            FileRanges::Never => ZeroCopyRead::Copied(self.log.read(offset, limits)?),
         });
         if size > 0 && reader.is_read_committed() {
             self.add_aborted(read, offset)?;

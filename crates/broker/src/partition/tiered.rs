@@ -4,7 +4,7 @@
 //! Tested in `crates/kafka/tests/it/tiering.rs`.
 use super::{Leadership, Partition, PartitionRead, Reader};
 use crate::ErrorCode;
-use crate::requests::FetchPartition;
+use crate::requests::{FetchPartition, FileRanges};
 use crate::tiering::{Tier, Tiering};
 use crate::waiters::Waiter;
 use bytes::Bytes;
@@ -240,7 +240,9 @@ impl Partition {
             }
             // The bucket has only a compaction gap before the local log.
             None if offset >= local_start => {
-                match super::blocking(|| self.read_local(&mut read, offset, reader, limits, false)) {
+                match super::blocking(|| {
+                    self.read_local(&mut read, offset, reader, limits, FileRanges::Never)
+                }) {
                     Ok(_) => {}
                     Err(LogError::OffsetOutOfRange { .. }) => return Ok(read.missed(false)),
                     Err(error) => return Err(self.read_failed(&error)),

@@ -90,7 +90,7 @@ pub(crate) fn fetch_request(partitions: Vec<FetchPartition>) -> FetchRequest {
         isolation: Isolation::ReadUncommitted,
         allows_zstd: true,
         allows_follower: true,
-        takes_files: false,
+        file_ranges: crate::FileRanges::Never,
         identities: Default::default(),
         rack_id: "".into(),
         pipelined: None,

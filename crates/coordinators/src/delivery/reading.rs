@@ -4,7 +4,7 @@
 //! compacted offsets and, with `read_committed`, aborted records are skipped. Tested in `crates/kafka/tests/it/share.rs`.
 use super::loaded::LoadedPartition;
 use super::partition::{Acquisition, SharePartition};
-use broker::{FetchPartition, Isolation, TopicKey};
+use broker::{FetchPartition, FileRanges, Isolation, TopicKey};
 use broker::{PartitionRead, ReadOptions, Reader, Source};
 use controller::config::GroupConfig;
 use kafka_wire::ErrorCode;
@@ -147,7 +147,8 @@ impl LoadedPartition {
         let reader = Reader::Consumer { isolation, allows_follower: false, rack: Default::default() };
         let mut prefetch = self.prefetch.lock();
         let may_block = prefetch.is_exhausted(fetch_offset);
-        let portion = ReadOptions { max_bytes, at_least_one: true, takes_files: false, may_block };
+        let portion =
+            ReadOptions { max_bytes, at_least_one: true, file_ranges: FileRanges::Never, may_block };
         let read = self.partition.read(&request, &reader, portion, false);
         if read.as_ref().is_ok_and(|read| read.is_cold) {
             let (live, source) = (self.clone(), Source::Partition(self.partition.clone()));

@@ -378,6 +378,10 @@ impl crate::BatchFile for Stored {
     fn is_intact(&self) -> bool {
         true
     }
+
+    fn read_at(&self, _: &mut [u8], _: u64) -> std::io::Result<usize> {
+        panic!("encoding does not read the file")
+    }
 }
 
 #[test]

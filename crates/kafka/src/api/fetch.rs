@@ -232,7 +232,7 @@ fn to_domain(call: &Call<'_>, view: &ClusterView, request: FetchRequest) -> brok
         },
         allows_zstd: call.version >= ZSTD_SINCE,
         allows_follower: call.version >= FOLLOWER_SINCE,
-        takes_files: call.peer.takes_files,
+        file_ranges: call.peer.file_ranges,
         identities: call.peer.identities.clone(),
         rack_id: request.rack_id.as_str().into(),
         replica,

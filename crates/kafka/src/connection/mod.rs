@@ -21,7 +21,7 @@ use crate::exchange::{self, Outcome, Peer};
 use crate::limits::Entry;
 use crate::login::{Admission, Login, LoginFault};
 use crate::meters::{Meter, Phase};
-use crate::outgoing::{Outgoing, SENDS_FILES, SendError};
+use crate::outgoing::{Outgoing, SendError, file_ranges};
 use crate::quorum;
 use base::read_buffers;
 use bytes::Bytes;
@@ -197,7 +197,7 @@ impl Connection {
         };
         let mut peer = Peer::proven(remote, listener, &acceptor.listeners, subject);
         peer.identities = ensemble::with_transport(peer.identities, stream.tls().is_some());
-        peer.takes_files = SENDS_FILES && stream.plain().is_some();
+        peer.file_ranges = file_ranges(&stream);
         peer.can_be_node = can_be_node;
         let frames = match logins.as_ref().filter(|_| requires_sasl) {
             Some(logins) => Frames::new(logins.frame_bytes_max, LOGIN_UPFRONT_BYTES),

@@ -147,7 +147,7 @@ async fn clients_produce_and_consume_over_tls() {
     let node = bound.open().await.serve().await;
     let client = ca.client(None);
     create_topic(&client, secured, 1).await;
-    // One that is sent from memory, and one that a plain connection would get from the file.
+    // One that is sent from memory, and one that is read from the file in several pieces.
     let records = [batch(&["small"]), batch(&[&"large".repeat(180_000)])];
     for records in &records {
         produce(&client, secured, records.clone()).await;

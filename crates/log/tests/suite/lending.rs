@@ -71,6 +71,25 @@ fn bytes_of(lent: &ZeroCopyData) -> Vec<u8> {
 }
 
 #[test]
+fn a_sender_that_reads_the_range_itself_gets_only_large_ranges_in_the_tail_cache() {
+    for tail in [0, 1 << 20] {
+        let mut bench = bench(tail);
+        bench.config.segment_bytes = 10 << 20;
+        let log = bench.open();
+        fill(&log, 60);
+        let all = log.read(0, ALL).expect("read").into_bytes();
+        let (is_lent, bytes) = match log.lend_recent(0, ALL).expect("read") {
+            ZeroCopyRead::Lent(lent) => (true, bytes_of(&lent)),
+            ZeroCopyRead::Copied(data) => (false, data.into_bytes().to_vec()),
+        };
+        assert_eq!(is_lent, tail > 0);
+        assert!(all == bytes);
+        let small = log.lend_recent(0, ReadLimits { max_bytes: 100_000, ..ALL });
+        assert!(matches!(small, Ok(ZeroCopyRead::Copied(data)) if data.size > 20_000));
+    }
+}
+
+#[test]
 fn cached_copied_and_zero_copy_reads_return_the_same_batches() {
     for tail in [0, 8000, 1 << 20] {
         let bench = bench(tail);

@@ -24,6 +24,9 @@ pub struct TlsStream {
 }
 
 impl TlsStream {
+    /// The maximum number of bytes that one write accepts.
+    pub const WRITE_BYTES: usize = super::unsent::WRITE_BYTES;
+
     /// Performs the server side of the handshake, without a timeout.
     pub async fn accept(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<TlsStream> {
         TlsStream::handshake(socket, Session::server(config)).await
@@ -143,6 +146,14 @@ impl TlsStream {
             self.left.notify_one();
         }
         Ok(count)
+    }
+
+    /// Sends the data of earlier writes without blocking. The next write then accepts [`TlsStream::WRITE_BYTES`].
+    ///
+    /// # Errors
+    /// `WouldBlock` if some of it is still unsent; otherwise the connection has failed.
+    pub fn try_flush(&self) -> io::Result<()> {
+        if self.send()? { Ok(()) } else { Err(io::ErrorKind::WouldBlock.into()) }
     }
 
     /// Sends the remaining data and `close_notify`.

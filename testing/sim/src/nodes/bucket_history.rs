@@ -448,8 +448,12 @@ impl Run {
             allows_follower: false,
             rack: "".into(),
         };
-        let options =
-            ReadOptions { max_bytes: 1 << 20, at_least_one: true, takes_files: false, may_block: true };
+        let options = ReadOptions {
+            max_bytes: 1 << 20,
+            at_least_one: true,
+            file_ranges: broker::FileRanges::Never,
+            may_block: true,
+        };
         while offset < leader.high_watermark() {
             let request = FetchPartition {
                 topic: TopicKey::Name(TOPIC.into()),

@@ -556,7 +556,7 @@ async fn repeat_old_fetches(broker: std::sync::Arc<broker::Broker>) {
                     isolation: broker::Isolation::ReadUncommitted,
                     allows_zstd: true,
                     allows_follower: false,
-                    takes_files: false,
+                    file_ranges: broker::FileRanges::Never,
                     identities: Default::default(),
                     rack_id: "".into(),
                     pipelined: None,
