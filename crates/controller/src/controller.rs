@@ -228,7 +228,7 @@ impl Shared {
         drop(ended);
     }
 
-    async fn sessions(&self, connect: Connector, commands: &mut mpsc::Receiver<Command>) {
+    async fn sessions(self: &Arc<Shared>, connect: Connector, commands: &mut mpsc::Receiver<Command>) {
         loop {
             if let Some(coordinator) = connect().await {
                 self.coordinator.store(Some(Arc::new(coordinator.clone())));

@@ -22,6 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// The backoff before retrying while the session is disconnected.
@@ -84,7 +85,7 @@ struct EventLoop<'a> {
 impl Shared {
     /// Runs one session until it ends.
     pub(crate) async fn live(
-        &self,
+        self: &Arc<Shared>,
         coordinator: Arc<dyn Coordinator>,
         commands: &mut mpsc::Receiver<Command>,
     ) -> Result<(), CoordinatorError> {
@@ -93,12 +94,18 @@ impl Shared {
             started = EventLoop::start(self, coordinator) => started?,
             () = session.closed() => return Err(CoordinatorError::SessionExpired),
         };
-        tokio::select! {
+        // Reading the tree does not yield, and can take longer than the lease lasts, so the renewal needs its own task.
+        let mut renewal = JoinSet::new();
+        let (shared, leased) = (self.clone(), session.clone());
+        renewal.spawn(base::boxed(async move { shared.keep_lease(&*leased).await }));
+        let ended = tokio::select! {
             ended = live.run(commands) => ended,
-            never = self.keep_lease(&*session) => match never {},
             // Work in progress is useless once the session has ended.
             () = session.closed() => Err(CoordinatorError::SessionExpired),
-        }
+        };
+        // The caller ends the lease, and no renewal may follow that.
+        renewal.shutdown().await;
+        ended
     }
 }
 
@@ -184,6 +191,8 @@ impl<'a> EventLoop<'a> {
         if self.process_pending().await? == Done::Deposed {
             return Ok(true);
         }
+        // While events keep arriving, nothing below waits, and the tasks that the new view has woken may be queued on this thread.
+        tokio::task::yield_now().await;
         let is_vacant = self.follower.current_view().controller.is_none();
         let is_misplaced = if self.should_yield() { self.elected.is_some() } else { is_vacant };
         self.note_resumed_nodes();

@@ -477,6 +477,8 @@ struct FaultyCoordinator {
 struct Held {
     holds: tokio::sync::watch::Sender<bool>,
     reached: tokio::sync::Notify,
+    /// The next read of a partition state blocks its task until the sender is dropped.
+    slow_read: Mutex<Option<std::sync::mpsc::Receiver<()>>>,
 }
 
 impl Coordinator for FaultyCoordinator {
@@ -495,6 +497,13 @@ impl Coordinator for FaultyCoordinator {
         })
     }
     fn get<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, Option<(Option<bytes::Bytes>, tree::Stat)>> {
+        if let Some(held) = self.held.as_ref().filter(|_| path.ends_with("/state")) {
+            let release = held.slow_read.lock().take();
+            if let Some(release) = release {
+                held.reached.notify_one();
+                let _ = tokio::task::block_in_place(|| release.recv());
+            }
+        }
         self.client.get(path)
     }
     fn children<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, Option<Vec<String>>> {

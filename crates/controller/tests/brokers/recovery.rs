@@ -4,6 +4,7 @@ use controller::admin::{AdminError, NewTopic};
 use controller::evidence::{LogExtent, LogReport};
 use controller::{Lease, ReplicaLog};
 use ensemble::Coordinator;
+use std::time::Duration;
 
 impl Broker {
     /// Reports a log of `t` that ends at this offset, and returns the report as the state has it, if the partition still waits.
@@ -122,6 +123,29 @@ async fn a_lease_belongs_to_one_registration_and_a_single_broker_needs_none() {
     assert!(leases.borrow().until_ms() <= session.valid_until_ms());
     session.close().await;
     leases.wait_for(|lease| is_for(lease, i64::gt)).await.expect("the controller lives");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_lease_is_renewed_while_the_view_is_being_read() {
+    let cluster = Cluster::start().await;
+    let (held, first) = cluster.held_controller().await;
+    let _second = cluster.broker(1).await;
+    first.until(|view| view.brokers.len() == 2).await;
+    let (release, blocked) = std::sync::mpsc::channel();
+    *held.slow_read.lock() = Some(blocked);
+    cluster.create("/brokers/topics/t", r#"{"version":1,"partitions":{"0":[0,1]}}"#).await;
+    let renewed = async {
+        held.reached.notified().await;
+        let mut leases = first.controller.lease();
+        for _ in 0..2 {
+            leases.changed().await.expect("the controller lives");
+        }
+        *leases.borrow()
+    };
+    let lease = tokio::time::timeout(Duration::from_millis(TIMEOUT_MS), renewed).await;
+    drop(release);
+    assert!(matches!(lease, Ok(Lease::Until { .. })), "{lease:?}");
     cluster.stop().await;
 }
 
