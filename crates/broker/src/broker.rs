@@ -1,7 +1,7 @@
 //! The broker: routes the front end's requests to partitions and coordinators, and runs their background tasks.
 use crate::ErrorCode;
 use crate::fetch::{FetchLimits, FetchSessions, ReplicaSessions, fetch};
-use crate::lease::follow_lease;
+use crate::lease::{follow_lease, watch_confirmations};
 use crate::listener::PartitionListener;
 use crate::partition::{Partition, Reader};
 use crate::partitions::{Change, Partitions, Step, log_config};
@@ -155,7 +155,9 @@ impl Broker {
 
     /// From now on, the broker serves clients only while it has a lease, or for partitions whose followers confirm it as leader.
     pub fn require_lease(&self, leases: watch::Receiver<Lease>) {
-        self.tasks.lock().push(base::spawn(follow_lease(self.partitions.clone(), leases)));
+        let following = base::spawn(follow_lease(self.partitions.clone(), leases));
+        let checking = base::spawn(watch_confirmations(self.partitions.clone()));
+        self.tasks.lock().extend([following, checking]);
     }
 
     /// Whether the broker may serve clients from its view of the cluster.

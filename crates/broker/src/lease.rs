@@ -13,7 +13,7 @@ use std::cell::Cell;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 /// How often a broker without a lease checks which partitions it can still serve.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -24,6 +24,8 @@ pub struct BrokerLease {
     until_ms: AtomicU64,
     /// Whether the last check without a lease found a partition whose followers confirm this leader.
     has_confirmed_partition: AtomicBool,
+    /// Wakes [`watch_confirmations`] when the lease does not hold.
+    expired: Notify,
 }
 
 impl BrokerLease {
@@ -33,6 +35,7 @@ impl BrokerLease {
             clock,
             until_ms: AtomicU64::new(u64::MAX),
             has_confirmed_partition: AtomicBool::new(false),
+            expired: Notify::new(),
         }
     }
 
@@ -85,15 +88,26 @@ pub(crate) fn follow_lease(
             }
             has_held = !left.is_zero();
             if !has_held {
-                check_confirmations(&partitions);
+                partitions.lease().expired.notify_one();
             }
             tokio::select! {
                 renewed = leases.changed() => if renewed.is_err() { return },
                 // The sender lives in `partitions`, so waiting can't fail.
                 _ = views.changed() => {}
                 () = tokio::time::sleep(left), if has_held && lease != Lease::Unlimited => {}
-                () = tokio::time::sleep(CHECK_INTERVAL), if !has_held => {}
             }
+        }
+    }
+}
+
+/// Checks the partitions while there is no lease, until the future is dropped. A check waits for the locks of every partition, so it
+/// must not share a task with [`follow_lease`], where it would delay a renewal.
+pub(crate) async fn watch_confirmations(partitions: Arc<Partitions>) {
+    loop {
+        partitions.lease().expired.notified().await;
+        while !partitions.lease().holds() {
+            check_confirmations(&partitions);
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
     }
 }
