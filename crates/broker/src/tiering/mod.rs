@@ -18,6 +18,7 @@ mod health;
 mod heartbeat;
 mod loading;
 mod local_removal;
+mod location;
 mod metrics;
 mod ownership;
 mod producers;

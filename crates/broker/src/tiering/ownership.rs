@@ -7,6 +7,7 @@
 //! Tested in `compat/tiered/test_history.py` and `compat/tiered/test_slips.py`.
 use super::Tiering;
 use super::heartbeat::{HeartbeatWatch, Verdict};
+use super::location::Evidence;
 use crate::partitions::millis;
 use base::Mutex;
 use controller::tiering::znodes::Location;
@@ -156,16 +157,17 @@ impl Tiering {
 
     pub(super) fn location(&self) -> Location {
         let view = self.controller.view();
-        let endpoints = view.brokers.get(&self.controller.node_id()).into_iter().flat_map(|it| &it.endpoints);
-        let addresses: Vec<String> = endpoints.map(|it| format!("{}:{}", it.host, it.port)).collect();
+        let addresses = addresses_of(&view, self.controller.node_id());
         let directory = self.ensemble.config().dir.join(TopicPartition::new(ZNODES_TOPIC, 0).to_string());
-        Location { addresses: addresses.join(","), directory: self.world.disk.file_id(&directory) }
+        Location { addresses, directory: self.world.disk.file_id(&directory) }
     }
 
     pub(super) async fn advance(&self, current: Ownership) -> Result<Ownership, TieringError> {
         let is_new_mark = current.znode.pending_mark.is_none();
+        let view = self.controller.view();
         let writer = MarkWriter {
             location: self.location(),
+            broker_addresses: view.brokers.keys().map(|id| (*id, addresses_of(&view, *id))).collect(),
             timeline: self.timeline(),
             heartbeat_interval_ms: self.setting(|it| it.task_interval_ms).unsigned_abs(),
             moved_ms: self.ownership.has_moved.load(Ordering::Acquire).then(|| self.world.clock.wall_ms()),
@@ -331,40 +333,31 @@ impl Tiering {
         ownership: &Ownership,
         seen: &mut Observations,
     ) -> Result<(), TieringError> {
-        let (known, own) = (&ownership.znode.locations, self.location());
+        let known = &ownership.znode.locations;
         if known.is_empty() {
             return Ok(());
         }
-        let has_moved = !known.values().any(|it| *it == own);
-        let is_foreign =
-            !known.values().any(|it| it.addresses == own.addresses || it.directory == own.directory);
-        let foreign = || {
-            TieringError::NotOwner(format!(
+        let evidence = Evidence::of(known, self.controller.node_id(), &self.location());
+        if evidence == Evidence::Foreign {
+            return Err(TieringError::NotOwner(format!(
                 "this cluster has other addresses and other directories than the bucket's owner had, so it is a copy or \
                  was moved; {TAKE_OVER_ADVICE}"
-            ))
-        };
-        let is_recorded = known.contains_key(&self.controller.node_id());
-        if is_foreign && is_recorded {
-            return Err(foreign());
+            )));
         }
-        // The broker with the best evidence goes first. One that has not moved shows that the cluster has not, and one that
-        // never recorded its location shows nothing.
-        let turns = match (has_moved, is_recorded) {
-            (true, false) => 3,
-            (true, true) if known.len() > 1 => 2,
-            _ => 1,
-        };
         let owner_silence_ms = silence_ms(ownership.znode.heartbeat_interval_ms.unwrap_or(0));
-        let silence_ms = self.silence_ms().max(owner_silence_ms).saturating_mul(turns);
+        let silence_ms =
+            self.silence_ms().max(owner_silence_ms).saturating_mul(evidence.timeouts(known.len()));
         match seen.heartbeat.observe(self.store.heartbeat().await?, self.now_ms(), silence_ms) {
             Verdict::Unknown => Err(TieringError::Outdated),
-            _ if is_foreign => Err(foreign()),
             Verdict::Running => Err(TieringError::NotOwner(format!(
                 "the bucket's owner is running elsewhere, so this cluster is a copy; {TAKE_OVER_ADVICE}"
             ))),
+            Verdict::Stopped if evidence == Evidence::Unrecorded => Err(TieringError::NotOwner(format!(
+                "no running broker is at a recorded location of the bucket's owner, so this cluster may be a copy. If a \
+                 broker is down, start it. Meanwhile {TAKE_OVER_ADVICE}"
+            ))),
             Verdict::Stopped => {
-                self.ownership.has_moved.store(has_moved, Ordering::Release);
+                self.ownership.has_moved.store(evidence == Evidence::Moved, Ordering::Release);
                 Ok(())
             }
         }
@@ -377,6 +370,12 @@ impl Tiering {
 
 fn silence_ms(interval_ms: u64) -> u64 {
     interval_ms.saturating_mul(SILENT_INTERVALS).max(SILENCE_MS_MIN)
+}
+
+/// The advertised addresses of a registered broker, as in a [`Location`].
+fn addresses_of(view: &ClusterView, id: i32) -> String {
+    let endpoints = view.brokers.get(&id).into_iter().flat_map(|it| &it.endpoints);
+    endpoints.map(|it| format!("{}:{}", it.host, it.port)).collect::<Vec<_>>().join(",")
 }
 
 fn covers_broker(ownership: &Ownership, view: &ClusterView, id: i32) -> bool {

@@ -48,6 +48,8 @@ impl Ownership {
 pub struct MarkWriter {
     /// Where it runs.
     pub location: Location,
+    /// The advertised addresses of the registered brokers, by node ID.
+    pub broker_addresses: Vec<(i32, String)>,
     /// The ID of its timeline. One that differs from the last mark's begins a new history.
     pub timeline: i64,
     /// See [`OwnerZnode::heartbeat_interval_ms`].
@@ -96,7 +98,7 @@ impl Controller {
         mut current: Ownership,
         writer: MarkWriter,
     ) -> Result<Ownership, TieringError> {
-        let MarkWriter { location, timeline, heartbeat_interval_ms, moved_ms } = writer;
+        let MarkWriter { location, broker_addresses, timeline, heartbeat_interval_ms, moved_ms } = writer;
         let mark = match current.znode.pending_mark.clone() {
             Some(mark) => mark,
             None => {
@@ -109,6 +111,10 @@ impl Controller {
                 };
                 znode.pending_mark = Some(next.clone());
                 znode.locations.insert(self.node_id(), location);
+                // The mark covers these brokers, and they may stop before they have recorded their locations.
+                for (id, addresses) in broker_addresses {
+                    znode.locations.entry(id).or_insert(Location { addresses, directory: None });
+                }
                 znode.heartbeat_interval_ms = Some(heartbeat_interval_ms);
                 znode.moved_ms = moved_ms.or(znode.moved_ms);
                 current = self.replace_ownership(&current, znode).await?;

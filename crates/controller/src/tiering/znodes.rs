@@ -72,7 +72,7 @@ impl OwnerZnode {
 pub struct Location {
     /// Its advertised addresses.
     pub addresses: String,
-    /// The [`base::Disk::file_id`] of its znode log's directory.
+    /// The [`base::Disk::file_id`] of its znode log's directory. It is missing while only another broker has recorded this location.
     pub directory: Option<String>,
 }
 
