@@ -32,6 +32,8 @@ pub struct Cluster {
     pub auto_join: bool,
     /// Whether the server entries keep defining the voters: a node that is added to them joins, and one that is removed leaves.
     pub follows_files: bool,
+    /// Whether this node, which no server entries govern, gets its vote back after the loss of its disk.
+    pub reclaims_vote: bool,
     /// The nodes with a server entry, in ZooKeeper's format. Empty on a standalone node.
     pub members: Members,
     /// The number of nodes in the configuration, including this one.
@@ -132,6 +134,9 @@ impl ClusterSettings<'_> {
                 follows_files: !named.is_empty()
                     && self.join.is_empty()
                     && !self.zoo.by_reconfig
+                    && self.broker.file_value(AUTO_JOIN).is_none(),
+                reclaims_vote: !is_standalone
+                    && (named.is_empty() || !self.join.is_empty())
                     && self.broker.file_value(AUTO_JOIN).is_none(),
                 members: if is_standalone { Members::default() } else { self.members(&named) },
                 size: named.keys().filter(|id| Some(**id) != self.id).count() + 1,

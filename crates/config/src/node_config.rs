@@ -133,6 +133,7 @@ impl NodeConfig {
             auto_join: self.cluster.auto_join,
             follows_files: self.cluster.follows_files,
             by_request: self.zoo.by_reconfig,
+            reclaims_vote: self.cluster.reclaims_vote,
             allows_majority_bootstrap: self.zoo.bootstraps_with_majority || !self.permissions.is_empty(),
             cluster_id: known,
             election_timeout_ms: ms(quorum.election_timeout_ms),

@@ -109,6 +109,8 @@ pub struct ClusterConfig {
     /// Whether only requests (ZooKeeper's reconfig or Kafka's tools) change the voters, regardless of configuration files. A
     /// voter that lost its disk rejoins as a voter.
     pub by_request: bool,
+    /// Whether this node rejoins as a voter after the loss of its disk, if a request had promoted it.
+    pub reclaims_vote: bool,
     /// `bootstrapWithMajority`, or the file `initialize`: a majority of `voters` may bootstrap a new cluster.
     pub allows_majority_bootstrap: bool,
     /// The ID of the cluster that this node belongs to, if known. Nodes of other clusters are rejected.
@@ -142,6 +144,7 @@ impl ClusterConfig {
             auto_join: false,
             follows_files: false,
             by_request: false,
+            reclaims_vote: false,
             allows_majority_bootstrap: false,
             cluster_id: None,
             election_timeout_ms: 1_000,

@@ -325,6 +325,7 @@ fn quorum_config(config: &EnsembleConfig, jitter: u64) -> Config {
         auto_join: cluster.auto_join,
         follows_files: cluster.follows_files,
         by_request: cluster.by_request,
+        reclaims_vote: cluster.reclaims_vote,
         allows_majority_bootstrap: cluster.allows_majority_bootstrap,
         conversion: config.conversion,
         jitter,

@@ -45,6 +45,8 @@ pub struct Config {
     /// Whether only requests change the voters, regardless of any replica's files. This replica then joins only to replace the
     /// voter that has its ID and a lost disk.
     pub by_request: bool,
+    /// Whether this replica replaces the voter that has its ID and a lost disk, also without `auto_join` and `by_request`.
+    pub reclaims_vote: bool,
     /// A majority of `voters` may bootstrap the cluster, if every voter that responds allows this and has an empty log.
     pub allows_majority_bootstrap: bool,
     /// Set during a rolling migration from Apache ZooKeeper.
@@ -73,6 +75,7 @@ impl Config {
             auto_join: false,
             follows_files: false,
             by_request: false,
+            reclaims_vote: false,
             allows_majority_bootstrap: false,
             conversion: None,
             jitter: 0,

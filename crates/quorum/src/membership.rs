@@ -301,7 +301,7 @@ impl Quorum {
                 uptime_ms: self.configured.as_ref().map_or(0, |configured| configured.uptime_ms(step.now)),
             }),
             _ if self.configured.is_some() && !is_legacy_leader() => return,
-            Some(voter) if joins || self.config.by_request => {
+            Some(voter) if joins || self.config.by_request || self.config.reclaims_vote => {
                 Request::RemoveVoter(RemoveVoterRequest { voter: voter.replica })
             }
             None if joins || self.succeeds => Request::AddVoter(AddVoterRequest {

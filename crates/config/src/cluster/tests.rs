@@ -92,6 +92,15 @@ fn with_reconfig_the_server_entries_only_bootstrap_an_ensemble() {
 }
 
 #[test]
+fn a_joining_node_reclaims_its_vote_unless_the_operator_manages_the_voters() {
+    let reclaims = |config: NodeConfig| config.quorum(None, None).reclaims_vote;
+    assert!(reclaims(resolve(&[("node.id", "4")], &["a:9092"]).expect("it joins")));
+    let manual = [("node.id", "4"), ("controller.quorum.auto.join.enable", "false")];
+    assert!(!reclaims(resolve(&manual, &["a:9092"]).expect("it joins")));
+    assert!(!reclaims(resolved(&[&THREE[..], &[("node.id", "2")]].concat())));
+}
+
+#[test]
 fn server_entries_make_a_cluster() {
     let config = resolved(&[&THREE[..], &[("node.id", "2")]].concat());
     assert!(!config.cluster.is_standalone() && config.cluster.bootstrap.is_empty());

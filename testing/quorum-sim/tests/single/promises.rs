@@ -305,6 +305,19 @@ fn a_voter_that_lost_its_disk_comes_back_as_another_replica_and_joins_again() {
 }
 
 #[test]
+fn a_voter_that_only_a_request_has_promoted_reclaims_the_vote_of_its_lost_disk() {
+    let (mut cluster, leader) = settled(3, 3);
+    let lost = others(&cluster, leader)[0];
+    cluster.wipe(lost, Uuid::from_u128(999));
+    cluster.config_mut(lost).reclaims_vote = true;
+    cluster.start(lost);
+    cluster.run_for(10_000);
+    cluster.settle();
+    let voter = cluster.quorum(leader).voters().get(lost).map(|voter| voter.replica.directory);
+    assert_eq!(voter, Some(Uuid::from_u128(999)));
+}
+
+#[test]
 fn directories_that_the_configuration_does_not_know_become_part_of_the_voter_set() {
     let unknown = |id| Voter { replica: ReplicaId::of_unknown_directory(id), endpoints: Vec::new() };
     let set = VoterSet::new((1..=3).map(unknown));

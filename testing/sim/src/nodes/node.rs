@@ -263,6 +263,7 @@ fn ensemble_config(node: usize, nodes: usize, settings: &Settings) -> EnsembleCo
         cluster: ClusterConfig {
             // As in the binary: a voter that lost its disk rejoins as a voter.
             auto_join: voters.iter().any(|voter| voter.id == node as i32),
+            reclaims_vote: nodes > 1,
             voters,
             election_timeout_ms: election_ms,
             election_backoff_max_ms: election_ms,
