@@ -42,6 +42,19 @@ def test_a_server_that_is_away_or_another_one_is_named(node):
         assert status.line().split() == ["status", "healthy"]
 
 
+def test_node_add_moves_the_vote_to_a_replaced_disk():
+    with Cluster(3, {"broker.session.timeout.ms": 4000, "controller.quorum.auto.join.enable": "false"}) as cluster:
+        zoolog = at(cluster)
+        zoolog("status", "--wait")
+        node = cluster.nodes[3]
+        node.stop()
+        node.wipe()
+        node.start()
+        wait_until(lambda: "should be a voter" in zoolog.fails(1, "status"), what="an observer", every=0.2)
+        zoolog("node", "add", 3)
+        zoolog("status", "--wait")
+
+
 def test_nothing_is_lost_or_doubled_when_a_node_is_and_votes_are_given_and_taken(new_node):
     with Cluster(3, {"broker.session.timeout.ms": 4000, "controller.quorum.auto.join.enable": "false"}) as cluster:
         zoolog = at(cluster)

@@ -148,14 +148,20 @@ async fn add(kafka: &Kafka, id: i32, address: Option<Address>) -> Result<(), Fai
     let missing = || {
         Failure::Missing(format!("node {id} has not joined the cluster; start it with `zoolog serve --join`"))
     };
-    let node = quorum.replicas.iter().find(|replica| replica.id == id).ok_or_else(missing)?;
-    if node.is_voter {
+    // After a disk is replaced, the quorum lists the node's old directory and its new one.
+    let replicas = || quorum.replicas.iter().filter(|replica| replica.id == id);
+    let node = replicas().max_by_key(|it| (it.last_fetch_ms, it.is_voter)).ok_or_else(missing)?;
+    let former = replicas().find(|replica| replica.is_voter);
+    if node.is_voter || id == quorum.leader {
         return Ok(());
     }
     let address = address.or(kafka.cluster_with(&[]).await?.address_of(id).cloned());
     let address =
         address.ok_or_else(|| Failure::Usage(format!("node {id} is not a broker; specify its address")))?;
     voters::check_promotion(kafka, quorum.leader, id).await?;
+    if let Some(former) = former {
+        kafka.remove_voter(former).await?;
+    }
     Ok(kafka.add_voter(node, quorum.listener.as_deref().unwrap_or("CONTROLLER"), &address).await?)
 }
 
