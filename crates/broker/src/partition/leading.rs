@@ -15,6 +15,10 @@ impl Partition {
         // Held until the high watermark is set, so that no role change or truncation can intervene.
         let leadership = self.leadership.read();
         let end = self.log.log_end_offset();
+        // After a failed fsync, the log ends with a batch that its producer was told has failed.
+        if self.log.offline_reason().is_some() {
+            return;
+        }
         let may_join = |id, follower: &_| peer_brokers.may_join(id, follower);
         let now = peer_brokers.now_ms();
         let Some(committed) = leadership.committed(end, now, peer_brokers.lag_max_ms(), may_join) else {
