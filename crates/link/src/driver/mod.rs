@@ -38,6 +38,9 @@ use tokio::time::Instant;
 
 /// How often the source's metadata is copied, and a failed step is repeated.
 const SYNC_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a release waits until all partitions of the topic have applied it, and how often it checks that.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
+const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a request to the source is retried.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -197,7 +200,25 @@ impl Driver {
             return Ok(self.runtime.tree.accept_source().await?);
         }
         let source = self.source(&link);
-        Ok(self.sync.release(&source, &link, name).await?)
+        self.sync.release(&source, &link, name).await?;
+        // Otherwise the periodic work ends the release.
+        let _is_pending = tokio::time::timeout(RELEASE_TIMEOUT, self.complete_release(name)).await;
+        Ok(())
+    }
+
+    /// Ends a release as soon as it is applied, because until then the source's later deletions skip the delete delay too.
+    async fn complete_release(&self, name: &str) {
+        loop {
+            let link = self.context.controller.view().link.clone();
+            let is_released = |link: &Arc<LinkView>| link.topics.get(name).is_some_and(|it| it.is_released);
+            let Some(link) = link.filter(|it| it.state.copies() && !it.is_paused && is_released(it)) else {
+                return;
+            };
+            if self.end_releases(&link).await.is_err() {
+                return;
+            }
+            tokio::time::sleep(RELEASE_CHECK_INTERVAL).await;
+        }
     }
 
     /// Withdraws the permission to set records aside from the topics that follow the source again.
