@@ -303,7 +303,7 @@ impl Simulation {
             return Ok(());
         }
         self.active = 1 - self.active;
-        self.clusters[self.active].was_active = true;
+        let was_active = std::mem::replace(&mut self.clusters[self.active].was_active, true);
         self.changed_ms = self.hosts.now_ms;
         self.follow_switch();
         {
@@ -315,6 +315,10 @@ impl Simulation {
         let KnownLink { is_of_one_history, offsets_copied_ms, .. } = self.link;
         let has_failed_over = record.state == LinkState::FailedOver;
         self.has_abandoned_transactions &= !has_failed_over;
+        // With polled offsets, a former source keeps its coordinators. In a topic that the fail-back has left out, the transactions
+        // from before its failure stay open until their timeout.
+        self.has_abandoned_transactions |=
+            was_active && self.setup.poll_offsets && self.model.borrow().unlinked.is_some();
         let occasion = match (record.failover.filter(|_| has_failed_over), accepted_loss) {
             (Some(report), _) => Occasion::Failover(Box::new(Failover {
                 report,
