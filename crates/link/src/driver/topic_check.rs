@@ -52,7 +52,8 @@ impl Driver {
         let mut entries = Vec::new();
         for (name, entry) in link.topics.iter().filter(|(name, _)| gone.contains(&***name)) {
             base::mark!("link.topic_held_by_failover");
-            let (hold, topic_check) = (hold.clone(), link.topic_check.clone());
+            // A link that has just reached this cluster level has no earlier check, so no commit is confirmed.
+            let (hold, topic_check) = (hold.clone(), Some(link.topic_check.clone().unwrap_or_default()));
             entries.push((
                 name.clone(),
                 Some(LinkedTopic { hold, held_ms, topic_check, ..LinkedTopic::clone(entry) }),
