@@ -3,6 +3,8 @@
 //! The leader takes the records from its own log, from uploads that have no znode, or from a follower, which uploads them
 //! on request. If none of these has them, it commits an empty segment, which consumers skip.
 //!
+//! A tree from before a partition's first upload shows no gap. The leader then compares the bucket's uploads with its own log.
+//!
 //! Invariants: a leader does not upload past a gap at the uploaded end. Records count as lost only after every replica
 //! has reported a log without them or is down and being removed, and the owned bucket has no upload of them.
 //! Tested in `compat/tiered/test_gaps.py` and `crates/kafka/tests/it/tiering.rs`.
@@ -14,7 +16,7 @@ use controller::tiering::znodes::Backfill;
 use controller::tiering::{LeaderFence, RemoteLog, TieringError};
 use log::ProducerSnapshot;
 use remote::{RemoteError, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata, newest_run};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// The kind of problem while consumers wait at a gap.
@@ -71,7 +73,70 @@ fn holder(partition: &Partition, tier: &Tier, gap: &Range<i64>) -> Holder {
     unknown.map_or(Holder::NoneBelow(first_held), Holder::Unknown)
 }
 
+/// Whether two snapshots have different batches that end at the same offset. A producer that only one of them has may have expired.
+fn have_different_batches(left: &ProducerSnapshot, right: &ProducerSnapshot) -> bool {
+    let by_offset = |producers: &ProducerSnapshot| {
+        let mut batches = BTreeMap::new();
+        for (id, producer) in &producers.0 {
+            // Not the timestamp, because a stored snapshot can have that of a later marker.
+            batches.extend(producer.batches.iter().map(|it| (it.last_offset, (*id, it.last_sequence))));
+        }
+        batches
+    };
+    let (left, right) = (by_offset(left), by_offset(right));
+    left.iter().any(|(offset, batch)| right.get(offset).is_some_and(|other| other != batch))
+}
+
 impl Tiering {
+    /// If the tree lists no offsets, commits the uploads that the leader's log continues. Returns whether there were any.
+    ///
+    /// The log may also start above 0 because records were deleted before tiering was enabled. An upload of these offsets is
+    /// then of an abandoned history, and may have other records.
+    pub(super) async fn adopt_first_uploads(
+        &self,
+        partitions: &Partitions,
+        partition: &Partition,
+        tier: &Tier,
+        fence: LeaderFence,
+    ) -> Result<bool, TieringError> {
+        let (remote, local_start) = (tier.log.load_full(), partition.log().log_start_offset());
+        if remote.state.offsets.is_some() || local_start == 0 {
+            return Ok(false);
+        }
+        let run = self.uploads_in(partition, &remote, &(0..local_start)).await?;
+        let Some(last) = run.last().copied().filter(|id| id.end_offset >= local_start) else {
+            return Ok(false);
+        };
+        let (uploaded, end) = (self.store.metadata(fence.partition, last).await?, last.end_offset);
+        let is_continued = self.with_log(partition, move |log| {
+            let epoch = uploaded.segment.epochs.last().map(|(epoch, _)| *epoch);
+            let diverges = end > local_start && epoch.is_some_and(|it| log.has_other_epoch(end - 1, it));
+            Ok(!diverges && !have_different_batches(&uploaded.producers, &log.producers_at(end)?))
+        });
+        if !is_continued.await? {
+            return Ok(false);
+        }
+        self.adopt(partitions, partition, fence, remote.state.generation, run).await.map(|()| true)
+    }
+
+    /// Commits uploads that have no znode.
+    async fn adopt(
+        &self,
+        partitions: &Partitions,
+        partition: &Partition,
+        fence: LeaderFence,
+        generation: u32,
+        run: Vec<SegmentId>,
+    ) -> Result<(), TieringError> {
+        for id in run {
+            let segment = self.store.metadata(fence.partition, id).await?.segment;
+            self.commit(partitions, fence, generation, &segment).await?;
+            base::mark!("broker.upload_without_znode_is_adopted");
+            tracing::warn!(%partition, segment = %id, "recovered a remote segment that had no znode");
+        }
+        Ok(())
+    }
+
     /// The leader's next step on the partition's first gap.
     pub(super) async fn close_gap(
         &self,
@@ -101,12 +166,7 @@ impl Tiering {
         let run = self.uploads_in(partition, &remote, &gap).await?;
         let first_uploaded = run.first().map_or(i64::MAX, |id| id.base_offset);
         if first_uploaded <= gap.start || (!run.is_empty() && !has_readable_offsets(&remote)) {
-            for id in run {
-                let segment = self.store.metadata(fence.partition, id).await?.segment;
-                self.commit(partitions, fence, remote.state.generation, &segment).await?;
-                base::mark!("broker.upload_without_znode_is_adopted");
-                tracing::warn!(%partition, segment = %id, "recovered a remote segment that had no znode");
-            }
+            self.adopt(partitions, partition, fence, remote.state.generation, run).await?;
             return Ok(GapState::Reduced(0));
         }
         if !has_readable_offsets(&remote) {
@@ -284,5 +344,31 @@ impl Tiering {
         self.world
             .problems
             .replace(PROBLEM, tiered.iter().filter_map(|(partition, tier)| describe(partition, tier)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use log::BatchBuilder;
+
+    /// The snapshot after one record of each of these producers, at consecutive offsets from 0.
+    fn snapshot(producer_ids: &[i64]) -> ProducerSnapshot {
+        let mut producers = ProducerSnapshot::default();
+        for (offset, id) in (0..).zip(producer_ids) {
+            let mut builder = BatchBuilder::new(offset).producer(*id, 0, 0);
+            builder.append(1, None, Some(b"value"), &[]).unwrap();
+            producers = producers.after(builder.build().unwrap().to_bytes(), &(0..i64::MAX)).unwrap();
+        }
+        producers
+    }
+
+    #[test]
+    fn only_another_batch_at_the_same_offset_shows_another_history() {
+        let uploaded = snapshot(&[7, 8]);
+        assert!(have_different_batches(&uploaded, &snapshot(&[7, 9])));
+        for same in [&[7, 8][..], &[7], &[]] {
+            assert!(!have_different_batches(&uploaded, &snapshot(same)), "{same:?}");
+        }
     }
 }
