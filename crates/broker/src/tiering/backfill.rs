@@ -73,6 +73,30 @@ fn holder(partition: &Partition, tier: &Tier, gap: &Range<i64>) -> Holder {
     unknown.map_or(Holder::NoneBelow(first_held), Holder::Unknown)
 }
 
+/// Extends a run back towards `offset` by the uploads of the earlier histories that it continues. It stops where the uploads of
+/// several histories fit, because only one of them need have the right records.
+fn with_earlier_histories(mut run: Vec<SegmentId>, uploads: &[SegmentId], offset: i64) -> Vec<SegmentId> {
+    while let Some(first) = run.first().copied().filter(|id| id.base_offset > offset) {
+        let mut fitting = uploads.to_vec();
+        fitting.retain(|id| {
+            id.history() < first.history()
+                && id.end_offset == first.base_offset
+                && id.leader_epoch <= first.leader_epoch
+        });
+        let Some(last) = fitting.iter().copied().max_by_key(|id| id.leader_epoch) else { break };
+        if fitting.iter().any(|id| id.history() != last.history()) {
+            break;
+        }
+        let earlier = uploads.iter().copied().filter(|id| {
+            id.history() == last.history()
+                && id.end_offset <= last.end_offset
+                && id.leader_epoch <= last.leader_epoch
+        });
+        run.splice(..0, newest_run(earlier, offset));
+    }
+    run
+}
+
 /// Whether two snapshots have different batches that end at the same offset. A producer that only one of them has may have expired.
 fn have_different_batches(left: &ProducerSnapshot, right: &ProducerSnapshot) -> bool {
     let by_offset = |producers: &ProducerSnapshot| {
@@ -256,7 +280,8 @@ impl Tiering {
         let mut runs = histories.into_iter().rev().map(|history| {
             newest_run(uploads.iter().copied().filter(|id| id.history() == history), gap.start)
         });
-        Ok(runs.find(|run| !run.is_empty()).unwrap_or_default())
+        let newest = runs.find(|run| !run.is_empty()).unwrap_or_default();
+        Ok(with_earlier_histories(newest, &uploads, gap.start))
     }
 
     /// Lets consumers continue after records that no longer exist anywhere.
@@ -361,6 +386,24 @@ mod tests {
             producers = producers.after(builder.build().unwrap().to_bytes(), &(0..i64::MAX)).unwrap();
         }
         producers
+    }
+
+    #[test]
+    fn a_run_continues_the_only_earlier_history_that_fits() {
+        let id = |history, base_offset, end_offset| SegmentId {
+            base_offset,
+            end_offset,
+            leader_epoch: 0,
+            nonce: SegmentId::nonce_for(history, 0, 0),
+        };
+        let own = [id(0, 0, 3), id(0, 3, 6), id(1, 6, 9), id(3, 9, 12)];
+        let extended = |other: SegmentId, offset| {
+            let uploads: Vec<SegmentId> = own.into_iter().chain([other]).collect();
+            with_earlier_histories(vec![own[3]], &uploads, offset)
+        };
+        assert_eq!(extended(id(0, 6, 8), 0), own);
+        assert_eq!(extended(id(0, 6, 8), 3), own[1..]);
+        assert_eq!(extended(id(2, 6, 9), 0), own[3..]);
     }
 
     #[test]
