@@ -41,6 +41,7 @@ pub enum OffsetReason {
     /// The start offset of a share group was never copied.
     ShareGroup,
     /// The offset was first committed or was removed after the last [`TopicCheck`], so the source may have deleted the topic.
+    /// Or the topic was held before the first check.
     UnconfirmedTopic,
 }
 

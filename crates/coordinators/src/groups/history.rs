@@ -203,7 +203,15 @@ impl<'a> History<'a> {
             let held = link.topics.get(&key.1).filter(|it| it.hold.is_some() && link.copies_coordinators);
             let (restored, unconfirmed) = match self.confirmed_end(&key.1) {
                 Some(_) => commits.checked(held.is_some()),
-                None => (held.and_then(|topic| commits.restored(topic)), None),
+                None => {
+                    // The hold precedes the link's first check, so any commit can be of another topic.
+                    let unconfirmed = held.and(link.topic_check.as_ref()).map(|_| SafeOffset {
+                        offset: None,
+                        reason: OffsetReason::UnconfirmedTopic,
+                        missing_output: Vec::new(),
+                    });
+                    (held.and_then(|topic| commits.restored(topic)), unconfirmed)
+                }
             };
             let current = commits.current.map(|(value, _)| value);
             let kept = restored.as_ref().map_or(current.as_ref().map(|it| it.offset), |it| it.offset);
@@ -424,6 +432,17 @@ mod tests {
             history.record(record(offset, 0), position, 0, None);
         }
         assert_eq!(outcome(history), [Some(10), None]);
+    }
+
+    #[test]
+    fn an_offset_in_a_topic_that_was_held_before_the_first_check_is_reported() {
+        let mut link = link(Some(HOLD_RECREATED), Some(HELD_MS));
+        link.record.topic_check = Some(TopicCheck::default());
+        let mut history = History::new(&link, 0, 0, Pipelines::Ignored);
+        for (position, offset) in (0..).zip([Some(10), None]) {
+            history.record(record(offset, HELD_MS), position, HELD_MS, None);
+        }
+        assert_eq!(outcome(history), [Some(10), Some(-1)]);
     }
 
     #[test]
