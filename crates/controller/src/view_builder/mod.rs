@@ -236,7 +236,7 @@ impl ViewBuilder {
             Dirty::Registrations => self.refresh_registrations().await?,
             Dirty::Broker(id) => self.refresh_broker(*id).await?,
             Dirty::Topic(name) => self.refresh_topic(name).await?,
-            Dirty::State(topic, _) => self.refresh_states(topic).await?,
+            Dirty::State(topic, partition) => self.refresh_state(topic, *partition).await?,
             Dirty::TopicConfig(name) => self.refresh_topic_config(name).await?,
             Dirty::BrokerConfig(entity) => {
                 self.refresh_broker_config(entity.clone()).await?;
@@ -408,18 +408,16 @@ impl ViewBuilder {
         what: &'static str,
         path: &str,
     ) -> Result<Option<(T, tree::Stat)>, CoordinatorError> {
-        Ok(decode_znode(what, path, self.coordinator.get(path).await?))
+        let Some((data, stat)) = self.coordinator.get(path).await? else { return Ok(None) };
+        let Some(data) = data.filter(|data| !data.is_empty()) else { return Ok(None) };
+        match layout::decode(what, path, &data) {
+            Ok(payload) => Ok(Some((payload, stat))),
+            Err(error) => {
+                report(&error);
+                Ok(None)
+            }
+        }
     }
-}
-
-fn decode_znode<T: serde::de::DeserializeOwned>(
-    what: &'static str,
-    path: &str,
-    znode: Option<(Option<bytes::Bytes>, tree::Stat)>,
-) -> Option<(T, tree::Stat)> {
-    let (data, stat) = znode?;
-    let data = data.filter(|data| !data.is_empty())?;
-    Some((layout::decode(what, path, &data).inspect_err(report).ok()?, stat))
 }
 
 fn report(error: &LayoutError) {

@@ -1,6 +1,5 @@
 //! Reads brokers, topics and partition states into the view.
-use super::dirty::Dirty;
-use super::{ViewBuilder, decode_znode};
+use super::ViewBuilder;
 use crate::layout::{self, BrokerRegistration, PartitionState, TopicAssignment, is_foreign};
 use crate::level::MemberLevel;
 use crate::view::{BrokerView, ClusterView, Endpoint, PartitionView, TopicView};
@@ -136,81 +135,35 @@ impl ViewBuilder {
         partition.removing = assignment.removing_replicas.get(&index).cloned().unwrap_or_default();
         partition.move_reason = assignment.move_reason(index);
         show_replicas(&mut partition, &self.view.brokers, topic, index);
-        let state = self.read("partition state", &layout::state_path(topic, index)).await?;
-        Ok(with_state(&partition, state))
+        apply_state(&mut partition, self.read("partition state", &layout::state_path(topic, index)).await?);
+        Ok(partition)
     }
 
-    /// Reads the states of a topic that are first in `dirty`, and removes them from it. The rest of the topic stays as it is.
-    pub(super) async fn refresh_states(&mut self, name: &str) -> Result<(), CoordinatorError> {
-        let index_of = |item: &Dirty| match item {
-            Dirty::State(topic, index) if topic == name => Some(*index),
-            _ => None,
-        };
-        let indexes: Vec<i32> = self.dirty.iter().map_while(index_of).collect();
-        if let Some(topic) = self.view.topic(name)
-            && let Some(next) = self.with_current_states(topic, &indexes).await?
+    /// Reads one state again and leaves the rest of the topic as it is.
+    pub(super) async fn refresh_state(&mut self, name: &str, index: i32) -> Result<(), CoordinatorError> {
+        let state = self.read("partition state", &layout::state_path(name, index)).await?;
+        if let Some(topic) = self.view.topics.get_mut(name)
+            && let Some(place) = usize::try_from(index).ok().filter(|index| *index < topic.partitions.len())
         {
-            self.view.topics.insert(next.name.clone(), Arc::new(next));
-        }
-        for _ in indexes {
-            self.dirty.pop_first();
+            // The topic is copied once per published view, however many of its states change in between.
+            apply_state(&mut Arc::make_mut(topic).partitions[place], state);
         }
         Ok(())
-    }
-
-    /// The topic with the stored states of these partitions, which are in ascending order. `None` if it has them already.
-    async fn with_current_states(
-        &self,
-        topic: &TopicView,
-        indexes: &[i32],
-    ) -> Result<Option<TopicView>, CoordinatorError> {
-        let mut states = Vec::with_capacity(indexes.len());
-        for &index in indexes {
-            let Some(known) = topic.partition(index) else { continue };
-            let path = layout::state_path(&topic.name, index);
-            let znode = self.coordinator.get(&path).await?;
-            // An earlier read can have returned a state before its event was processed.
-            let version = znode.as_ref().map(|(_, stat)| (stat.mzxid.0, stat.version));
-            if version != Some((known.state_zxid, known.partition_epoch)) {
-                states.push((index, decode_znode::<PartitionState>("partition state", &path, znode)));
-            }
-        }
-        if states.is_empty() {
-            return Ok(None);
-        }
-        let mut states = states.into_iter().peekable();
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for (index, known) in (0..).zip(&topic.partitions) {
-            partitions.push(match states.next_if(|(changed, _)| *changed == index) {
-                Some((_, state)) => with_state(known, state),
-                None => known.clone(),
-            });
-        }
-        debug_assert!(states.peek().is_none(), "the partitions are not in ascending order");
-        let (overrides, config) = (topic.overrides.clone(), topic.config.clone());
-        Ok(Some(TopicView { name: topic.name.clone(), id: topic.id, partitions, overrides, config }))
     }
 }
 
 /// A deleted or unparsable state leaves the last known values, and the controller rewrites it.
-fn with_state(known: &PartitionView, state: Option<(PartitionState, tree::Stat)>) -> PartitionView {
-    let Some((state, stat)) = state else { return PartitionView { partition_epoch: -1, ..known.clone() } };
-    PartitionView {
-        replicas: known.replicas.clone(),
-        adding: known.adding.clone(),
-        removing: known.removing.clone(),
-        move_reason: known.move_reason,
-        leader: state.leader,
-        leader_epoch: state.leader_epoch,
-        isr: state.isr,
-        partition_epoch: stat.version,
-        state_zxid: stat.mzxid.0,
-        created_zxid: stat.czxid.0,
-        recovering: state.leader_recovery_state != 0,
-        offline: known.offline.clone(),
-        full: known.full.clone(),
-        evidence: state.evidence,
-    }
+fn apply_state(partition: &mut PartitionView, state: Option<(PartitionState, tree::Stat)>) {
+    partition.partition_epoch = -1;
+    let Some((state, stat)) = state else { return };
+    partition.leader = state.leader;
+    partition.leader_epoch = state.leader_epoch;
+    partition.isr = state.isr;
+    partition.partition_epoch = stat.version;
+    partition.state_zxid = stat.mzxid.0;
+    partition.created_zxid = stat.czxid.0;
+    partition.recovering = state.leader_recovery_state != 0;
+    partition.evidence = state.evidence;
 }
 
 /// Sets the brokers whose replica of a partition is offline or full.
