@@ -299,6 +299,31 @@ fn a_concurrent_truncation_aborts_compaction() {
 }
 
 #[test]
+fn a_truncation_during_the_rewrite_discards_the_compacted_segment() {
+    let bench = bench(150);
+    let log = bench.open();
+    for value in 0..10 {
+        put(&log, 1, Some(value));
+    }
+    let (dirty, before) = (log.cleanable(None).expect("cleanable"), records(&log));
+    let release = bench.faults.compactions.hold();
+    std::thread::scope(|scope| {
+        let cleaning = scope.spawn(|| log.clean(&dirty, DEDUPE_BYTES));
+        while !bench.faults.compactions.is_reached() {
+            std::thread::yield_now();
+        }
+        // This removes the record that replaces all earlier ones.
+        let truncated = log.truncate_to(5);
+        drop(release);
+        assert_eq!(truncated.expect("truncate"), 5);
+        let cleaned = cleaning.join().expect("no panic").expect("clean");
+        assert_eq!((cleaned.first_dirty, cleaned.records_removed), (0, 0));
+    });
+    assert_eq!(records(&log), before[..5]);
+    assert!(!bench.files().iter().any(|name| name.ends_with(".cleaned")));
+}
+
+#[test]
 fn a_log_is_deleted_once_its_compaction_has_ended() {
     let bench = bench(150);
     let log = bench.open();
