@@ -70,6 +70,23 @@ async fn the_scrub_repairs_a_follower_but_only_outside_the_isr() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_corrupt_follower_sets_nothing_aside_if_the_leader_has_deleted_the_records() {
+    let cluster = with_records(&[1, 2, 3], SCRUB).await;
+    // The repair waits for as long as the follower cannot leave the ISR.
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    corrupt(&cluster, 2);
+    let replica = cluster.broker(2).partition_for_test("t", 0);
+    cluster.until("the scrub finds it", || replica.is_corrupt()).await;
+    cluster.broker(1).partition_for_test("t", 0).delete_records(5).unwrap();
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(cluster.log_start(2), 0);
+    *cluster.shared.keeper.lock() = IsrOutcome::Kept;
+    cluster.until("2 is repaired", || cluster.isr().contains(&2) && !replica.is_corrupt()).await;
+    assert_eq!((cluster.log_start(2), cluster.log_end(2)), (5, 5));
+    assert!(set_aside(&cluster, 2).is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_only_replica_serves_everything_but_the_corrupt_batch() {
     let mut cluster = with_records(&[1], SCRUB).await;
     cluster.broker(1).partition_for_test("t", 0).log().roll().unwrap();

@@ -1,5 +1,6 @@
 //! Replicas with different records at the same leader epoch and offset, and replicas with missing segments.
 use super::cluster::{IsrOutcome, TestCluster, consumer_fetch, record};
+use super::{WALL_START_MS, builder};
 use crate::ErrorCode;
 use crate::requests::Acks;
 use std::path::PathBuf;
@@ -110,6 +111,48 @@ async fn a_tail_from_before_the_restart_is_reported_only_after_a_revert() {
         assert_eq!(is_reported, reverted.is_some(), "{reverted:?}");
         assert!(!set_aside(&cluster, 1).is_empty());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tail_above_the_high_watermark_is_reported_if_the_leader_was_restored() {
+    let cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "30000")]).await;
+    cluster.create(&[1, 2], &[]).await;
+    produce(&cluster, 1, &["a"]).await;
+    cluster.shared.cut(1, 2, true);
+    cluster.produce(1, Acks::Leader, record("tail")).await;
+    let old = cluster.content(1);
+    cluster.shared.change_partition("t", 0, |partition| {
+        partition.leader = 2;
+        // Only a restore raises the epoch this far.
+        partition.leader_epoch += 1_000_000;
+        partition.partition_epoch += 1;
+        partition.isr = vec![2];
+    });
+    cluster.settle().await;
+    produce(&cluster, 2, &["b"]).await;
+    cluster.shared.cut(1, 2, false);
+    cluster.until_same(1, 2).await;
+    assert!(problem_kinds(&cluster, 1).contains(&"records_set_aside".to_owned()));
+    let kept = set_aside(&cluster, 1);
+    assert!(!kept.is_empty() && old.ends_with(&kept));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_without_a_leader_epoch_truncates_to_its_high_watermark() {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.create(&[1, 2], &[]).await;
+    // Without a leader, no fetch response can cause the truncation.
+    cluster.stop_node(1).await;
+    let replica = cluster.broker(2).partition_for_test("t", 0);
+    for offset in 0..2 {
+        let mut batch = builder(WALL_START_MS, &["a"]).build().unwrap();
+        batch.set_base_offset(offset);
+        replica.log().append_with_offsets(&[batch]).unwrap();
+    }
+    replica.log().advance_high_watermark(1);
+    assert_eq!((replica.log().latest_epoch(), cluster.log_end(2)), (None, 2));
+    cluster.elect(1, &[1]).await;
+    cluster.until("2 has truncated", || cluster.log_end(2) == 1).await;
 }
 
 /// Each replica has three segments with two records each.
