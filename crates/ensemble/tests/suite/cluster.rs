@@ -542,6 +542,38 @@ async fn a_node_that_resyncs_soon_after_the_first_snapshot_serves_the_records_be
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_that_arrives_corrupt_is_fetched_again() {
+    let mut cluster = Cluster::start_with(3, |config| {
+        config.snapshot_every = 100;
+        config.snapshots_kept = 100;
+    })
+    .await;
+    let leader = cluster.leader_node();
+    let (connected, _) = connect(&leader).await;
+    // An empty node gets a snapshot only if `snapshot_every` offsets follow it.
+    let mut first = 0;
+    for n in 0.. {
+        write(&connected.session, create(&format!("/n{n}"), "x", CreateMode::Persistent)).await.unwrap();
+        let newest = cluster.newest_snapshot(cluster.leader());
+        if first == 0 {
+            first = newest;
+        } else if newest >= first + 100 {
+            break;
+        }
+    }
+    let follower = cluster.follower_index();
+    cluster.kill(follower).await;
+    cluster.wipe(follower);
+    cluster.corrupt_next_snapshot();
+    cluster.restart(follower).await;
+    let digest = |node: &Ensemble| node.read(|view| view.tree().digest());
+    eventually(|| digest(cluster.node(follower)) == digest(&leader)).await;
+    // The snapshot fits into one piece.
+    assert!(cluster.snapshot_pieces() >= 2, "it was not fetched again");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopping_leader_hands_over() {
     let mut cluster = Cluster::start(3).await;
     let follower = cluster.follower();

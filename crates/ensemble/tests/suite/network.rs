@@ -25,6 +25,24 @@ struct Wires {
     /// The (source, destination) pairs whose connections are refused, as by a firewall.
     refused: HashSet<(u16, u16)>,
     lanes: HashMap<(u16, u16, Lane), mpsc::UnboundedSender<Call>>,
+    /// Whether a bit flips in the next piece of a snapshot.
+    corrupts_snapshot: bool,
+    /// How many pieces of snapshots have arrived.
+    snapshot_pieces: usize,
+}
+
+impl Wires {
+    /// Counts the piece of a snapshot in a response, and corrupts it if that is due.
+    fn deliver(&mut self, response: &mut Response) {
+        let Response::FetchSnapshot(response) = response else { return };
+        for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
+            let mut piece = partition.unaligned_records.to_bytes().to_vec();
+            let Some(last) = piece.last_mut() else { continue };
+            *last ^= u8::from(std::mem::take(&mut self.corrupts_snapshot));
+            partition.unaligned_records = bytes::Bytes::from(piece).into();
+            self.snapshot_pieces += 1;
+        }
+    }
 }
 
 /// One node's end of the network.
@@ -67,7 +85,10 @@ impl Transport for Wire {
                 wires.cut.contains(&to) || wires.cut.contains(&from)
             };
             match reply {
-                Ok(Ok(response)) if !cut => Ok(response),
+                Ok(Ok(mut response)) if !cut => {
+                    wires.lock().unwrap().deliver(&mut response);
+                    Ok(response)
+                }
                 _ => Err(lost),
             }
         })
@@ -339,6 +360,16 @@ impl Cluster {
         let names = dir.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let ends = names.filter(|name| name.ends_with(".checkpoint")).map(|name| name[..20].parse().unwrap());
         ends.max().unwrap_or(0)
+    }
+
+    /// Flips a bit in the next piece of a snapshot that any node fetches.
+    pub(crate) fn corrupt_next_snapshot(&self) {
+        self.wires.lock().unwrap().corrupts_snapshot = true;
+    }
+
+    /// How many pieces of snapshots all nodes have fetched.
+    pub(crate) fn snapshot_pieces(&self) -> usize {
+        self.wires.lock().unwrap().snapshot_pieces
     }
 
     /// Drops all messages to and from a node.
