@@ -496,6 +496,49 @@ async fn a_leader_that_lost_uploaded_records_continues_after_them() {
 }
 
 #[tokio::test]
+async fn a_leader_that_lost_uploaded_records_sets_aside_those_whose_object_is_missing() {
+    const FIRST: &str = "t-0/00000000000000000000.log";
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 2).await;
+    let log = until_uploaded(&node).await;
+    let object = bucket.path(&log.partition.log_key(log.segments[0].id));
+    let records = fs::read(&object).unwrap();
+    // Only the disk keeps the first segment, and only the bucket the second.
+    let lose = |data: &std::path::Path| {
+        let metadata = fs::read(data.join("t-0/partition.metadata")).unwrap();
+        fs::remove_dir_all(data.join("t-0")).unwrap();
+        fs::create_dir(data.join("t-0")).unwrap();
+        fs::write(data.join("t-0/partition.metadata"), metadata).unwrap();
+        fs::write(data.join(FIRST), &records).unwrap();
+        fs::remove_file(&object).unwrap();
+    };
+    let node = node.reopen_after(&bucket.settings(), lose).await.serve().await;
+    until(async || list_offset(&node, -1).await == Ok(4)).await;
+    let files = partition(&node).log().set_aside_files().unwrap();
+    assert!(files.iter().any(|file| fs::read(&file.path).unwrap() == records));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn the_only_replica_replaces_a_corrupt_segment_with_the_uploaded_one() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 3).await;
+    until_uploaded(&node).await;
+    let path = partition(&node).log().dir().join("00000000000000000002.log");
+    let mut bytes = fs::read(&path).unwrap();
+    // This byte is in the first record.
+    bytes[65] ^= 1;
+    fs::write(&path, bytes).unwrap();
+    assert!(partition(&node).log().scrub(2, 1 << 20).is_err());
+    wait_until(|| partition(&node).log().log_start_offset() == 4).await;
+    assert_eq!(partition(&node).log().corrupt_offset(), None);
+    assert_reads(&node, 0..6).await;
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn new_replicas_copy_only_the_tail_and_know_the_producers() {
     let bucket = Bucket::new();
     let cluster = Cluster::with(&bucket.settings()).await;

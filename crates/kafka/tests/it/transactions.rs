@@ -312,6 +312,32 @@ async fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
 }
 
 #[tokio::test]
+async fn a_coordinator_whose_marker_is_fenced_does_not_complete_the_transaction() {
+    let (node, mut leader) = prepared_node(&[]).await;
+    let mut writer = Writer::new(node.client().await, "tx", false, 600_000).await;
+    writer.write(&mut leader, "t").await;
+    let of_newer_coordinator = broker::Marker {
+        producer_id: writer.id,
+        producer_epoch: writer.epoch,
+        coordinator_epoch: 1_000,
+        commits: true,
+        is_v2: false,
+        decision_time_ms: None,
+    };
+    assert!(node.broker.partition_for_test("t", 0).append_marker(of_newer_coordinator).is_ok());
+    assert_eq!(writer.end(true).await, ErrorCode::NONE);
+    // Only the mark shows that the coordinator has given up.
+    if cfg!(debug_assertions) {
+        wait_until(|| base::marks::reached().contains("coordinators.marker_is_fenced")).await;
+    }
+    let request = DescribeTransactionsRequest { transactional_ids: vec!["tx".into()] };
+    let described = call!(leader, DescribeTransactions 0, request).transaction_states.remove(0);
+    assert_eq!(&*described.transaction_state, "PrepareCommit");
+    assert_eq!(node.broker.partition_for_test("t", 0).log().log_end_offset(), 2);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn an_abandoned_transaction_times_out_and_its_id_expires() {
     let (node, mut leader) = prepared_node(&[
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "20"),
