@@ -115,11 +115,17 @@ pub fn ineffective_overrides(
     now: &ConfigMap,
 ) -> Vec<ConfigWarning> {
     let new = now.iter().filter(|(key, value)| before.get(*key) != Some(*value));
+    // The keys of other resources would be compared with every broker key, as possible misspellings.
+    let decides_access = matches!(resource, AlteredResource::Broker | AlteredResource::ClusterDefault);
+    let access_warning = |key: &str, value: &str| {
+        let mistake = decides_access.then(|| access_mistake(key, value, now)).flatten()?;
+        Some(ConfigWarning::new(key, mistake.text))
+    };
     let idle = |(key, value): (&String, &String)| match row(resource, key) {
         Some(def) if def.default == Some(value.trim()) => None,
         Some(def) => ineffective_setting(def, key, value)
             .or_else(|| super::tiering::ineffective_without_tiering(key, now))
-            .or_else(|| Some(ConfigWarning::new(key, access_mistake(key, value, now)?.text))),
+            .or_else(|| access_warning(key, value)),
         None => Some(ConfigWarning::unknown(key)),
     };
     new.filter_map(idle).collect()
