@@ -3,9 +3,10 @@ use super::draw::Generator;
 use super::shrink::shrink;
 use super::{Check, Options, Report, StepList, Violation};
 use crate::nodes::marks::Coverage;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::process::{Child, Command, Stdio};
+use std::sync::mpsc;
 
 /// The unit of the CPU times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -106,25 +107,33 @@ impl Campaign {
 
     /// Runs consecutive seeds, and returns whether all passed. With an injected bug it ends at the first that fails.
     pub fn run_seeds(&self, first: u64, seeds: u64) -> io::Result<bool> {
-        let (mut running, mut started, mut next) = (VecDeque::new(), 0, first);
+        let (mut running, mut started, mut next) = (0, 0, first);
+        // A long run must not keep the next ones from starting, so reports arrive in the order in which the runs end.
+        let (sender, ended) = mpsc::channel();
         let (mut coverage, mut virtual_ms, mut failed) = (Coverage::default(), 0, 0);
         // For each kind of violation: how many seeds show it, and the one that needs the fewest steps.
         let mut kinds = BTreeMap::<Check, (u64, u64, usize, Report)>::new();
         loop {
             let is_over = self.cpu_minutes.is_some_and(|minutes| cpu_seconds() >= 60.0 * minutes)
                 || (self.options.mutant.is_some() && failed > 0);
-            while !is_over && started < seeds && running.len() < self.jobs.max(1) {
+            while !is_over && started < seeds && running < self.jobs.max(1) {
                 let mut candidates = (0..SKIPPED_SEEDS_MAX).map(|skipped| next.wrapping_add(skipped));
                 let seed =
                     candidates.find(|it| Generator::has_features(*it, self.options.mutant, &self.features));
                 let seed =
                     seed.ok_or_else(|| io::Error::other(format!("no seed has all of {:?}", self.features)))?;
                 next = seed.wrapping_add(1);
-                running.push_back((seed, self.start(["--seed", &seed.to_string()], self.options)?));
-                started += 1;
+                let (child, sender) =
+                    (self.start(["--seed", &seed.to_string()], self.options)?, sender.clone());
+                std::thread::spawn(move || sender.send((seed, report_of(child))).is_ok());
+                (started, running) = (started + 1, running + 1);
             }
-            let Some((seed, child)) = running.pop_front() else { break };
-            let report = report_of(child)?;
+            if running == 0 {
+                break;
+            }
+            let (seed, report) = ended.recv().expect("this function has a sender");
+            let report = report?;
+            running -= 1;
             if seeds == 1 {
                 return self.print(&report);
             }
