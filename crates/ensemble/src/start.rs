@@ -260,14 +260,16 @@ fn assemble(
         options: config.tree.clone(),
         uses_local_sessions: config.local_sessions && peers.is_some(),
     };
-    let in_log = log
-        .voter_sets()
-        .map_err(|source| StartError::Log { dir: config.dir.display().to_string(), source })?;
+    let failed = |source: io::Error| StartError::Log { dir: config.dir.display().to_string(), source };
+    let in_log = log.voter_sets().map_err(failed)?;
+    let claims_vote =
+        log.has_vote_claim(ReplicaId::new(config.node_id, config.directory_id)).map_err(failed)?;
     let voters = restored.voters.clone().into_iter().chain(in_log).collect();
     // A node that may have lost all its data is treated like one that has lost part of it.
     let damaged = log.is_damaged() || diverged.is_some() || (log.end() == 0 && !config.begins_empty);
     let shared_end = diverged.filter(|_| !log.is_damaged()).map(|it| it.shared_end());
-    let remembered = Start { vote, voters, damaged, shared_end, transplanted: config.is_transplanted };
+    let remembered =
+        Start { vote, voters, damaged, shared_end, transplanted: config.is_transplanted, claims_vote };
     let wakes = Arc::new(Wakeups::new(config.shortcuts, restored.end.offset));
     let measures = Arc::new(Metrics::new(peers.is_some(), world.clock.monotonic_ms()));
     measures.logs_set_aside.add(u64::from(log.was_set_aside));

@@ -23,6 +23,9 @@ pub struct Start {
     /// The log was copied from another node, or belonged to this one under another ID, so its voter sets describe another
     /// cluster. Until a leader is found, the configured voters apply, and an election must be unanimous.
     pub transplanted: bool,
+    /// This replica has requested the removal of its lost disk's vote, and has not seen its own vote committed since. The log cannot
+    /// show this, because an operator's removal looks the same. See [`crate::Action::PersistVoteClaim`].
+    pub claims_vote: bool,
 }
 
 /// Why a request got no response.

@@ -304,18 +304,25 @@ impl Quorum {
             Some(voter) if joins || self.config.by_request || self.config.reclaims_vote => {
                 Request::RemoveVoter(RemoveVoterRequest { voter: voter.replica })
             }
-            None if joins || self.succeeds => Request::AddVoter(AddVoterRequest {
+            None if joins || self.claims_vote => Request::AddVoter(AddVoterRequest {
                 voter: own.replica,
                 endpoints: own.endpoints,
                 timeout_ms: self.config.request_timeout_ms,
             }),
             _ => return,
         };
-        // The removal can succeed although its response is lost.
-        self.succeeds |= matches!(request, Request::RemoveVoter(_));
+        // The removal can succeed although its response is lost, or this process ends.
+        if matches!(request, Request::RemoveVoter(_)) && !joins && !self.claims_vote {
+            self.set_vote_claim(true, step);
+        }
         let deadline = step.now.plus(self.config.request_timeout_ms.saturating_mul(2));
         let correlation = self.requests.open(leader, Kind::Membership, deadline);
         step.push(Action::Send { to: leader, correlation, request });
+    }
+
+    pub(crate) fn set_vote_claim(&mut self, claims_vote: bool, step: &mut Step<'_>) {
+        self.claims_vote = claims_vote;
+        step.push(Action::PersistVoteClaim(claims_vote));
     }
 
     /// Handles the response. Any change arrives through the log, and the request is not repeated until then.

@@ -36,8 +36,8 @@ pub struct Quorum {
     pub(crate) voters: VoterHistory,
     /// The voters in this replica's configuration files.
     pub(crate) configured: Option<ConfiguredVoters>,
-    /// This replica has requested the removal of its lost disk's vote, so it may request a vote of its own.
-    pub(crate) succeeds: bool,
+    /// See [`Start::claims_vote`].
+    pub(crate) claims_vote: bool,
     /// The log was empty at startup.
     pub(crate) started_empty: bool,
     /// See [`Event::LegacyNodes`].
@@ -127,7 +127,7 @@ impl Quorum {
         let mut quorum = Self {
             voters: VoterHistory::new(config.voters.clone(), start.voters, start.transplanted),
             configured: ConfiguredVoters::at_start(&config, now),
-            succeeds: false,
+            claims_vote: start.claims_vote,
             started_empty: log.end().offset == 0,
             legacy_nodes: Vec::new(),
             source_committed: 0,
@@ -287,7 +287,6 @@ impl Quorum {
             Event::Tick => {}
             Event::Appended { voters } => {
                 self.voters.append(voters);
-                self.succeeds &= !self.is_voter();
                 self.on_log_moved(step);
             }
             Event::Flushed | Event::Truncated => self.on_log_moved(step),
@@ -444,6 +443,13 @@ impl Quorum {
 
     /// Runs the timers and the follow-up work of the last event, then reports what changed.
     fn finish(&mut self, step: &mut Step<'_>) {
+        // This precedes the poll, which would otherwise request a vote that an operator has removed since.
+        if self.claims_vote
+            && !self.halted
+            && self.voters.has_committed_vote(self.config.local, self.high_watermark)
+        {
+            self.set_vote_claim(false, step);
+        }
         while !self.halted {
             let before = self.role_changes;
             self.poll(step);

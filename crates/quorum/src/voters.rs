@@ -171,6 +171,13 @@ impl VoterHistory {
         self.newest().map(|(offset, _)| *offset)
     }
 
+    /// Whether a committed set has made `replica` a voter, and no later set has another directory for its ID. It may have been
+    /// removed since.
+    pub(crate) fn has_committed_vote(&self, replica: ReplicaId, high_watermark: i64) -> bool {
+        let with_id = self.entries.iter().rev().filter(|(_, set)| set.get(replica.id).is_some());
+        with_id.take_while(|(_, set)| set.contains(replica)).any(|(offset, _)| *offset < high_watermark)
+    }
+
     /// Adds appended records, skipping those that are already known.
     pub(crate) fn append(&mut self, entries: Vec<(i64, VoterSet)>) {
         for (offset, set) in entries {

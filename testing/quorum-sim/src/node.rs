@@ -16,6 +16,8 @@ pub struct Disk {
     pub damaged: bool,
     /// Set while the log is a copy of another node's and the core has not found a leader.
     pub transplanted: bool,
+    /// Set while the node replaces the voter that had its lost disk.
+    pub claims_vote: bool,
 }
 
 impl Disk {
@@ -27,6 +29,7 @@ impl Disk {
             damaged: self.damaged,
             shared_end: None,
             transplanted: self.transplanted,
+            claims_vote: self.claims_vote,
         }
     }
 }

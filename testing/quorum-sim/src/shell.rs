@@ -141,6 +141,7 @@ impl<A: Environment> Shell<'_, A> {
                 }
                 node.disk.vote = Some(vote);
             }
+            Action::PersistVoteClaim(claims_vote) => node.disk.claims_vote = claims_vote,
             Action::AppendControl { epoch, records } => {
                 let payloads = records.into_iter().map(|record| match record {
                     ControlRecord::LeaderChange { leader_id, .. } => Payload::LeaderChange(leader_id),

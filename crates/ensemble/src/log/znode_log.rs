@@ -17,7 +17,7 @@ use crate::log::snapshot::SnapshotFile;
 use base::{Mutex, RwLock, World};
 use bytes::Bytes;
 use log::{Batch, Log, LogConfig, LogError, ReadLimits};
-use quorum::{ControlRecord, LogOffset, LogView, VoterSet};
+use quorum::{ControlRecord, LogOffset, LogView, ReplicaId, VoterSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,6 +25,10 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 /// The marker file that indicates that flushed entries were lost.
 const DAMAGE_MARK: &str = ".zoolog_damaged";
+/// The marker file of [`quorum::Start::claims_vote`]. It names the replica, so that it does not apply to a copy on another node.
+const VOTE_CLAIM_MARK: &str = ".zoolog_claims_vote";
+/// That file holds a node ID and a directory ID.
+const VOTE_CLAIM_BYTES_MAX: u64 = 64;
 /// The checkpoint file of the flushed offset.
 const FLUSHED_MARK: &str = ".zoolog_flushed";
 /// How much flushed data stays in the page cache, for replicas and consumers that lag slightly. The tree already holds the
@@ -231,6 +235,22 @@ impl ZnodeLog {
         Diverged::remove(&*self.world.disk, &self.dir)
     }
 
+    /// Durably records whether a replica is replacing the voter that had its lost disk.
+    pub(crate) fn set_vote_claim(&self, replica: ReplicaId, claims_vote: bool) -> io::Result<()> {
+        let (disk, path) = (&*self.world.disk, self.dir.join(VOTE_CLAIM_MARK));
+        match claims_vote {
+            true => disk.write_file_atomic(&path, vote_claim(replica).as_bytes()),
+            false => abandoned::remove_mark(disk, &path),
+        }
+    }
+
+    /// What [`ZnodeLog::set_vote_claim`] has recorded for this replica.
+    pub(crate) fn has_vote_claim(&self, replica: ReplicaId) -> io::Result<bool> {
+        let (disk, path) = (&*self.world.disk, self.dir.join(VOTE_CLAIM_MARK));
+        Ok(disk.exists(&path)
+            && disk.read_file(&path, VOTE_CLAIM_BYTES_MAX)? == vote_claim(replica).into_bytes())
+    }
+
     /// The log end offset.
     pub(crate) fn end(&self) -> i64 {
         self.log.log_end_offset()
@@ -351,6 +371,10 @@ impl ZnodeLog {
     }
 }
 
+fn vote_claim(replica: ReplicaId) -> String {
+    format!("{} {}", replica.id, replica.directory)
+}
+
 impl LogView for ZnodeLog {
     fn start(&self) -> LogOffset {
         let offset = self.log.log_start_offset();
@@ -444,6 +468,17 @@ mod tests {
         log.close().unwrap();
         drop(log);
         assert_eq!(open(dir.path()).committed(), 0, "the note is of an entry that was cut off");
+    }
+
+    #[test]
+    fn a_claim_to_a_vote_survives_a_restart_and_applies_to_one_replica() {
+        let dir = tempfile::tempdir().unwrap();
+        let [own, other] = [1, 2].map(|directory| ReplicaId::new(i32::MAX, uuid::Uuid::from_u128(directory)));
+        open(dir.path()).set_vote_claim(own, true).unwrap();
+        let log = open(dir.path());
+        assert_eq!([own, other].map(|replica| log.has_vote_claim(replica).unwrap()), [true, false]);
+        log.set_vote_claim(own, false).unwrap();
+        assert!(!log.has_vote_claim(own).unwrap());
     }
 
     #[test]

@@ -140,6 +140,11 @@ impl<'a> QuorumDriver<'a> {
                 vote_file::store(disk, path, &vote)
                     .map_err(|error| format!("storing the vote in {}: {error}", path.display()))?;
             }
+            Action::PersistVoteClaim(claims_vote) => {
+                self.log.set_vote_claim(self.replica.local, claims_vote).map_err(|error| {
+                    format!("storing this node's claim to a vote in {}: {error}", self.log.dir().display())
+                })?;
+            }
             Action::AppendControl { epoch, records } => {
                 return Ok(Some(QuorumUpdate::AppendControl { epoch, records }));
             }

@@ -281,7 +281,7 @@ impl Cluster {
     pub fn transplant(&mut self, from: i32, to: i32, directory: Uuid) {
         self.wipe(to, directory);
         let copied = self.node(from).disk.clone();
-        self.machine_mut(to).node.disk = Disk { transplanted: true, ..copied };
+        self.machine_mut(to).node.disk = Disk { transplanted: true, claims_vote: false, ..copied };
     }
 
     /// Makes the last flushed entries unreadable.

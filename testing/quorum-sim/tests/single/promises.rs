@@ -318,6 +318,35 @@ fn a_voter_that_only_a_request_has_promoted_reclaims_the_vote_of_its_lost_disk()
 }
 
 #[test]
+fn a_node_reclaims_its_vote_across_a_crash_but_not_after_a_later_removal() {
+    for by_request in [false, true] {
+        let (mut cluster, leader) = settled(3, 3);
+        let lost = others(&cluster, leader)[0];
+        let new = ReplicaId::new(lost, Uuid::from_u128(999));
+        cluster.wipe(lost, new.directory);
+        cluster.config_mut(lost).by_request = by_request;
+        cluster.config_mut(lost).reclaims_vote = !by_request;
+        cluster.start(lost);
+        cluster.run_until_holds(10_000, "the removal", |it| it.quorum(leader).voters().get(lost).is_none());
+        cluster.crash(lost);
+        cluster.run_for(1_000);
+        cluster.start(lost);
+        cluster.run_until_holds(10_000, "the addition", |it| it.quorum(leader).voters().contains(new));
+
+        // The node learns of its vote and of the removal at once.
+        cluster.crash(lost);
+        cluster.run_for(1_000);
+        cluster.send_request(leader, Request::RemoveVoter(RemoveVoterRequest { voter: new }));
+        cluster.run_for(100);
+        assert_eq!(membership_error(&cluster), ErrorCode::None);
+        cluster.start(lost);
+        cluster.run_for(10_000);
+        assert_eq!(cluster.quorum(lost).role(), RoleName::Observer);
+        assert!(!cluster.node(lost).disk.claims_vote);
+    }
+}
+
+#[test]
 fn directories_that_the_configuration_does_not_know_become_part_of_the_voter_set() {
     let unknown = |id| Voter { replica: ReplicaId::of_unknown_directory(id), endpoints: Vec::new() };
     let set = VoterSet::new((1..=3).map(unknown));
