@@ -53,7 +53,7 @@ impl TreeStream {
         }
         if let Some((snapshot, offset)) = &mut self.snapshot
             && let Some(bytes) =
-                snapshot.read(*offset, max_bytes, true, self.ensemble.world().clock.monotonic_ms())?
+                self.ensemble.core.log.read_snapshot_batches(snapshot, *offset, max_bytes, true)?
         {
             for batch in Batch::iter(bytes.clone()) {
                 let batch = batch.ok().filter(Batch::crc_is_valid);

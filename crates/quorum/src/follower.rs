@@ -388,6 +388,21 @@ impl Quorum {
         self.allow_time_to_fetch(step.now);
     }
 
+    /// Backs off, because the leader may send the same bytes again. The pause ends before either side presumes the other lost.
+    pub(crate) fn on_snapshot_rejected(&mut self, now: Millis) {
+        if self.installing.take().is_none() {
+            return;
+        }
+        self.allow_time_to_fetch(now);
+        if let (Role::Follower(_), Some(leader)) = (&self.role, self.vote.leader) {
+            self.requests.back_off(
+                Peer::Node(leader),
+                Kind::Fetch,
+                now.plus(self.config.fetch_timeout_ms / 2),
+            );
+        }
+    }
+
     /// Restarts the fetch timeout, because no fetch was possible while the log was being replaced.
     pub(crate) fn allow_time_to_fetch(&mut self, now: Millis) {
         if let Role::Follower(follower) = &mut self.role {

@@ -291,7 +291,7 @@ impl Quorum {
             }
             Event::Flushed | Event::Truncated => self.on_log_moved(step),
             Event::SnapshotInstalled { voters } => self.on_snapshot_installed(voters, step),
-            Event::SnapshotRejected => self.installing = None,
+            Event::SnapshotRejected => self.on_snapshot_rejected(step.now),
             Event::Recalled { committed } => self.recall(committed, step),
             Event::EpochSeen(epoch) => drop(self.learn(CurrentLeader { id: None, epoch }, step)),
             Event::LegacyNodes(ids) => self.legacy_nodes = ids,

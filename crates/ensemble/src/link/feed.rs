@@ -99,8 +99,8 @@ impl Ensemble {
             }
             ReadStart::Snapshot { end, offset } => {
                 let snapshot = log.snapshot_file(end).ok_or(Rejection::OutOfRange)?;
-                let now_ms = self.world().clock.monotonic_ms();
-                Ok(match snapshot.read(offset, CHUNK_BYTES, true, now_ms).map_err(unavailable)? {
+                let batches = log.read_snapshot_batches(&snapshot, offset, CHUNK_BYTES, true);
+                Ok(match batches.map_err(unavailable)? {
                     Some(bytes) => {
                         (bytes.clone(), ReadStart::Snapshot { end, offset: end_of(bytes, offset)? })
                     }

@@ -3,7 +3,8 @@
 //! Invariants: a file with its final name is complete (it is written under a temporary name, flushed, then renamed), and its
 //! first batch contains the record count; records are in offset order, so that the file can be served as the head of the topic;
 //! each znode or session occurs once, at the offset of its last change. The first batch has a checksum of the offsets and epochs
-//! of all batches, which their CRCs do not cover. Tested in `crates/ensemble/tests/suite/damage.rs`.
+//! of all batches, which their CRCs do not cover. Only verified batches are served.
+//! Tested in `crates/ensemble/tests/suite/damage.rs`.
 use crate::log::chunks::Chunks;
 use crate::log::control;
 use crate::log::records::{HeaderText, append_node, append_session, decode_snapshot_record};
@@ -17,7 +18,7 @@ use quorum::{ControlRecord, LogOffset, VoterSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tree::{Image, TreeBuilder, View, Zxid};
 
 /// The suffix of snapshot files, as in KRaft.
@@ -41,6 +42,26 @@ struct Place {
     last_offset: i64,
     position: u64,
     size: u32,
+    /// The [`offsets_checksum`] of this batch alone.
+    checksum: u64,
+}
+
+impl Place {
+    fn of(batch: &Batch, position: u64) -> Place {
+        let (header, size) = (batch.header(), batch.size() as u32);
+        Place { last_offset: header.last_offset(), position, size, checksum: offsets_checksum(0, header) }
+    }
+
+    fn end(&self) -> u64 {
+        self.position + u64::from(self.size)
+    }
+
+    /// Whether this is the batch that was written here.
+    fn holds(&self, batch: &Batch) -> bool {
+        batch.size() == self.size as usize
+            && offsets_checksum(0, batch.header()) == self.checksum
+            && batch.crc_is_valid()
+    }
 }
 
 /// The metadata in the first batch of a snapshot.
@@ -60,7 +81,7 @@ pub(crate) struct Summary {
     pub(crate) epochs: EpochHistory,
 }
 
-/// A complete, readable snapshot.
+/// A snapshot that was complete and intact when it was written or loaded.
 pub(crate) struct SnapshotFile {
     /// The first offset that is not included, and the epoch of the previous entry.
     pub(crate) end: LogOffset,
@@ -81,6 +102,8 @@ pub(crate) struct SnapshotFile {
     places: Vec<Place>,
     /// When a peer or consumer last read it, in milliseconds; 0 if never.
     read_ms: AtomicU64,
+    /// Set once a read has found the file corrupt, unreadable or missing.
+    is_unusable: AtomicBool,
 }
 
 /// A snapshot that was read before the node starts.
@@ -141,11 +164,7 @@ impl Scan {
             if !batch.crc_is_valid() {
                 return Err(corrupt(format!("the batch at byte {position} has a wrong CRC")));
             }
-            self.places.push(Place {
-                last_offset: header.last_offset(),
-                position,
-                size: batch.size() as u32,
-            });
+            self.places.push(Place::of(&batch, position));
             self.position += batch.size() as u64;
             self.checksum = offsets_checksum(self.checksum, header);
             if header.is_control() {
@@ -231,6 +250,7 @@ impl SnapshotFile {
                     file,
                     places,
                     read_ms,
+                    is_unusable: AtomicBool::new(false),
                 })
             }
             declared => Err(invalid(
@@ -283,18 +303,45 @@ impl SnapshotFile {
         read_ms > 0 && now_ms.saturating_sub(read_ms) <= span_ms
     }
 
-    /// Reads a chunk of the file.
-    pub(crate) fn piece(&self, position: u64, bytes: u32, now_ms: u64) -> io::Result<Bytes> {
+    /// Whether a read has failed, so that the snapshot must be replaced.
+    pub(super) fn is_unusable(&self) -> bool {
+        self.is_unusable.load(Ordering::Acquire)
+    }
+
+    /// Returns false if that was already known.
+    pub(super) fn mark_unusable(&self) -> bool {
+        !self.is_unusable.swap(true, Ordering::AcqRel)
+    }
+
+    /// Reads a chunk of the file, and verifies every batch that it overlaps.
+    pub(super) fn piece(&self, position: u64, bytes: u32, now_ms: u64) -> io::Result<Bytes> {
         self.read_ms.store(now_ms.max(1), Ordering::Relaxed);
-        let length = u64::from(bytes).min(self.size.saturating_sub(position));
-        let mut content = BytesMut::zeroed(length as usize);
-        self.file.read_exact_at(&mut content, position)?;
-        Ok(content.freeze())
+        let end = position.saturating_add(u64::from(bytes)).min(self.size);
+        let rest = &self.places[self.places.partition_point(|place| place.end() <= position)..];
+        let places = &rest[..rest.partition_point(|place| place.position < end)];
+        let Some(first) = places.first() else { return Ok(Bytes::new()) };
+        let range = (position - first.position) as usize..(end - first.position) as usize;
+        Ok(self.read_verified(places)?.slice(range))
+    }
+
+    /// Reads consecutive batches.
+    fn read_verified(&self, places: &[Place]) -> io::Result<Bytes> {
+        let Some((first, last)) = places.first().zip(places.last()) else { return Ok(Bytes::new()) };
+        let mut content = BytesMut::zeroed((last.end() - first.position) as usize);
+        self.file.read_exact_at(&mut content, first.position)?;
+        let content = content.freeze();
+        let mut batches = Batch::iter(content.clone());
+        for place in places {
+            if !matches!(batches.next(), Some(Ok(batch)) if place.holds(&batch)) {
+                return Err(invalid(&self.path, &format!("the batch at byte {} is corrupt", place.position)));
+            }
+        }
+        Ok(content)
     }
 
     /// Reads whole batches, starting with the one that holds the first record at or after `offset`. Returns `None` at the end of
     /// the head.
-    pub(crate) fn read(
+    pub(super) fn read(
         &self,
         offset: i64,
         max_bytes: usize,
@@ -303,18 +350,10 @@ impl SnapshotFile {
     ) -> io::Result<Option<Bytes>> {
         self.read_ms.store(now_ms.max(1), Ordering::Relaxed);
         let first = self.places.partition_point(|place| place.last_offset < offset);
-        let Some(start) = self.places.get(first) else { return Ok(None) };
-        let mut length = 0;
-        for (index, place) in self.places[first..].iter().enumerate() {
-            let grown = length + place.size as usize;
-            if grown > max_bytes && !(index == 0 && at_least_one) {
-                break;
-            }
-            length = grown;
-        }
-        let mut content = BytesMut::zeroed(length);
-        self.file.read_exact_at(&mut content, start.position)?;
-        Ok(Some(content.freeze()))
+        let rest = &self.places[first..];
+        let Some(start) = rest.first() else { return Ok(None) };
+        let count = rest.partition_point(|place| place.end() - start.position <= max_bytes as u64);
+        self.read_verified(&rest[..count.max(usize::from(at_least_one))]).map(Some)
     }
 }
 
@@ -452,9 +491,8 @@ impl<'a> SnapshotWriter<'a> {
         let batch = builder.build().map_err(io::Error::other)?;
         let slices = [io::IoSlice::new(batch.head()), io::IoSlice::new(batch.body())];
         self.file.write_all_vectored_at(&slices, self.position)?;
-        let size = batch.size() as u32;
-        self.places.push(Place { last_offset: batch.header().last_offset(), position: self.position, size });
-        self.position += u64::from(size);
+        self.places.push(Place::of(&batch, self.position));
+        self.position += batch.size() as u64;
         self.checksum = offsets_checksum(self.checksum, batch.header());
         Ok(())
     }
@@ -483,6 +521,7 @@ impl<'a> SnapshotWriter<'a> {
             file: self.file,
             places: self.places,
             read_ms: AtomicU64::new(0),
+            is_unusable: AtomicBool::new(false),
         })
     }
 }
@@ -656,10 +695,14 @@ mod tests {
 
         // The base offset and the leader epoch are outside a batch's CRC.
         let content = std::fs::read(&written.path).unwrap();
+        let pieces = (0..written.size).step_by(9_000).map(|at| written.piece(at, 9_000, 0).unwrap());
+        assert!(pieces.collect::<Vec<_>>().concat() == content);
         for (place, byte) in written.places.iter().flat_map(|place| [3, 7, 15].map(|byte| (place, byte))) {
             let mut changed = content.clone();
             changed[place.position as usize + byte] ^= 4;
             std::fs::write(&written.path, changed).unwrap();
+            assert!(written.piece(place.end() - 1, 1, 0).is_err(), "{place:?}, byte {byte}");
+            assert!(written.read(place.last_offset, 1, true, 0).is_err(), "{place:?}, byte {byte}");
             assert!(
                 SnapshotFile::load(&World::system(), &written.path, None).is_err(),
                 "{place:?}, byte {byte}"

@@ -4,7 +4,7 @@
 //! Invariants: the log never starts after the newest snapshot's end, so that head and tail are always contiguous; only whole
 //! segments below the oldest retained snapshot are archived; reads below the log start offset are served from that snapshot; a
 //! node that needs a snapshot gets one that is followed by `snapCount` offsets of log, so that every replica holds that much of
-//! the change feed. Tested in `crates/ensemble/tests/suite/node.rs`.
+//! the change feed, unless that snapshot has become unusable. Tested in `crates/ensemble/tests/suite/node.rs`.
 mod opening;
 mod snapshots;
 
@@ -22,6 +22,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use tokio::sync::Notify;
 
 /// The marker file that indicates that flushed entries were lost.
 const DAMAGE_MARK: &str = ".zoolog_damaged";
@@ -45,6 +46,8 @@ pub(crate) struct ZnodeLog {
     pub(super) log: Log,
     /// Oldest first.
     pub(super) snapshots: RwLock<Vec<Arc<SnapshotFile>>>,
+    /// Notified when one of them turns out to be unusable.
+    found_unusable: Notify,
     /// The offset after the last patch, or 0.
     pub(super) patches_end: AtomicI64,
     /// Fetched batches that are not yet applied.
@@ -316,8 +319,7 @@ impl ZnodeLog {
         if offset < start {
             let head = self.head_before(start);
             let head = head.ok_or_else(|| io::Error::other("the snapshot of __znodes is missing"))?;
-            let now = self.world.clock.monotonic_ms();
-            if let Some(bytes) = head.read(offset, max_bytes, at_least_one, now)? {
+            if let Some(bytes) = self.read_snapshot_batches(&head, offset, max_bytes, at_least_one)? {
                 return Ok(vec![bytes]);
             }
             from = head.end.offset;
@@ -333,7 +335,9 @@ impl ZnodeLog {
 
     /// The snapshot that replaces the log before `start`, where the tail begins.
     fn head_before(&self, start: i64) -> Option<Arc<SnapshotFile>> {
-        self.snapshots.read().iter().find(|snapshot| snapshot.end.offset >= start).cloned()
+        let snapshots = self.snapshots.read();
+        let joined = snapshots.iter().filter(|snapshot| snapshot.end.offset >= start);
+        joined.min_by_key(|snapshot| snapshot.is_unusable()).cloned()
     }
 
     /// Finds the first record at or after a timestamp, searching the head first. Returns its offset and timestamp.
@@ -411,14 +415,20 @@ impl LogView for ZnodeLog {
         let (start, latest) = (self.log.log_start_offset(), self.end().saturating_sub(self.history));
         let snapshots = self.snapshots.read();
         // After corruption the log starts at the newest snapshot's end, and older snapshots are not contiguous with it.
-        let mut joined = snapshots.iter().map(|file| file.end).filter(|end| end.offset >= start);
-        let oldest = joined.clone().next();
+        let joined = snapshots.iter().filter(|file| file.end.offset >= start);
+        // If all are unusable, the replica retries until one has been replaced.
+        let oldest = joined.clone().min_by_key(|file| file.is_unusable()).map(|file| file.end);
+        let mut usable = joined.filter(|file| !file.is_unusable()).map(|file| file.end);
         // If the log still starts at 0, a replica needs no snapshot, and would miss the history before a recent one.
-        joined.rfind(|end| end.offset <= latest).or(oldest.filter(|_| start > 0))
+        usable.rfind(|end| end.offset <= latest).or(oldest.filter(|_| start > 0))
     }
 
     fn snapshot_size(&self, snapshot: LogOffset) -> Option<u64> {
-        self.snapshots.read().iter().find(|file| file.end == snapshot).map(|file| file.size)
+        self.snapshots
+            .read()
+            .iter()
+            .find(|file| file.end == snapshot && !file.is_unusable())
+            .map(|file| file.size)
     }
 
     fn end_offset_for_epoch(&self, epoch: i32) -> LogOffset {

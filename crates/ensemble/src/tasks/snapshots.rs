@@ -14,12 +14,14 @@ const SNAPSHOT_FAR: (u64, u64) = (1_000, 1 << 20);
 const SNAPSHOT_PAUSE_MS: u64 = 50;
 /// The backoff after a failed snapshot.
 const RETRY_MS: u64 = 60_000;
+/// The pause after an unusable snapshot was replaced, so that a failing disk is not filled with them.
+const REPLACEMENT_PAUSE_MS: u64 = 10_000;
 /// A snapshot is also due when the log has grown by this fraction of the space that is left, but by at least so many bytes.
 const FREE_SPACE_SHARE: (u64, u64) = (16, 64 << 10);
 
 /// Writes a snapshot after `snapCount` transactions or `snapSizeLimitInKb` of log, and sooner on a nearly full disk; then removes what it
 /// makes obsolete. The log must also have grown by the size of the last snapshot, so that a large tree costs no more to write than
-/// its log does. Nodes that don't serve, or are far behind, write none.
+/// its log does. Nodes that don't serve, or are far behind, write one only to replace an unusable snapshot.
 pub(super) async fn run(core: Arc<Core>) {
     let (mut applied, mut serving) = (core.state.subscribe(), core.order.service().subscribe());
     let mut last = (0, 0);
@@ -47,9 +49,11 @@ pub(super) async fn run(core: Arc<Core>) {
         let is_due = *serving.borrow_and_update()
             && !core.replica.is_far_behind()
             && (missing_txns, missing_bytes) == (0, 0);
-        let written = if is_due {
+        // A new leader may be unable to serve until a follower has its snapshot.
+        let is_replacement = core.log.has_unusable_snapshot();
+        let written = if is_due || is_replacement {
             core.with_snapshot_lock(|| {
-                if is_large {
+                if is_due && is_large {
                     core.log.roll().map_err(|error| error.to_string())?;
                 }
                 core.timed(&core.measures().snapshot_ms, || write_snapshot(&core))
@@ -68,14 +72,18 @@ pub(super) async fn run(core: Arc<Core>) {
         {
             // The log still has everything, and a later attempt may find free space.
             tracing::error!(%error, "writing a snapshot failed; the log keeps growing until one succeeds");
-            let mut stopping = core.stopping();
-            let _ =
-                tokio::time::timeout(Duration::from_millis(RETRY_MS), stopping.wait_for(|stop| *stop)).await;
+            pause(&core, RETRY_MS).await;
+        } else if is_replacement {
+            pause(&core, REPLACEMENT_PAUSE_MS).await;
+        }
+        if core.log.has_unusable_snapshot() {
+            continue;
         }
         // A node that has caught up may have nothing to apply for a long time.
         let changed = tokio::select! {
             changed = applied.changed() => changed,
             changed = serving.changed() => changed,
+            () = core.log.unusable_snapshot_found() => Ok(()),
         };
         if changed.is_err() {
             return;
@@ -88,15 +96,22 @@ pub(super) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Writes a snapshot of the current state, unless the newest snapshot is up to date.
+/// Waits for a time, or until the node stops.
+async fn pause(core: &Core, ms: u64) {
+    let mut stopping = core.stopping();
+    let _ = tokio::time::timeout(Duration::from_millis(ms), stopping.wait_for(|stop| *stop)).await;
+}
+
+/// Writes a snapshot of the current state, unless the newest snapshot is up to date. Sets unusable snapshots aside.
 pub(crate) fn write_snapshot(core: &Core) -> Result<(), String> {
     super::compact_patches(core)?;
     let Some(mut begun) = core.state.begin_snapshot() else {
         return Err("a snapshot is already in progress".to_owned());
     };
-    let is_there = core.log.newest_snapshot_file().is_some_and(|newest| newest.end.offset == begun.end);
-    let written = if is_there { Ok(()) } else { stream_snapshot(core, &mut begun) };
+    let written =
+        if core.log.has_snapshot_at(begun.end) { Ok(()) } else { stream_snapshot(core, &mut begun) };
     core.state.end_snapshot(begun.snapshot);
+    core.log.set_aside_unusable_snapshots();
     written.map_err(|error| error.to_string())
 }
 

@@ -8,6 +8,7 @@ mod members;
 mod network;
 mod node;
 mod seen;
+mod snapshots;
 mod survivor;
 mod timelines;
 mod view;

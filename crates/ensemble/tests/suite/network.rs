@@ -233,7 +233,7 @@ impl Cluster {
         &mut self.members[index].config
     }
 
-    fn log_dir(&self, index: usize) -> PathBuf {
+    pub(crate) fn log_dir(&self, index: usize) -> PathBuf {
         self.members[index].config.dir.join("__znodes-0")
     }
 

@@ -240,9 +240,13 @@ fn what_was_committed_before_the_start_needs_no_leader() {
 }
 
 #[test]
-fn a_rejected_snapshot_is_fetched_again() {
+fn a_rejected_snapshot_is_fetched_again_after_a_pause() {
     let mut hand = installing();
+    let (sent, rejected) = (hand.sent.len(), hand.now);
     hand.step(Event::SnapshotRejected);
+    hand.at(rejected + 500);
+    assert_eq!(hand.sent.len(), sent);
+    hand.at(hand.quorum.next_tick().0);
     assert!(matches!(hand.sent.last(), Some((_, _, Request::Fetch(_)))));
 }
 

@@ -14,6 +14,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
+use tokio::sync::Notify;
 use tree::TreeBuilder;
 
 /// How much of the tail is cached for readers: a few thousand transactions. Readers that are further behind use the page cache.
@@ -120,6 +121,7 @@ impl ZnodeLog {
             dir,
             log,
             snapshots,
+            found_unusable: Notify::new(),
             fetched,
             noting,
             history,

@@ -1,7 +1,10 @@
 //! The snapshots of the znode log: adding, installing and serving them, and archiving what they replace.
+//!
+//! Invariant: an unusable snapshot is retained until a newer one exists, because it records the epoch at which the log starts.
+//! Tested in `crates/ensemble/tests/suite/snapshots.rs`.
 use super::ZnodeLog;
 use crate::log::archive::{self, Base, Catalog};
-use crate::log::snapshot::{SnapshotFile, SnapshotWriter, Summary};
+use crate::log::snapshot::{self, SnapshotFile, SnapshotWriter, Summary};
 use bytes::Bytes;
 use quorum::LogOffset;
 use std::io;
@@ -24,7 +27,74 @@ impl ZnodeLog {
     ) -> io::Result<Option<Bytes>> {
         let snapshot = self.snapshots.read().iter().find(|file| file.end == id).cloned();
         let now = self.world.clock.monotonic_ms();
-        snapshot.map(|snapshot| snapshot.piece(position, bytes, now)).transpose()
+        snapshot.map(|it| self.checked_read(&it, || it.piece(position, bytes, now))).transpose()
+    }
+
+    /// Reads whole batches of a snapshot, starting with the one that holds the first record at or after `offset`. Returns `None` at
+    /// its end.
+    pub(crate) fn read_snapshot_batches(
+        &self,
+        snapshot: &SnapshotFile,
+        offset: i64,
+        max_bytes: usize,
+        at_least_one: bool,
+    ) -> io::Result<Option<Bytes>> {
+        let now = self.world.clock.monotonic_ms();
+        self.checked_read(snapshot, || snapshot.read(offset, max_bytes, at_least_one, now))
+    }
+
+    /// Runs a read of a snapshot, and requests a new snapshot if the read fails or the file is missing.
+    fn checked_read<T>(
+        &self,
+        snapshot: &SnapshotFile,
+        read: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        let result = read();
+        let cause = match &result {
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => error.to_string(),
+            // The open file is still readable, but the next start would lack it.
+            Ok(_) if !self.world.disk.exists(&snapshot.path) => "the file is missing".to_owned(),
+            _ => return result,
+        };
+        // A reader can outlast the retention of its snapshot.
+        let is_retained = self.snapshots.read().iter().any(|it| std::ptr::eq(Arc::as_ptr(it), snapshot));
+        if is_retained && snapshot.mark_unusable() {
+            base::mark!("ensemble.served_snapshot_is_unusable");
+            let file = snapshot.path.display();
+            tracing::error!(%file, %cause, "a snapshot of __znodes cannot be used; writing a new one. Check the disk");
+            self.found_unusable.notify_one();
+        }
+        result
+    }
+
+    /// Whether a retained snapshot is corrupt, unreadable or missing.
+    pub(crate) fn has_unusable_snapshot(&self) -> bool {
+        self.snapshots.read().iter().any(|file| file.is_unusable())
+    }
+
+    /// Waits until [`ZnodeLog::has_unusable_snapshot`] may have become true. Only one task may wait.
+    pub(crate) async fn unusable_snapshot_found(&self) {
+        self.found_unusable.notified().await;
+    }
+
+    /// Whether the newest snapshot ends at this offset and is not known to be unusable.
+    pub(crate) fn has_snapshot_at(&self, end: i64) -> bool {
+        self.snapshots.read().last().is_some_and(|newest| newest.end.offset == end && !newest.is_unusable())
+    }
+
+    /// Stops retaining the unusable snapshots that precede the newest one, and renames their files as a start would.
+    pub(crate) fn set_aside_unusable_snapshots(&self) {
+        let unusable: Vec<_> = {
+            let mut snapshots = self.snapshots.write();
+            let older = snapshots.len().saturating_sub(1);
+            snapshots.extract_if(..older, |file| file.is_unusable()).collect()
+        };
+        let disk = &*self.world.disk;
+        for file in unusable.iter().filter(|file| disk.exists(&file.path)) {
+            if let Err(error) = snapshot::set_aside(disk, &file.path) {
+                tracing::warn!(file = %file.path.display(), %error, "cannot rename an unusable snapshot");
+            }
+        }
     }
 
     /// Replaces the log with a received snapshot, leaving an empty log that starts at the snapshot's end. Returns the old
@@ -68,10 +138,16 @@ impl ZnodeLog {
     /// that the oldest retained snapshot covers.
     pub(crate) fn add_snapshot(&self, file: SnapshotFile, kept: usize) -> io::Result<()> {
         let _archiving = self.archiving.lock();
+        {
+            let mut snapshots = self.snapshots.write();
+            // The file has overwritten an unusable one with the same end.
+            snapshots.retain(|old| old.path != file.path);
+            snapshots.push(Arc::new(file));
+        }
+        self.set_aside_unusable_snapshots();
         let mut removed = Vec::new();
         let oldest = {
             let mut snapshots = self.snapshots.write();
-            snapshots.push(Arc::new(file));
             let surplus = snapshots.len().saturating_sub(kept.max(1));
             let removable = surplus.saturating_sub(SNAPSHOTS_SPARED_MAX);
             let now = self.world.clock.monotonic_ms();
@@ -96,7 +172,7 @@ impl ZnodeLog {
             self.log.delete_records_before(start).map_err(io::Error::other)?;
         }
         // Readers of a removed snapshot continue with its open file.
-        for snapshot in removed {
+        for snapshot in removed.into_iter().filter(|it| self.world.disk.exists(&it.path)) {
             if !self.archive(&snapshot.path, &Base::of(&snapshot).archived_path(&self.dir)) {
                 self.world.disk.remove_file(&snapshot.path)?;
             }
