@@ -121,6 +121,22 @@ pub(super) fn corrupt_snapshot(medium: &mut Medium, rng: &mut SeededRandom) -> O
     corrupt(medium, rng, "checkpoint", 0..=i64::MAX)
 }
 
+/// Flips a bit in the last record of each snapshot.
+pub(super) fn corrupt_all_snapshots(medium: &mut Medium) {
+    let snapshots = files(medium, ZNODES, "checkpoint").into_iter();
+    let sizes: Vec<_> = snapshots.map(|(path, content)| (path, content.len())).collect();
+    for (path, size) in sizes {
+        medium.corrupt(&path, size.saturating_sub(1), 1);
+    }
+}
+
+/// Undoes the flips in snapshots, including those that were renamed since.
+pub(super) fn correct_snapshots(medium: &mut Medium) {
+    let flipped = medium.flipped_files().filter(|path| path.to_string_lossy().contains(".checkpoint"));
+    let paths: Vec<PathBuf> = flipped.map(Path::to_owned).collect();
+    paths.iter().for_each(|path| medium.correct(path));
+}
+
 fn corrupt(
     medium: &mut Medium,
     rng: &mut SeededRandom,

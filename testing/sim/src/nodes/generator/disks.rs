@@ -5,6 +5,7 @@ use super::execute::{Outcome, done, skipped};
 use super::simulation::{Ended, Simulation};
 use super::steps::DiskFault;
 use crate::nodes::bit_flips;
+use crate::nodes::damage;
 use crate::nodes::disk::Latency;
 use crate::nodes::node::DATA;
 use controller::ClusterLevel;
@@ -83,15 +84,26 @@ impl Simulation {
         done(cluster)
     }
 
-    pub(super) fn replace_disk(&mut self, node: usize) -> Outcome {
+    pub(super) fn replace_disk(&mut self, node: usize, corrupt_snapshots: bool) -> Outcome {
         if self.setup.nodes < 3 {
             return skipped();
         }
-        self.damage_disk(node, |simulation| {
+        // A backup or a link that reads such a snapshot reports a failure, which the judge does not expect.
+        let is_corrupt = corrupt_snapshots && !self.setup.bucket && !self.setup.two_clusters;
+        let nodes = 0..if is_corrupt { self.setup.nodes } else { 0 };
+        let outcome = self.damage_disk(node, |simulation| {
             simulation.stop_nodes(&[node], false)?;
             simulation.hosts.all[node].medium.lock().replace();
+            for other in nodes.clone() {
+                damage::corrupt_all_snapshots(&mut simulation.hosts.all[other].medium.lock());
+            }
             Ok(())
-        })
+        });
+        // A node cannot restart without an intact snapshot.
+        for other in nodes {
+            damage::correct_snapshots(&mut self.hosts.all[other].medium.lock());
+        }
+        outcome
     }
 
     /// Flips bits in any files but the batches of the znode log, and restarts the node, because most files are read only at a start.

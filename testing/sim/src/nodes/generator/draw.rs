@@ -377,7 +377,10 @@ impl Generator {
                 Always(4 * u64::from(simulation.hosts.all.iter().any(|it| it.level < ClusterLevel::LATEST))),
                 Action::Upgrade { node },
             ),
-            (Usually(1 - is_standalone), Action::ReplaceDisk { node }),
+            (
+                Usually(1 - is_standalone),
+                Action::ReplaceDisk { node, corrupt_snapshots: simulation.setup.seed.is_multiple_of(2) },
+            ),
         ]
     }
 

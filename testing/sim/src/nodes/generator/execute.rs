@@ -113,7 +113,7 @@ impl Simulation {
             BackUpBucket {} => self.back_up_bucket(),
             RestoreBucket {} => self.restore_bucket(),
             LoseSegment { age } => self.lose_segment(age),
-            ReplaceDisk { node } => self.replace_disk(of_cluster(node)),
+            ReplaceDisk { node, corrupt_snapshots } => self.replace_disk(of_cluster(node), corrupt_snapshots),
 
             Upgrade { node }
             | Kill { node }

@@ -331,6 +331,9 @@ pub(super) enum Action {
     },
     ReplaceDisk {
         node: usize,
+        /// Whether the znode snapshots of the other nodes are corrupt until this one has joined.
+        #[serde(default)]
+        corrupt_snapshots: bool,
     },
 
     Kill {
