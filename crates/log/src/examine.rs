@@ -20,6 +20,7 @@ use crate::segment::{
 };
 use crate::segment_ends::SegmentEnd;
 use crate::set_aside::{self, PART_SUFFIX};
+use crate::uploaded_end::{self, UploadedEnd};
 use crate::writers::{self, WriterSpans};
 use base::OpenMode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -109,6 +110,7 @@ pub struct Examined {
     /// Whether the leader epoch checkpoint cannot be parsed, so that the epochs come from reading all segments.
     pub(crate) has_corrupt_epochs: bool,
     pub(crate) writers: WriterSpans,
+    pub(crate) uploaded_end: Option<UploadedEnd>,
     pub(crate) extent_markers: Vec<Extent>,
     /// The base offsets of the indexes without a segment.
     pub(crate) orphaned_indexes: BTreeSet<i64>,
@@ -172,6 +174,7 @@ impl Log {
             has_set_aside: false,
             has_corrupt_epochs,
             writers: WriterSpans::default(),
+            uploaded_end: None,
             extent_markers: Vec::new(),
             orphaned_indexes: BTreeSet::new(),
         };
@@ -363,6 +366,9 @@ impl Examined {
                     self.orphaned_indexes.insert(base);
                 }
                 None if name == writers::FILE => self.writers = WriterSpans::load(&*world.disk, dir),
+                None if name == uploaded_end::FILE => {
+                    self.uploaded_end = UploadedEnd::load(&*world.disk, dir)
+                }
                 None => {
                     self.segment_ends.extend(SegmentEnd::parse(name));
                     self.extent_markers.extend(Extent::parse(name));

@@ -176,6 +176,7 @@ impl Examined {
             snapshots,
             segment_ends,
             writers,
+            uploaded_end,
             has_corrupt_epochs,
             ..
         } = self;
@@ -216,6 +217,7 @@ impl Examined {
             epochs: RwLock::new(epochs),
             epochs_unsaved: AtomicBool::new(false),
             writers: RwLock::new(writers),
+            uploaded_end: RwLock::new(uploaded_end),
             contiguous_from: AtomicI64::new(i64::MAX),
             tail: Mutex::new(TailCache::new(options.tail.clone(), log_end)),
             log_start: AtomicI64::new(log_start),

@@ -5,7 +5,7 @@
 //! survives a crash.
 //!
 //! Locks, in the order they may be taken: cleaning, writer (appends, truncation, deletion), flush, segments, then the short ones
-//! (tail, epochs, writers, config). Readers take none of the first two.
+//! (tail, epochs, writers, uploaded end, config). Readers take none of the first two.
 use crate::checkpoint::TopicPartition;
 use crate::config::LogConfig;
 use crate::epochs::{EpochStart, LeaderEpochs};
@@ -18,6 +18,7 @@ use crate::producer::{ProducerEntry, Producers};
 use crate::segment::Segment;
 use crate::segment_ends::SegmentEnd;
 use crate::tail::{TailBudget, TailCache};
+use crate::uploaded_end::UploadedEnd;
 use crate::writers::WriterSpans;
 use base::reserve::Reserve;
 use base::{Mutex, RwLock, World};
@@ -113,6 +114,7 @@ pub struct Log {
     /// point, and the batches after that point are scanned after a crash, so a leader election never waits for the disk.
     pub(crate) epochs_unsaved: AtomicBool,
     pub(crate) writers: RwLock<WriterSpans>,
+    pub(crate) uploaded_end: RwLock<Option<UploadedEnd>>,
     /// A gap between segments is corruption from this offset on.
     pub(crate) contiguous_from: AtomicI64,
     pub(crate) tail: Mutex<TailCache>,

@@ -23,6 +23,7 @@ mod repair;
 mod space;
 mod tiered;
 mod transactions;
+mod unlisted;
 
 use crate::ErrorCode;
 use crate::cold_reads::PARTITION_PREFETCHES_MAX;

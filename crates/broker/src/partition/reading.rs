@@ -383,8 +383,8 @@ impl Partition {
     /// it.
     ///
     /// # Errors
-    /// `OFFSET_NOT_AVAILABLE` while the high watermark is below the start of this leader's epoch, and those of
-    /// [`Partition::read`].
+    /// `OFFSET_NOT_AVAILABLE` while the high watermark is below the start of this leader's epoch or the result depends on
+    /// uploads that a restored tree does not list yet, and those of [`Partition::read`].
     pub fn list_offset(
         &self,
         timestamp: i64,
@@ -410,13 +410,18 @@ impl Partition {
                     _ => found(-1, end, leader_epoch),
                 }
             }
-            EARLIEST => at(self.log_start_offset()),
             EARLIEST_LOCAL => at(self.log.log_start_offset()),
+            _ if self.is_start_unknown() => Err(ErrorCode::OFFSET_NOT_AVAILABLE),
+            EARLIEST => at(self.log_start_offset()),
             LATEST_TIERED => {
                 remote.filter(|it| !it.segments.is_empty()).map_or(nothing, |it| at(it.end_offset() - 1))
             }
             EARLIEST_PENDING_UPLOAD => {
                 remote.map_or(nothing, |it| at(it.end_offset().max(self.log_start_offset())))
+            }
+            // A read-only leader may never close the gap, and its consumers skip it.
+            _ if self.unlisted_offsets().is_some() && !self.view().broker_config.remote.is_read_only => {
+                Err(ErrorCode::OFFSET_NOT_AVAILABLE)
             }
             _ => {
                 let located = match timestamp {

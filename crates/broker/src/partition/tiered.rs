@@ -52,11 +52,13 @@ impl Partition {
     /// Whether the tree decides which records are deleted. It does so for as long as any records are in the bucket.
     pub(crate) fn is_tiered(&self) -> bool {
         self.tier().is_some_and(|tier| {
-            self.log.config().local_retention.is_some() || tier.log.load().state.offsets.is_some()
+            self.log.config().local_retention.is_some()
+                || self.unlisted_offsets().is_some()
+                || tier.log.load().state.offsets.is_some()
         })
     }
 
-    /// The first offset in either tier.
+    /// The first offset in either tier. While that is unknown, it is the lowest possible one.
     #[inline]
     pub fn log_start_offset(&self) -> i64 {
         self.start_before(self.log.log_start_offset())
@@ -65,7 +67,19 @@ impl Partition {
     /// The same for a local log start offset that was read earlier.
     #[inline]
     pub(super) fn start_before(&self, local_start: i64) -> i64 {
-        self.tier().map_or(local_start, |tier| local_start.min(tier.start_offset.load(Ordering::Acquire)))
+        self.tier().map_or(local_start, |tier| local_start.min(self.remote_start(tier)))
+    }
+
+    /// The first offset that the bucket has or may have, or `i64::MAX`.
+    fn remote_start(&self, tier: &Tier) -> i64 {
+        match tier.start_offset.load(Ordering::Acquire) {
+            i64::MAX => {
+                let unlisted = self.unlisted_offsets().map_or(i64::MAX, |offsets| offsets.start);
+                // A recovered upload may have been applied meanwhile.
+                unlisted.min(tier.start_offset.load(Ordering::Acquire))
+            }
+            start => start,
+        }
     }
 
     /// Applies the view's remote segments and log start offset. Blocks on the disk.
@@ -130,6 +144,7 @@ impl Partition {
     /// Removes the local segments that are due and end at or below `confirmed_end`. Blocks on the disk.
     pub(crate) fn remove_uploaded(&self, tier: &Tier, confirmed_end: i64) -> Result<(), LogError> {
         let remote = tier.log.load_full();
+        self.store_uploaded_end(confirmed_end)?;
         if let Some(intact) = self.replaceable_corruption(&remote).filter(|it| *it <= confirmed_end) {
             base::mark!("broker.corrupt_segment_replaced_by_bucket");
             self.log.delete_records_before(intact)?;
@@ -395,6 +410,7 @@ impl Partition {
         } else if self.tier().is_some_and(|tier| self.diverges_from(&tier.log.load())) {
             self.report_diverging_from_bucket();
         }
+        self.store_uploaded_end(offset)?;
         self.cut(|| self.log.restart_at(offset, producers, has_other_records))?;
         if leadership.is_leader() {
             self.start_epoch(leadership)?;

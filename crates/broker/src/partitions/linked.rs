@@ -23,7 +23,8 @@ impl Partitions {
         offset: i64,
         reason: &str,
     ) -> Result<(), ImportError> {
-        let uploaded_end = partition.tier().map_or(0, |tier| tier.log.load().end_offset());
+        let listed_end = partition.tier().map_or(0, |tier| tier.log.load().end_offset());
+        let uploaded_end = partition.unlisted_offsets().map_or(listed_end, |offsets| offsets.end);
         if offset >= uploaded_end.max(partition.log_start_offset()) {
             return self.change_mirror(partition, at, offset, None, reason).await;
         }

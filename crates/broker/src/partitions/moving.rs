@@ -240,6 +240,7 @@ impl Partitions {
             if !copy.is_of(partition) {
                 return Ok(false);
             }
+            copy.log.set_uploaded_end(source.uploaded_end())?;
             copy.log.close()?;
             self.give_name(to, copy.log.dir(), &place).map(|()| true)
         })?;

@@ -18,7 +18,10 @@ impl Partitions {
     /// Must be called before a partition is served, and before it gets a new role or `remote.storage.enable`.
     pub(super) fn update_tier(&self, partition: &Arc<Partition>, view: &ClusterView, is_enabled: bool) {
         if let Some(tiering) = &self.tiering
-            && (is_enabled || partition.tier().is_some() || view.remote.logs.get(&partition.id()).is_some())
+            && (is_enabled
+                || partition.tier().is_some()
+                || view.remote.logs.get(&partition.id()).is_some()
+                || partition.log().uploaded_end().is_some())
             && !is_internal_topic(partition.topic())
         {
             partition.follow_remote(tiering, view);

@@ -3,7 +3,8 @@
 //! The leader takes the records from its own log, from uploads that have no znode, or from a follower, which uploads them
 //! on request. If none of these has them, it commits an empty segment, which consumers skip.
 //!
-//! A tree from before a partition's first upload shows no gap. The leader then compares the bucket's uploads with its own log.
+//! A tree from before a partition's first upload shows no gap. `partition/unlisted.rs` detects that, and the leader then compares
+//! the bucket's uploads with its own log.
 //!
 //! Invariants: a leader does not upload past a gap at the uploaded end. Records count as lost only after every replica
 //! has reported a log without them or is down and being removed, and the owned bucket has no upload of them.
@@ -49,6 +50,13 @@ fn first_gap(partition: &Partition, remote: &RemoteLog) -> Option<Range<i64>> {
 
 fn has_readable_offsets(remote: &RemoteLog) -> bool {
     remote.state.offsets.is_some_and(|offsets| offsets.start < offsets.end)
+}
+
+/// Whether the topic's configuration would delete any upload that is committed.
+fn discards_uploads(partition: &Partition) -> bool {
+    let view = partition.view();
+    view.topic_by_id(partition.topic_id())
+        .is_some_and(|topic| !topic.config.remote_storage_enable && topic.config.remote_log_delete_on_disable)
 }
 
 fn holder(partition: &Partition, tier: &Tier, gap: &Range<i64>) -> Holder {
@@ -112,10 +120,8 @@ fn have_different_batches(left: &ProducerSnapshot, right: &ProducerSnapshot) -> 
 }
 
 impl Tiering {
-    /// If the tree lists no offsets, commits the uploads that the leader's log continues. Returns whether there were any.
-    ///
-    /// The log may also start above 0 because records were deleted before tiering was enabled. An upload of these offsets is
-    /// then of an abandoned history, and may have other records.
+    /// Determines a log start offset that a restore of the tree has made unknown: commits the uploads before the leader's log,
+    /// or finds that there are none. Returns false if that has to wait for the operator.
     pub(super) async fn adopt_first_uploads(
         &self,
         partitions: &Partitions,
@@ -123,24 +129,54 @@ impl Tiering {
         tier: &Tier,
         fence: LeaderFence,
     ) -> Result<bool, TieringError> {
-        let (remote, local_start) = (tier.log.load_full(), partition.log().log_start_offset());
-        if remote.state.offsets.is_some() || local_start == 0 {
+        if discards_uploads(partition) {
             return Ok(false);
         }
-        let run = self.uploads_in(partition, &remote, &(0..local_start)).await?;
-        let Some(last) = run.last().copied().filter(|id| id.end_offset >= local_start) else {
-            return Ok(false);
+        // A node with a wrong URL or an unmounted directory finds nothing either.
+        let is_own_bucket = match self.is_read_only() {
+            true => self.controller.related_owner(&self.store).await.map(|owner| owner.is_some()),
+            false => self.permit().await.map(|_| true),
         };
-        let (uploaded, end) = (self.store.metadata(fence.partition, last).await?, last.end_offset);
-        let is_continued = self.with_log(partition, move |log| {
+        let remote = tier.log.load_full();
+        let gap = partition.unlisted_offsets().ok_or(TieringError::Outdated)?;
+        let run = self.uploads_in(partition, &remote, &gap).await?;
+        if let Some(last) = run.last().copied()
+            && (remote.state.offsets.is_some() || self.continues_upload(partition, last).await?)
+        {
+            self.adopt(partitions, partition, fence, remote.state.generation, run).await?;
+            return Ok(true);
+        }
+        if !is_own_bucket? {
+            return Ok(false);
+        }
+        if tier.log.load().state != remote.state {
+            return Err(TieringError::Outdated);
+        }
+        self.with_log(partition, |log| log.set_uploaded_end(None)).await?;
+        partition.wake_waiters();
+        base::mark!("broker.unlisted_uploads_are_gone");
+        tracing::error!(
+            %partition,
+            "the znodes were restored, and the bucket no longer has the uploads that end at offset {}: they were deleted or \
+             are lost; consumers skip all earlier offsets",
+            gap.end
+        );
+        Ok(partition.unlisted_offsets().is_none())
+    }
+
+    /// Whether the local log continues an upload. One of an abandoned history may have other records.
+    async fn continues_upload(&self, partition: &Partition, id: SegmentId) -> Result<bool, TieringError> {
+        let (local_start, end) = (partition.log().log_start_offset(), id.end_offset);
+        if end < local_start {
+            return Ok(false);
+        }
+        let uploaded = self.store.metadata(partition.id(), id).await?;
+        self.with_log(partition, move |log| {
             let epoch = uploaded.segment.epochs.last().map(|(epoch, _)| *epoch);
             let diverges = end > local_start && epoch.is_some_and(|it| log.has_other_epoch(end - 1, it));
             Ok(!diverges && !have_different_batches(&uploaded.producers, &log.producers_at(end)?))
-        });
-        if !is_continued.await? {
-            return Ok(false);
-        }
-        self.adopt(partitions, partition, fence, remote.state.generation, run).await.map(|()| true)
+        })
+        .await
     }
 
     /// Commits uploads that have no znode.
@@ -348,6 +384,18 @@ impl Tiering {
     /// Replaces the problems about the gaps of the partitions that this node leads.
     pub(super) fn report_gaps(&self, partitions: &Partitions) {
         let describe = |partition: &Partition, tier: &Tier| {
+            if partition.is_start_unknown() && partition.is_leader() {
+                let step = match discards_uploads(partition) {
+                    true => "set remote.storage.enable=true to recover them",
+                    false => "the bucket is being searched for them",
+                };
+                let message = format!(
+                    "consumers of {partition} wait below offset {}, because the znodes were restored and no longer list \
+                     the uploaded records; {step}. To give them up, delete up to that offset with `kafka-delete-records.sh`",
+                    partition.log().log_start_offset()
+                );
+                return Some((partition.to_string(), message));
+            }
             let remote = tier.log.load();
             let gap =
                 first_gap(partition, &remote).filter(|it| it.start < partition.log().log_start_offset());

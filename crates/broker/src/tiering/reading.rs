@@ -89,6 +89,7 @@ impl Tier {
                 // The leader closes the gap, unless it may not write.
                 if self.service.is_read_only()
                     && partition.is_leader()
+                    && !partition.is_start_unknown()
                     && *offset >= partition.log_start_offset()
                 {
                     *offset = segments.first().map_or(local_start, |it| it.id.base_offset.min(local_start));

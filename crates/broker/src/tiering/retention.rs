@@ -9,6 +9,7 @@ use crate::runner::Lag;
 use controller::tiering::TieringError;
 use futures_util::future::join_all;
 use log::{Retention, SegmentInfo};
+use std::sync::Arc;
 
 /// How many partitions are checked at a time, so that their writes share fsyncs.
 const CHECKS_MAX: usize = 16;
@@ -37,9 +38,13 @@ impl Tiering {
     async fn check(
         &self,
         partitions: &Partitions,
-        partition: &Partition,
+        partition: &Arc<Partition>,
         tier: &Tier,
     ) -> Result<(), TieringError> {
+        if partition.is_uploaded_end_outdated(&tier.log.load_full()) {
+            let replica = partition.clone();
+            self.with_log(partition, move |log| replica.store_uploaded_end(log.log_start_offset())).await?;
+        }
         let uploads = uploads(partition) && !self.is_read_only();
         if !uploads {
             *tier.lag.lock() = Lag::default();
@@ -136,7 +141,8 @@ pub(crate) async fn discard(
     partition: &Partition,
     leader_epoch: i32,
 ) -> Result<(), TieringError> {
-    let Some(tier) = partition.tier().filter(|tier| tier.log.load().state.offsets.is_some()) else {
+    let has_uploads = |tier: &Tier| partition.is_start_unknown() || tier.log.load().state.offsets.is_some();
+    let Some(tier) = partition.tier().filter(|tier| has_uploads(tier)) else {
         return Ok(());
     };
     let fence =

@@ -15,8 +15,7 @@ use controller::ClusterLevel;
 use controller::tiering::{LeaderFence, TieringError};
 use futures_util::future::BoxFuture;
 use log::{Batch, Log};
-use remote::{CHUNK_BYTES, Chunk, PartitionId, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata};
-use std::collections::BTreeSet;
+use remote::{CHUNK_BYTES, Chunk, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -49,13 +48,11 @@ struct UploadTask<'a> {
     partitions: &'a Partitions,
     partition: Arc<Partition>,
     tier: Arc<Tier>,
-    /// The partitions whose leader has searched the bucket for first uploads. An idle one does so only once.
-    searched: &'a Mutex<BTreeSet<PartitionId>>,
 }
 
 impl PartitionTask for UploadTask<'_> {
     fn step(&mut self) -> BoxFuture<'_, Step> {
-        Box::pin(self.tier.service.upload_next(self.partitions, &self.partition, &self.tier, self.searched))
+        Box::pin(self.tier.service.upload_next(self.partitions, &self.partition, &self.tier))
     }
 
     fn lag(&self) -> Option<&Mutex<Lag>> {
@@ -65,30 +62,19 @@ impl PartitionTask for UploadTask<'_> {
 
 impl Tiering {
     pub(super) async fn run_uploads(&self, partitions: &Partitions) {
-        let searched = &Mutex::new(BTreeSet::<PartitionId>::new());
         let due = || {
             let due = partitions.tiered().into_iter().filter(|(partition, tier)| has_work(partition, tier));
             let tasks: Vec<_> = due
-                .map(|(partition, tier)| {
-                    (partition.id(), UploadTask { partitions, partition, tier, searched })
-                })
+                .map(|(partition, tier)| (partition.id(), UploadTask { partitions, partition, tier }))
                 .collect();
-            let ids: BTreeSet<PartitionId> = tasks.iter().map(|(id, _)| *id).collect();
-            searched.lock().retain(|id| ids.contains(id));
             self.report_gaps(partitions);
             tasks
         };
         self.uploads.run(|| millis(self.setting(|it| it.task_interval_ms)), due).await;
     }
 
-    async fn upload_next(
-        &self,
-        partitions: &Partitions,
-        partition: &Partition,
-        tier: &Tier,
-        searched: &Mutex<BTreeSet<PartitionId>>,
-    ) -> Step {
-        let result = match self.try_upload(partitions, partition, tier, searched).await.transpose() {
+    async fn upload_next(&self, partitions: &Partitions, partition: &Partition, tier: &Tier) -> Step {
+        let result = match self.try_upload(partitions, partition, tier).await.transpose() {
             // Waiting for a mark does not count as a request.
             None | Some(Err(TieringError::Outdated)) => return Step::Idle,
             Some(result) => result,
@@ -104,7 +90,6 @@ impl Tiering {
         partitions: &Partitions,
         partition: &Partition,
         tier: &Tier,
-        searched: &Mutex<BTreeSet<PartitionId>>,
     ) -> Result<Option<u64>, TieringError> {
         if partition.view().level < ClusterLevel::TIERED_STORAGE {
             return Ok(None);
@@ -114,10 +99,9 @@ impl Tiering {
             return self.backfill(partitions, partition, tier).await;
         }
         let fence = leader_fence(partition)?;
-        let has_searched = searched.lock().contains(&fence.partition);
-        if !has_searched {
-            self.adopt_first_uploads(partitions, partition, tier, fence).await?;
-            searched.lock().insert(fence.partition);
+        if partition.is_start_unknown() {
+            let has_progressed = self.adopt_first_uploads(partitions, partition, tier, fence).await?;
+            return Ok(has_progressed.then_some(0));
         }
         match self.close_gap(partitions, partition, tier, fence).await? {
             GapState::Reduced(bytes) => return Ok(Some(bytes)),
@@ -137,10 +121,6 @@ impl Tiering {
             return Ok(None);
         };
         let id = self.new_segment_id(partition, tier, fence, base_offset..next.end_offset).await?;
-        // The first commit fixes the log start offset, and only now is it certain that the bucket is this cluster's.
-        if self.adopt_first_uploads(partitions, partition, tier, fence).await? {
-            return Ok(Some(0));
-        }
         self.upload(partitions, partition, fence, id, next.retention_timestamp).await.map(Some)
     }
 
@@ -251,7 +231,7 @@ impl Tiering {
 
 /// Whether a replica may have to upload, to close a gap, or to restore its producers. It does not wait for the log's locks.
 fn has_work(partition: &Partition, tier: &Tier) -> bool {
-    uploads(partition) || tier.log.load().state.offsets.is_some()
+    uploads(partition) || partition.is_start_unknown() || tier.log.load().state.offsets.is_some()
 }
 
 /// Whether this replica is the one that should upload.

@@ -457,6 +457,96 @@ async fn objects_that_the_tree_has_lost_are_recovered_and_only_superseded_ones_a
     node.stop().await;
 }
 
+/// Disables tiering as a restore of earlier znodes does: without discarding the uploads.
+async fn revert_config(node: &Node) {
+    let data = Some(r#"{"version":1,"config":{"retention.ms":"-1"}}"#.into());
+    node.tree
+        .multi(vec![Write::Set { path: "/config/topics/t".to_owned(), data, version: -1 }])
+        .await
+        .unwrap();
+    wait_until(|| partition(node).log().config().local_retention.is_none()).await;
+}
+
+/// Returns a partition's znodes to the state before its first upload.
+async fn revert_uploads(node: &Node, log: &RemoteLog) {
+    let segments = log.segments.iter().map(|it| znodes::segment_path(log.partition, it.id));
+    let paths = segments.chain([znodes::partition_path(log.partition)]);
+    node.tree.multi(paths.map(|path| Write::Delete { path, version: -1 }).collect()).await.unwrap();
+}
+
+async fn delete_records(node: &Node, offset: i64) {
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
+    let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
+    let request = DeleteRecordsRequest { topics, timeout_ms: 30_000 };
+    assert_eq!(
+        call!(node.client().await, DeleteRecords 2, request).topics[0].partitions[0].low_watermark,
+        offset
+    );
+}
+
+#[tokio::test]
+async fn clients_wait_until_the_leader_has_found_the_uploads_that_the_tree_has_lost() {
+    for (is_enabled, start) in [(true, 0), (true, 1), (false, 0)] {
+        let bucket = Bucket::new();
+        let node = bucket.node().await;
+        segments(&node, 3).await;
+        let log = offload(&node).await;
+        // The recovery cannot begin while this object is corrupt.
+        let object = bucket.path(&log.partition.metadata_key(log.segments[0].id));
+        let intact = bucket.dir.path().join("intact");
+        fs::copy(&object, &intact).unwrap();
+        fs::write(&object, "corrupt").unwrap();
+        if !is_enabled {
+            revert_config(&node).await;
+        }
+        revert_uploads(&node, &log).await;
+        let node = node.restart(&bucket.settings()).await;
+        until(async || list_offset(&node, -1).await == Ok(6)).await;
+        if start > 0 {
+            delete_records(&node, start).await;
+        }
+        for timestamp in [EARLIEST, 0] {
+            assert_eq!(list_offset(&node, timestamp).await, Err(ErrorCode::OFFSET_NOT_AVAILABLE));
+        }
+        let data = fetch_once(&mut node.client().await, start).await;
+        assert_eq!((data.error_code, data.log_start_offset), (ErrorCode::NONE, start));
+        fs::rename(intact, object).unwrap();
+        assert_reads(&node, start..6).await;
+        assert_eq!(list_offset(&node, EARLIEST).await, Ok(start));
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn clients_stop_waiting_if_the_bucket_has_lost_the_uploads_too() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 1).await;
+    let log = offload(&node).await;
+    fs::remove_dir_all(bucket.path(&log.partition.prefix())).unwrap();
+    revert_uploads(&node, &log).await;
+    wait_until(|| partition(&node).log_start_offset() == 2).await;
+    assert_eq!(list_offset(&node, EARLIEST).await, Ok(2));
+    assert_eq!(fetch_once(&mut node.client().await, 0).await.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn uploads_of_an_abandoned_history_do_not_bring_deleted_records_back() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 2).await;
+    let log = until_uploaded(&node).await;
+    revert_config(&node).await;
+    revert_uploads(&node, &log).await;
+    until(async || list_offset(&node, -6).await == Ok(-1)).await;
+    delete_records(&node, 2).await;
+    assert_eq!(configure(&node, TIERED).await, ErrorCode::NONE);
+    until(async || list_offset(&node, -5).await == Ok(3)).await;
+    assert_eq!(list_offset(&node, EARLIEST).await, Ok(2));
+    node.stop().await;
+}
+
 #[tokio::test]
 async fn a_formerly_compacted_topic_is_read_across_its_gaps() {
     let bucket = Bucket::new();
