@@ -318,14 +318,8 @@ impl Partition {
             return self.propose();
         }
         let Some(tier) = self.tier().filter(|_| position < leader_start) else { return };
-        let (remote, start) = (tier.log.load(), self.log.log_start_offset());
-        // The restart would discard records that this replica may still have to upload.
-        let is_needed = |gap: Range<i64>| {
-            start < gap.end
-                && gap.end <= self.log.last_stable_offset().min(self.log.high_watermark())
-                && self.continues(&remote, gap.end)
-        };
-        if !tier.service.is_read_only() && remote.gaps().any(is_needed) {
+        let remote = tier.log.load();
+        if self.may_have_to_upload(tier, &remote) {
             return;
         }
         if let Some(segment) = remote.segments_after(leader_start - 1).first() {
@@ -337,6 +331,22 @@ impl Partition {
                 keeps_records: false,
             });
         }
+    }
+
+    /// Whether a restart would discard records that this follower may have to upload into a gap.
+    fn may_have_to_upload(&self, tier: &Tier, remote: &RemoteLog) -> bool {
+        let is_needed = |gap: Range<i64>| {
+            self.log.log_start_offset() < gap.end
+                && gap.end <= self.log.last_stable_offset().min(self.log.high_watermark())
+                && self.continues(remote, gap.end)
+        };
+        !tier.service.is_read_only() && remote.gaps().any(is_needed)
+    }
+
+    /// Whether any local record is in a gap between the uploaded segments.
+    fn has_records_in_gap(&self, remote: &RemoteLog) -> bool {
+        let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
+        remote.gaps().any(|gap| gap.start.max(start) < gap.end.min(end))
     }
 
     /// At a new leader epoch: a leader whose log does not continue the uploaded records serves nothing until it has restarted.
@@ -371,6 +381,11 @@ impl Partition {
         }
     }
 
+    /// Whether this replica leads, but cannot serve or upload until it has restarted its log or restored its producers.
+    pub(crate) fn is_waiting_to_lead(&self) -> bool {
+        self.leadership.read().awaits_restart
+    }
+
     /// Whether this replica leads in `leader_epoch` and has yet to restart its log.
     pub(crate) fn awaits_restart(&self, leader_epoch: i32) -> bool {
         let leadership = self.leadership.read();
@@ -397,13 +412,17 @@ impl Partition {
         let is_due = if leadership.is_leader() {
             leadership.awaits_restart
         } else {
+            // A gap may have appeared since the decision.
             self.position().log_end == position
+                && self.tier().is_none_or(|tier| !self.may_have_to_upload(tier, &tier.log.load()))
         };
         if !is_due || leadership.role.leader_epoch != leader_epoch || self.gone.load(Ordering::Acquire) {
             return Ok(false);
         }
         let has_other_records = restart.keeps_records
             || self.log.log_end_offset() > offset
+            || (leadership.is_leader()
+                && self.tier().is_some_and(|it| self.has_records_in_gap(&it.log.load())))
             || self.tier().is_some_and(|tier| self.diverges_from(&tier.log.load()));
         if self.is_corrupt() {
             self.mark_damaged();

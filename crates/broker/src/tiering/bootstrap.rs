@@ -47,8 +47,7 @@ impl Tier {
         let _permit = self.service.bootstraps.acquire().await;
         let local = partition.log().log_start_offset()..partition.log().log_end_offset();
         if let Some(segment) = self.service.first_unconfirmed(&self.log.load_full(), local).await? {
-            // A leader cannot upload before its restart.
-            let missing = self.service.repair_missing(&partition, self, !partition.is_leader()).await?;
+            let missing = self.service.repair_missing(&partition, self).await?;
             if !missing.contains(&segment) {
                 return Err(TieringError::Outdated);
             }

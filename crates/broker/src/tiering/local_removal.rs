@@ -77,8 +77,9 @@ impl Tiering {
             self.with_log(partition, move |_| replica.remove_uploaded(&its_tier, confirmed_end)).await?;
         }
         let is_reported = tier.missing.lock().is_some();
-        if unconfirmed.is_some() || is_reported {
-            self.repair_missing(partition, tier, true).await?;
+        // A follower's restart does the repair itself, and may be about to set the records aside.
+        if (unconfirmed.is_some() || is_reported) && !tier.is_bootstrapping.load(Ordering::Acquire) {
+            self.repair_missing(partition, tier).await?;
         }
         Ok(())
     }
@@ -102,19 +103,20 @@ impl Tiering {
     }
 
     /// Compares a partition's segments with a listing. Has the missing ones uploaded again if this replica has their records
-    /// and `may_upload` is set. Reports and returns the others.
+    /// and can upload them. Reports and returns the others.
     pub(super) async fn repair_missing(
         &self,
         partition: &Partition,
         tier: &Tier,
-        may_upload: bool,
     ) -> Result<Vec<SegmentId>, TieringError> {
         let (before, id) = (tier.log.load_full(), partition.id());
         let objects = self.store.list(&id.prefix()).await?;
         let current = self.controller.current_remote_log(id).await?;
         let start = current.state.offsets.map_or(0, |offsets| offsets.start);
         // A node with a wrong URL or an unmounted directory misses every object, and must not change the tree.
-        let ownership = if may_upload { self.verify().await.ok() } else { None };
+        let ownership = self.verify().await.ok();
+        // A leader cannot upload before its restart, which sets the records aside.
+        let ownership = ownership.filter(|_| !partition.is_waiting_to_lead());
         let (local, others): (Vec<SegmentId>, Vec<SegmentId>) =
             missing_segments(&before, &objects, &current).into_iter().partition(|segment| {
                 ownership.is_some()

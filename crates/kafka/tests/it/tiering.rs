@@ -585,25 +585,62 @@ async fn a_leader_that_lost_uploaded_records_continues_after_them() {
     node.stop().await;
 }
 
+/// Leaves a stopped node with only these batches of the partition.
+fn replace_log(data: &std::path::Path, records: &[u8]) {
+    let metadata = fs::read(data.join("t-0/partition.metadata")).unwrap();
+    fs::remove_dir_all(data.join("t-0")).unwrap();
+    fs::create_dir(data.join("t-0")).unwrap();
+    fs::write(data.join("t-0/partition.metadata"), metadata).unwrap();
+    fs::write(data.join("t-0/00000000000000000000.log"), records).unwrap();
+}
+
 #[tokio::test]
 async fn a_leader_that_lost_uploaded_records_sets_aside_those_whose_object_is_missing() {
-    const FIRST: &str = "t-0/00000000000000000000.log";
     let bucket = Bucket::new();
     let node = bucket.node().await;
     segments(&node, 2).await;
     let log = until_uploaded(&node).await;
     let object = bucket.path(&log.partition.log_key(log.segments[0].id));
     let records = fs::read(&object).unwrap();
+    // The restart cannot complete without this object.
+    let producers = bucket.path(&log.partition.metadata_key(log.segments[1].id));
+    let moved = bucket.dir.path().join("moved");
     // Only the disk keeps the first segment, and only the bucket the second.
     let lose = |data: &std::path::Path| {
-        let metadata = fs::read(data.join("t-0/partition.metadata")).unwrap();
-        fs::remove_dir_all(data.join("t-0")).unwrap();
-        fs::create_dir(data.join("t-0")).unwrap();
-        fs::write(data.join("t-0/partition.metadata"), metadata).unwrap();
-        fs::write(data.join(FIRST), &records).unwrap();
+        replace_log(data, &records);
         fs::remove_file(&object).unwrap();
+        fs::rename(&producers, &moved).unwrap();
     };
     let node = node.reopen_after(&bucket.settings(), lose).await.serve().await;
+    until(async || node.broker.partitions().tiering.as_ref().unwrap().permit().await.is_ok()).await;
+    let errors =
+        || node.broker.numbers().iter().find_map(|it| it.remote).map_or(0, |it| it.bootstraps.errors);
+    let before = errors();
+    wait_until(|| errors() > before + 1).await;
+    assert!(remote(&node).unwrap().contains(log.segments[0].id), "the segment can still be restored");
+    fs::rename(moved, producers).unwrap();
+    until(async || list_offset(&node, -1).await == Ok(4)).await;
+    let files = partition(&node).log().set_aside_files().unwrap();
+    assert!(files.iter().any(|file| fs::read(&file.path).unwrap() == records));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_leader_that_lost_uploaded_records_sets_aside_those_in_a_gap() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 2).await;
+    let log = until_uploaded(&node).await;
+    let first = log.segments[0].id;
+    let records = fs::read(bucket.path(&log.partition.log_key(first))).unwrap();
+    // A read-only leader does not close the gap.
+    let settings = [bucket.settings(), vec![("remote.log.storage.read.only", "true")]].concat();
+    let node = node.restart(&settings).await;
+    until(async || list_offset(&node, -1).await == Ok(4)).await;
+    fs::remove_file(bucket.path(&log.partition.log_key(first))).unwrap();
+    node.controller.drop_remote_segments(log.partition, &[first]).await.unwrap();
+    let lose = |data: &std::path::Path| replace_log(data, &records);
+    let node = node.reopen_after(&settings, lose).await.serve().await;
     until(async || list_offset(&node, -1).await == Ok(4)).await;
     let files = partition(&node).log().set_aside_files().unwrap();
     assert!(files.iter().any(|file| fs::read(&file.path).unwrap() == records));
