@@ -212,13 +212,86 @@ pub struct LinkedTopic {
     pub is_released: bool,
     /// Whether it was a fail-back that released the topic. No operator has then approved the source's deletions.
     pub is_failback: bool,
+    /// Each partition at the source when an operator last released the topic. It outlasts the release, so that every leader
+    /// applies the approved deletions. Empty if a fail-back, a demotion or Zoolog 0.3.0 released the topic.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub released_logs: Vec<ReleasedLog>,
     /// The end offset of each partition at the last promotion or demotion.
     pub cut: Vec<i64>,
 }
 
 impl LinkedTopic {
-    /// Whether the source's deletions apply at once.
+    /// Whether all of the source's deletions apply at once, because the release does not say which ones it approves.
     pub fn skips_delete_delay(&self) -> bool {
-        self.is_released && !self.is_failback
+        self.is_released && !self.is_failback && self.released_logs.is_empty()
+    }
+
+    /// The offset below which an operator has approved the source's deletions in a partition.
+    pub fn released_start(&self, partition: i32) -> i64 {
+        self.released_log(partition).map_or(0, |it| it.start_offset)
+    }
+
+    /// Whether the source may have lost further records of a partition since the release. A leader loses none within its epoch,
+    /// but a restored source can repeat an epoch.
+    pub fn is_release_outdated(&self, partition: i32, leader_epoch: i32, end_offset: i64) -> bool {
+        let is_current =
+            |it: &ReleasedLog| it.leader_epoch == leader_epoch && it.high_watermark <= end_offset;
+        !self.released_logs.is_empty() && !self.released_log(partition).is_some_and(is_current)
+    }
+
+    fn released_log(&self, partition: i32) -> Option<&ReleasedLog> {
+        self.released_logs.get(usize::try_from(partition).ok()?)
+    }
+}
+
+/// A partition at the source at the time of a release. It is stored as an array, because a topic can have thousands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(i32, i64, i64)", into = "(i32, i64, i64)")]
+pub struct ReleasedLog {
+    /// -1 if the source has no leader epochs, or did not list the partition.
+    pub leader_epoch: i32,
+    /// 0 if it could not be read.
+    pub start_offset: i64,
+    /// 0 if it could not be read.
+    pub high_watermark: i64,
+}
+
+impl From<(i32, i64, i64)> for ReleasedLog {
+    fn from((leader_epoch, start_offset, high_watermark): (i32, i64, i64)) -> ReleasedLog {
+        ReleasedLog { leader_epoch, start_offset, high_watermark }
+    }
+}
+
+impl From<ReleasedLog> for (i32, i64, i64) {
+    fn from(log: ReleasedLog) -> (i32, i64, i64) {
+        (log.leader_epoch, log.start_offset, log.high_watermark)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn topic(json: &str) -> LinkedTopic {
+        serde_json::from_str(json).unwrap()
+    }
+
+    #[test]
+    fn a_release_covers_only_what_the_source_had_done_by_then() {
+        let released = topic(r#"{"is_released":true,"released_logs":[[3,10,20]]}"#);
+        assert_eq!(topic(&serde_json::to_string(&released).unwrap()), released);
+        assert!(!released.skips_delete_delay());
+        assert_eq!([0, 1].map(|partition| released.released_start(partition)), [10, 0]);
+        for (partition, leader_epoch, end_offset, is_outdated) in
+            [(0, 3, 20, false), (0, 3, 25, false), (0, 3, 19, true), (0, 4, 25, true), (1, 3, 20, true)]
+        {
+            assert_eq!(released.is_release_outdated(partition, leader_epoch, end_offset), is_outdated);
+        }
+    }
+
+    #[test]
+    fn a_release_by_an_older_controller_covers_everything() {
+        let released = topic(r#"{"is_released":true}"#);
+        assert!(released.skips_delete_delay() && !released.is_release_outdated(0, 4, 0));
     }
 }

@@ -1,7 +1,8 @@
 //! Compares each local log with the source's, after every leader change on either side and every failed request, and executes the
 //! decision of [`Evidence::decide`].
 //!
-//! Invariant: diverging records are removed only from a released topic, and are set aside.
+//! Invariants: diverging records are removed only from a released topic, and are set aside. A release does not cover what the
+//! source does later, however long it takes to apply.
 use super::DataLink;
 use super::replica::{Assigned, Problem};
 use crate::follower::{Action, Connection, CopyLog, Evidence, Release};
@@ -9,13 +10,18 @@ use broker::MirrorPosition;
 use client::Error;
 use controller::link::{LinkState, LinkView};
 use controller::view::is_coordinator_topic;
+use kafka_wire::messages::MetadataRequest;
+use kafka_wire::messages::metadata::MetadataRequestTopic;
 use log::BatchHeader;
+use std::collections::BTreeSet;
 use std::ops::Range;
+use uuid::Uuid;
 
 const NOT_REPLICATED: &str = "the ISR has not replicated the local log";
 
 impl DataLink {
-    /// Compares the partitions with the source in two round trips. Those that may be fetched become compared.
+    /// Compares the partitions with the source in two round trips, or three before records may be removed. Those that may be fetched
+    /// become compared.
     pub(super) async fn compare(
         &self,
         connection: &Connection,
@@ -48,7 +54,22 @@ impl DataLink {
         if copies.is_empty() {
             return Ok(());
         }
-        for (assigned, evidence) in examined.into_iter().zip(connection.examine(&copies).await?) {
+        let (results, mut names) = (connection.examine(&copies).await?, BTreeSet::new());
+        for (assigned, evidence) in examined.iter().zip(&results) {
+            if evidence.as_ref().is_ok_and(|it| needs_topic_id(assigned, it)) {
+                names.insert(&**assigned.partition.topic());
+            }
+        }
+        let topic_ids = read_topic_ids(connection, &names).await?;
+        for (assigned, evidence) in examined.into_iter().zip(results) {
+            if evidence.as_ref().is_ok_and(|it| needs_topic_id(assigned, it))
+                && !topic_ids.contains(&assigned.conditions.source_id)
+            {
+                base::mark!("link.compared_with_another_topic");
+                let reason = "the source has deleted or recreated the topic";
+                self.back_off(assigned, Problem::Transient(reason.to_owned()));
+                continue;
+            }
             let outcome = async { self.execute(assigned, link, &evidence?).await };
             outcome.await.unwrap_or_else(|problem| self.back_off(assigned, problem));
         }
@@ -72,8 +93,9 @@ impl DataLink {
     ) -> Result<(), Problem> {
         let (partition, Evidence { copy, source, .. }) = (&assigned.partition, evidence);
         let at = MirrorPosition { end_offset: copy.end, ..assigned.position() };
-        let lacks_marker = assigned.progress.lock().lacks_marker && assigned.conditions.is_released;
-        let action = match evidence.decide(release(assigned, link)) {
+        let release = release(assigned, link, source.end);
+        let lacks_marker = assigned.progress.lock().lacks_marker && release != Release::None;
+        let action = match evidence.decide(release) {
             Action::Fetch { .. } if lacks_marker => Action::Restart,
             action => action,
         };
@@ -239,10 +261,16 @@ impl DataLink {
         Ok(())
     }
 
-    /// Deletes the records that the source deleted at least the delete delay ago.
+    /// Deletes the records that the source deleted at least the delete delay ago, or before an operator's release.
     pub(super) async fn follow_start(&self, assigned: &Assigned, link: &LinkView) -> Result<(), Problem> {
         let partition = &assigned.partition;
-        let start = assigned.progress.lock().due_start(self.now_ms(), delete_delay_ms(assigned, link));
+        let released =
+            link.topics.get(partition.topic()).map_or(0, |it| it.released_start(partition.index()));
+        let start = {
+            let mut progress = assigned.progress.lock();
+            let due = progress.due_start(self.now_ms(), delete_delay_ms(assigned, link));
+            due.max(released.min(progress.source_start()))
+        };
         if start.min(partition.high_watermark()) > partition.log_start_offset() {
             self.broker
                 .partitions()
@@ -253,11 +281,38 @@ impl DataLink {
     }
 }
 
-fn release(assigned: &Assigned, link: &LinkView) -> Release {
-    match link.topics.get(assigned.partition.topic()) {
-        _ if !assigned.conditions.is_released => Release::None,
-        Some(topic) if topic.skips_delete_delay() => Release::Operator,
-        _ => Release::FailBack,
+/// Whether the evidence can remove records although no batch shows that it is about the copied topic. The requests of a comparison
+/// identify a topic only by its name, and a recreated topic can have the same leader epoch.
+fn needs_topic_id(assigned: &Assigned, Evidence { copy, source, .. }: &Evidence) -> bool {
+    let deletes_all = source.start > copy.start && source.start >= copy.end;
+    !assigned.conditions.source_id.is_nil() && (assigned.conditions.is_released || deletes_all)
+}
+
+/// The IDs that the topics have now, according to the broker that was compared.
+async fn read_topic_ids(connection: &Connection, names: &BTreeSet<&str>) -> Result<BTreeSet<Uuid>, Error> {
+    if names.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let mut topics = Vec::new();
+    for &name in names {
+        topics.push(MetadataRequestTopic { name: Some(name.into()), ..Default::default() });
+    }
+    let request =
+        MetadataRequest { topics: Some(topics), allow_auto_topic_creation: false, ..Default::default() };
+    Ok(connection.send(request).await?.topics.iter().map(|it| it.topic_id).collect())
+}
+
+/// The release that applies to a partition whose log ends at `source_end` at the source.
+fn release(assigned: &Assigned, link: &LinkView, source_end: i64) -> Release {
+    let (partition, conditions) = (&assigned.partition, assigned.conditions);
+    match link.topics.get(partition.topic()).filter(|it| it.is_released && conditions.is_released) {
+        None => Release::None,
+        Some(topic) if topic.is_failback => Release::FailBack,
+        Some(topic) if topic.is_release_outdated(partition.index(), conditions.source_epoch, source_end) => {
+            base::mark!("link.release_is_outdated");
+            Release::None
+        }
+        Some(_) => Release::Operator,
     }
 }
 
@@ -266,10 +321,10 @@ fn release(assigned: &Assigned, link: &LinkView) -> Release {
 pub(super) fn delete_delay_ms(assigned: &Assigned, link: &LinkView) -> i64 {
     let is_standby = link.fallback_state.filter(|_| link.state == LinkState::Switching).unwrap_or(link.state)
         == LinkState::Following;
-    match is_standby
-        && release(assigned, link) != Release::Operator
-        && !assigned.partition.topic().ends_with("-repartition")
-    {
+    let topic = assigned.partition.topic();
+    let is_skipped =
+        assigned.conditions.is_released && link.topics.get(topic).is_some_and(|it| it.skips_delete_delay());
+    match is_standby && !is_skipped && !topic.ends_with("-repartition") {
         true => i64::try_from(link.delete_delay_ms).unwrap_or(i64::MAX),
         false => 0,
     }

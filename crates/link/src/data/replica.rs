@@ -216,6 +216,11 @@ impl Progress {
         self.deletions.front().filter(|_| due > 0).map_or(0, |(start, _)| *start)
     }
 
+    /// The highest log start offset that the source is known to have had.
+    pub(super) fn source_start(&self) -> i64 {
+        self.deletions.back().map_or(0, |(start, _)| *start)
+    }
+
     /// Cancels the deletions, because the source's offsets no longer refer to the same records.
     pub(super) fn cancel_deletions(&mut self) {
         self.deletions.clear();

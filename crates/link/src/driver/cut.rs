@@ -116,6 +116,7 @@ impl Driver {
                 local_id,
                 is_released: false,
                 is_failback: false,
+                released_logs: Vec::new(),
                 ..LinkedTopic::clone(link.topics.get(&name)?)
             };
             Some((name, Some(topic)))

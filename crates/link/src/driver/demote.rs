@@ -17,7 +17,11 @@ impl Driver {
         let diverged = link.topics.iter().filter(|(name, _)| is_coordinator_topic(name));
         let released: Vec<_> = diverged
             .map(|(name, topic)| {
-                (name.clone(), Some(LinkedTopic { is_released: true, ..LinkedTopic::clone(topic) }))
+                let released_logs = Vec::new();
+                (
+                    name.clone(),
+                    Some(LinkedTopic { is_released: true, released_logs, ..LinkedTopic::clone(topic) }),
+                )
             })
             .collect();
         Ok(self.context.controller.update_linked_topics(link, &released).await?)

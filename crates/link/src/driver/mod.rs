@@ -160,7 +160,7 @@ impl Driver {
                 check_throttle(bytes_per_second)?;
                 self.change(&link, |it| it.throttle_bytes_per_second = bytes_per_second).await?;
             }
-            (LinkRequest::Release { topic }, Some(link)) => self.release(link, &topic).await?,
+            (LinkRequest::Release { topic }, Some(link)) => warnings = self.release(link, &topic).await?,
             (request, Some(mut link)) => {
                 let passwords_updated =
                     matches!(request, LinkRequest::Demote { passwords_updated: true, .. });
@@ -186,9 +186,10 @@ impl Driver {
         Ok(Outcome::Changed(warnings))
     }
 
-    async fn release(&mut self, link: Arc<LinkView>, name: &str) -> Result<()> {
+    /// Returns warnings about the partitions to which the release does not fully apply.
+    async fn release(&mut self, link: Arc<LinkView>, name: &str) -> Result<Vec<String>> {
         if matches!(link.state, LinkState::Detaching | LinkState::FailingOver) {
-            return self.delete_unavailable_topic(&link, name).await;
+            return self.delete_unavailable_topic(&link, name).await.map(|()| Vec::new());
         }
         let link = self.recover(link).await?;
         if link.state == LinkState::Promoted && link.writes_back {
@@ -197,16 +198,17 @@ impl Driver {
             require_ready(&link, "release", &[LinkState::Following, LinkState::Forwarding])?;
         }
         if name == ensemble::ZNODES_TOPIC && link.follows_tree {
-            return Ok(self.runtime.tree.accept_source().await?);
+            self.runtime.tree.accept_source().await?;
+            return Ok(Vec::new());
         }
         let source = self.source(&link);
-        self.sync.release(&source, &link, name).await?;
+        let warnings = self.sync.release(&source, &link, name).await?;
         // Otherwise the periodic work ends the release.
         let _is_pending = tokio::time::timeout(RELEASE_TIMEOUT, self.complete_release(name)).await;
-        Ok(())
+        Ok(warnings)
     }
 
-    /// Ends a release as soon as it is applied, because until then the source's later deletions skip the delete delay too.
+    /// Ends a release once it is applied, so that the status in the response shows its result. What it covers does not depend on that.
     async fn complete_release(&self, name: &str) {
         loop {
             let link = self.context.controller.view().link.clone();

@@ -24,7 +24,7 @@ pub struct Evidence {
 pub enum Release {
     /// The topic is not released.
     None,
-    /// An operator, who has also accepted the source's deletions.
+    /// An operator, who has also accepted the source's deletions up to the release.
     Operator,
     /// A fail-back. The source may never have had the records below its log start offset.
     FailBack,

@@ -3,7 +3,8 @@
 //! After a promotion, `reverse`, `recreated`, `reverse_access` and `reverse_resources` copy in the other direction, and
 //! `credentials` finds the passwords that they cannot copy.
 //! `translation` allows for different defaults, `fence_record` distinguishes the
-//! fence from the source's own entries, and `uncopied` and `differences` report what differs.
+//! fence from the source's own entries, and `uncopied` and `differences` report what differs. `released_logs` reads what a
+//! release covers.
 //!
 //! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`], `recreated` and `log_starts` delete
 //! records. Whatever is not copied is reported.
@@ -15,6 +16,7 @@ pub(crate) mod fence_record;
 mod log_starts;
 mod offsets;
 mod recreated;
+mod released_logs;
 mod replicas;
 mod resources;
 mod reverse;
@@ -200,16 +202,23 @@ impl MetadataSync {
     }
 
     /// Applies what the other cluster did to a topic, although that removes records here, or after a promotion at the source.
-    pub async fn release(&mut self, source: &Kafka, link: &LinkView, topic: &str) -> Result<(), String> {
+    /// Returns warnings.
+    pub async fn release(
+        &mut self,
+        source: &Kafka,
+        link: &LinkView,
+        topic: &str,
+    ) -> Result<Vec<String>, String> {
         let link = self.with_current_topics(link)?;
         let round = Round { context: &self.context, source, link: &link };
         if link.state == LinkState::Promoted {
             round.release_at_source(topic).await.map_err(|error| error.to_string())?;
-            return self.write_back(source, &link, false).await.map(drop);
+            return self.write_back(source, &link, false).await.map(|_| Vec::new());
         }
-        round.release(topic).await.map_err(|error| error.to_string())?;
+        let mut report = Report::default();
+        round.release(topic, &mut report).await.map_err(|error| error.to_string())?;
         self.configs.end_delay(topic);
-        Ok(())
+        Ok(report.warnings())
     }
 
     /// The same generation of the link, with the topics that were linked since the caller read it.

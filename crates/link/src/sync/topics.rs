@@ -180,8 +180,9 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Deletes a held topic, which the next round copies again if the source has it. Any other topic may follow a truncation.
-    pub(super) async fn release(&self, name: &str) -> Result<()> {
+    /// Deletes a held topic, which the next round copies again if the source has it. Any other topic may follow the
+    /// truncations and deletions that the source has made so far.
+    pub(super) async fn release(&self, name: &str, report: &mut Report) -> Result<()> {
         let (controller, view) = (&self.context.controller, self.context.controller.view());
         let (Some(entry), Some(local)) = (self.link.topics.get(name), view.topic(name)) else {
             return Err(SyncError::Refused(format!("the link does not copy a topic named {name}")));
@@ -194,7 +195,13 @@ impl Round<'_> {
                     let advice = crate::advice::for_extra_partitions(name, count);
                     return Err(SyncError::Refused(format!("{name}-{}: {advice}", count - 1)));
                 }
-                Some(LinkedTopic { is_released: true, is_failback: false, ..(**entry).clone() })
+                let released_logs = self.read_released_logs(name, count, report).await?;
+                Some(LinkedTopic {
+                    is_released: true,
+                    is_failback: false,
+                    released_logs,
+                    ..(**entry).clone()
+                })
             }
             Some(_) => {
                 let found = self.find(name).await?;
