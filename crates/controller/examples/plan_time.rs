@@ -37,6 +37,7 @@ fn input(topics: i32, before: i32, after: i32, racks: i32) -> PlanInput {
             partitions,
             overrides: Arc::default(),
             config: config.clone(),
+            failback_ms: None,
         };
         view.topics.insert(name, Arc::new(topic));
     };

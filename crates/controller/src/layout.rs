@@ -373,6 +373,9 @@ pub struct TopicAssignment {
     /// The reassignments that the balancer started. Kafka's tools ignore this field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub balancer_moves: BTreeMap<i32, MoveReason>,
+    /// If a fail-back created the topic and copies the committed offsets: when it began, in milliseconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub failback_ms: Option<i64>,
 }
 
 impl TopicAssignment {
@@ -385,6 +388,7 @@ impl TopicAssignment {
             removing_replicas: BTreeMap::new(),
             topic_id: Some(format_id(id)),
             balancer_moves: BTreeMap::new(),
+            failback_ms: None,
         }
     }
 

@@ -175,6 +175,8 @@ pub struct TopicView {
     pub overrides: Arc<ConfigMap>,
     /// Its effective settings.
     pub config: Arc<TopicConfig>,
+    /// When the fail-back began that created it. This cluster's earlier commits can have returned with it.
+    pub failback_ms: Option<i64>,
 }
 
 impl TopicView {

@@ -174,7 +174,9 @@ impl Metadata {
     ) -> Result<(), String> {
         let Some(StoredPartition { name, id, .. }) = topic.first() else { return Ok(()) };
         let replicas = topic.iter().map(|partition| (partition.id.index, vec![node_id])).collect();
-        self.put(&layout::topic_path(&name.topic), &TopicAssignment::new(id.topic_id, replicas))?;
+        let path = layout::topic_path(&name.topic);
+        let failback_ms = self.get::<TopicAssignment>(&path).and_then(|it| it.failback_ms);
+        self.put(&path, &TopicAssignment { failback_ms, ..TopicAssignment::new(id.topic_id, replicas) })?;
         let state = PartitionState {
             controller_epoch: epoch,
             leader: -1,

@@ -294,8 +294,14 @@ fn put_topic(view: &mut ClusterView, name: &str, partitions: Vec<PartitionView>,
     let (config, errors) = TopicConfig::effective(&view.broker_config, &overrides);
     assert!(errors.is_empty(), "{errors:?}");
     let id = view.topics.get(name).map_or_else(|| topic_id(name, 0), |topic| topic.id);
-    let topic =
-        TopicView { name: name.into(), id, partitions, overrides: Arc::default(), config: Arc::new(config) };
+    let topic = TopicView {
+        name: name.into(),
+        id,
+        partitions,
+        overrides: Arc::default(),
+        config: Arc::new(config),
+        failback_ms: None,
+    };
     view.topic_names.insert(id, name.into());
     view.topics.insert(name.into(), Arc::new(topic));
 }

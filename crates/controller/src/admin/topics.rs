@@ -7,7 +7,7 @@ use crate::config::{AlteredResource, ConfigMap, TopicConfig, validate_topic_conf
 use crate::controller::Controller;
 use crate::layout::{self, ConfigEntity, TopicAssignment};
 use crate::link::{LinkView, LinkedTopic};
-use crate::reconcile::{assignment_data, create};
+use crate::reconcile::create;
 use crate::view::{ClusterView, is_internal_topic};
 use ensemble::{Coordinator, CoordinatorError, Write};
 use log::id::{format_id, random_id};
@@ -61,7 +61,7 @@ impl Controller {
         validate_only: bool,
         timeout_ms: u64,
     ) -> Result<CreatedTopic, AdminError> {
-        self.create_topic_with(topic, None, Vec::new(), validate_only, timeout_ms).await
+        self.create_topic_with(topic, None, None, Vec::new(), validate_only, timeout_ms).await
     }
 
     /// Creates the copy of a topic of the link's source, with the source's topic ID if there is one. The same transaction links
@@ -82,7 +82,8 @@ impl Controller {
             ..LinkedTopic::default()
         };
         let writes = vec![link.check(), link.topic_write(&topic.name, Some(&entry))];
-        self.create_topic_with(topic, id, writes, false, timeout_ms).await.map(drop)
+        let failback_ms = (link.is_failback && link.copies_coordinators).then_some(link.started_ms);
+        self.create_topic_with(topic, id, failback_ms, writes, false, timeout_ms).await.map(drop)
     }
 
     /// Creates a topic in one transaction with `writes`.
@@ -90,6 +91,7 @@ impl Controller {
         &self,
         topic: &NewTopic,
         id: Option<Uuid>,
+        failback_ms: Option<i64>,
         mut writes: Vec<Write>,
         validate_only: bool,
         timeout_ms: u64,
@@ -116,7 +118,8 @@ impl Controller {
             Some(_) => Write::Set { path: config_path, data: Some(config), version: -1 },
             None => create(config_path, Some(config)),
         };
-        let topic_write = create(layout::topic_path(&topic.name), Some(assignment_data(id, partitions)));
+        let assignment = TopicAssignment { failback_ms, ..TopicAssignment::new(id, partitions) };
+        let topic_write = create(layout::topic_path(&topic.name), Some(layout::encode(&assignment)));
         writes.extend([config_write, topic_write]);
         match coordinator.multi(writes).await {
             Ok(_) => {}

@@ -77,6 +77,7 @@ impl Cluster {
             partitions,
             overrides: Arc::default(),
             config,
+            failback_ms: None,
         };
         Arc::make_mut(&mut self.view.placement).count_topic(&topic, 1);
         self.view.topics.insert(name.into(), Arc::new(topic));

@@ -50,6 +50,7 @@ fn view_with(
             partitions: partitions.clone(),
             overrides: Arc::new(overrides.clone()),
             config: Arc::new(config.clone()),
+            failback_ms: None,
         };
         view.topics.insert(topic.name.clone(), Arc::new(topic));
     }

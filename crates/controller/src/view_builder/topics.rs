@@ -113,7 +113,8 @@ impl ViewBuilder {
             self.view.reassigned_zxids.remove(&name);
         }
         self.created.insert(name.clone(), stat.czxid.0);
-        let topic = TopicView { name: name.clone(), id, partitions, overrides, config };
+        let failback_ms = assignment.failback_ms;
+        let topic = TopicView { name: name.clone(), id, partitions, overrides, config, failback_ms };
         Arc::make_mut(&mut self.view.placement).count_topic(&topic, 1);
         self.view.topics.insert(name, Arc::new(topic));
         Ok(())

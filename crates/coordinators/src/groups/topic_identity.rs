@@ -91,8 +91,16 @@ impl Entry {
         if committed_in == current.id || current.id.is_nil() {
             return false;
         }
-        // A fail-back can return this cluster's commits together with their topic, which then has the source's ID.
-        let link = view.link.as_ref().filter(|it| it.copies_coordinators && !it.is_local_group(&self.id));
+        // A fail-back can return this cluster's commits together with their topic, which then has the source's ID. Those of
+        // local groups never left this cluster.
+        if view.link.as_ref().is_some_and(|it| it.is_local_group(&self.id)) {
+            return true;
+        }
+        // The link can be removed before they are written again, so the topic records the fail-back too.
+        if current.failback_ms.is_some_and(|failback_ms| value.committed_at <= failback_ms) {
+            return false;
+        }
+        let link = view.link.as_ref().filter(|it| it.copies_coordinators);
         let source_id = link.and_then(|it| it.topics.get(topic)?.source_id.as_deref());
         source_id.and_then(log::id::parse_id) != Some(current.id)
     }

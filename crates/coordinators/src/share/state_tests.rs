@@ -21,7 +21,14 @@ pub(crate) fn view_of(config: &Arc<BrokerConfig>, topics: &[(&str, u128, usize)]
     for &(name, id, partitions) in topics {
         let (id, partitions) = (Uuid::from_u128(id), vec![PartitionView::unelected(vec![0]); partitions]);
         let overrides = Arc::new(ConfigMap::new());
-        let topic = TopicView { name: name.into(), id, partitions, overrides, config: TOPIC.clone() };
+        let topic = TopicView {
+            name: name.into(),
+            id,
+            partitions,
+            overrides,
+            config: TOPIC.clone(),
+            failback_ms: None,
+        };
         view.topic_names.insert(id, name.into());
         view.topics.insert(name.into(), Arc::new(topic));
     }

@@ -1,8 +1,8 @@
-//! A cluster link with an invalid topic znode, and with delayed requests.
-use crate::forwarding::{SMALL, alter, end_offset, following};
+//! A cluster link with an invalid topic znode, in a fail-back, and with delayed requests.
+use crate::forwarding::{SMALL, alter, end_offset, following, options};
 use crate::requests::TOPIC;
 use bytes::Bytes;
-use controller::link::{LinkRequest, PromoteOptions};
+use controller::link::{LinkRequest, PromoteOptions, StartOptions};
 use controller::{ClusterLevel, layout};
 use ensemble::link::{Promotion, StoredState, TreeRequest};
 use ensemble::{Coordinator, Identities, Write};
@@ -74,6 +74,21 @@ async fn a_copy_with_an_invalid_znode_stays_linked_and_keeps_its_key_removals() 
     assert_eq!(controller.key_removals().await.unwrap().len(), 1);
     replace_znode(&target, valid).await;
     until(|| async { controller.key_removals().await.unwrap().is_empty() }).await;
+    tokio::join!(target.stop(), source.stop());
+}
+
+#[tokio::test]
+async fn only_a_topic_that_a_failback_creates_records_its_start() {
+    let (source, target) = following(&[], None).await;
+    let failback_ms = |node: &Node, topic: &str| node.controller.view().topic(topic).unwrap().failback_ms;
+    assert_eq!(failback_ms(&target, TOPIC), None);
+    alter(&target, LinkRequest::Failover { dry_run: false }).await.unwrap();
+    target.client().await.create_topic("later", 1).await;
+    let start = StartOptions { failback: true, accept_data_loss: true, ..options(&target) };
+    alter(&source, LinkRequest::Start(start)).await.unwrap();
+    wait_until(|| topic_id(&source, "later").is_some()).await;
+    let started_ms = source.controller.view().link.as_ref().unwrap().started_ms;
+    assert_eq!([TOPIC, "later"].map(|topic| failback_ms(&source, topic)), [None, Some(started_ms)]);
     tokio::join!(target.stop(), source.stop());
 }
 

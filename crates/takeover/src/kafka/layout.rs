@@ -79,6 +79,7 @@ impl TreeWriter {
             removing_replicas: lists(|partition| &partition.removing),
             topic_id: topic.id.map(format_id),
             balancer_moves: Default::default(),
+            failback_ms: None,
         };
         self.put_json(&layout::topic_path(name), &assignment)?;
         for (index, partition) in &topic.partitions {

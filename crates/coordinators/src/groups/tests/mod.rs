@@ -64,7 +64,14 @@ impl Bench {
         let id = self.view.topic(name).map_or(Uuid::from_u128(self.ids_made), |topic| topic.id);
         let config = Arc::new(TopicConfig::effective(&self.view.broker_config, &ConfigMap::new()).0);
         let partitions = vec![PartitionView::unelected(vec![0]); partitions];
-        let topic = TopicView { name: name.into(), id, partitions, overrides: Arc::default(), config };
+        let topic = TopicView {
+            name: name.into(),
+            id,
+            partitions,
+            overrides: Arc::default(),
+            config,
+            failback_ms: None,
+        };
         self.view.topics.insert(name.into(), Arc::new(topic));
         self.view.topic_names.insert(id, name.into());
         id

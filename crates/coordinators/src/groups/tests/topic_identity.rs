@@ -5,6 +5,7 @@ use crate::groups::records::{GroupRecord, OffsetValue};
 use crate::groups::topic_identity::TopicIdentity;
 use crate::machine::{Machine, RecordPosition};
 use controller::link::{LinkView, LinkedTopic};
+use controller::view::TopicView;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -65,6 +66,18 @@ fn an_offset_that_returns_with_its_topic_in_a_failback_is_valid() {
     assert!(has_offset_after_check(&mut bench));
     bench.view.link = None;
     assert!(has_offset_after_check(&mut bench));
+}
+
+#[test]
+fn a_commit_from_before_a_failback_is_valid_although_the_link_is_removed_before_the_load() {
+    // The commit has the time 0.
+    for (failback_ms, is_valid) in [(Some(1), true), (Some(-1), false), (None, false)] {
+        let (mut bench, _) = west();
+        let topic = TopicView { failback_ms, ..TopicView::clone(bench.view.topic("t").unwrap()) };
+        bench.view.topics.insert("t".into(), Arc::new(topic));
+        commit(&mut bench, "west", Uuid::from_u128(99), None);
+        assert_eq!(has_offset_after_check(&mut bench), is_valid, "{failback_ms:?}");
+    }
 }
 
 #[test]
