@@ -290,6 +290,9 @@ def test_an_import_at_a_time_undoes_a_deletion_with_its_groups_and_schemas(bucke
         wait_backup(cluster)
         destroy(cluster)
         assert "1 later schema version" in restore(cluster.nodes[1], "--take-over", f"--at={at}")
+        # The commit keeps the header with its topic's ID, so it is returned only if the restored topic has that ID.
+        segments = cluster.nodes[1].data.glob("__consumer_offsets-*/*.log")
+        assert any(b"zoolog.topic" in segment.read_bytes() for segment in segments)
         cluster.start()
         assert read(cluster.consumer()) == list(range(20))
         assert committed(cluster, TOPIC) == [15]

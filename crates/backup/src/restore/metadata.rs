@@ -241,4 +241,19 @@ mod tests {
         assert_eq!(partitions.iter().map(|it| it.name.to_string()).collect::<Vec<_>>(), ["good-0"]);
         assert_eq!(lost, ["topic bad: its znode is invalid"]);
     }
+
+    #[test]
+    fn a_restored_topic_keeps_what_relates_committed_offsets_to_it() {
+        let mut tree = TreeWriter { znodes: Znodes::new_tree(), last: tree::Zxid(1), time_ms: 0 };
+        let (path, id) = (layout::topic_path("t"), uuid::Uuid::from_u128(7));
+        let on_node = |node_id: i32| TopicAssignment {
+            failback_ms: Some(5),
+            ..TopicAssignment::new(id, [(0, vec![node_id])].into())
+        };
+        tree.put(&path, Some(&layout::encode(&on_node(2))), 0).unwrap();
+        let mut metadata = Metadata { tree, chroot: Chroot::default() };
+        let partitions = metadata.partitions(&*base::World::system().random, &mut Vec::new());
+        metadata.assign(&partitions, 1, 9).unwrap();
+        assert_eq!(metadata.get::<TopicAssignment>(&path), Some(on_node(1)));
+    }
 }
