@@ -110,9 +110,11 @@ fn led_partitions(broker: &Broker, is_dry_run: bool) -> Result<Vec<(Arc<Partitio
         for (index, state) in
             (0..).zip(&topic.partitions).filter(|(_, it)| it.leader == node_id || it.leader < 0)
         {
+            // A later attempt distinguishes the failover's records from the copied ones by their leader epoch.
+            let has_own_epoch = state.leader_epoch >= view.leader_epoch_floor(&topic.name);
             let partition = partitions.get(&topic.name, index).filter(|it| {
                 it.check_leader(state.leader_epoch).is_ok()
-                    && (is_dry_run || it.link_mode() == LinkMode::FailingOver)
+                    && (is_dry_run || (has_own_epoch && it.link_mode() == LinkMode::FailingOver))
             });
             let partition =
                 partition.ok_or_else(|| format!("{}-{index} has no leader that is ready", topic.name))?;

@@ -64,6 +64,12 @@ pub(super) fn moved(current: Option<OffsetValue>, offset: i64, now_ms: i64) -> O
     OffsetValue { offset, leader_epoch: -1, metadata, committed_at, expires_at, identity }
 }
 
+/// The leader epoch that ends where the copy does, before the markers of an earlier attempt of the failover. It has an end only
+/// when the leader has stopped copying and its whole copy is committed.
+fn last_copied_epoch(leader_epoch: i32, floor: i32) -> i32 {
+    leader_epoch.min(floor) - 1
+}
+
 impl Copies {
     fn pipelines(&self, is_polled: bool, options: FailoverOptions) -> Pipelines<'_> {
         let has_transactions = self.evidence.as_ref().is_some_and(|it| !it.markers.is_empty());
@@ -224,8 +230,10 @@ impl Groups {
         let mut by_leader: BTreeMap<i32, Vec<EpochEndRequest>> = BTreeMap::new();
         for (topic, partition) in BTreeSet::from_iter(names) {
             let Some(state) = view.partition(&topic, partition) else { continue };
-            // The previous epoch has an end only when the leader has stopped copying and its whole copy is committed.
-            let leader_epoch = if options.is_dry_run { state.leader_epoch } else { state.leader_epoch - 1 };
+            let leader_epoch = match options.is_dry_run {
+                true => state.leader_epoch,
+                false => last_copied_epoch(state.leader_epoch, view.leader_epoch_floor(&topic)),
+            };
             let request =
                 EpochEndRequest { topic, partition, current_leader_epoch: state.leader_epoch, leader_epoch };
             by_leader.entry(state.leader).or_default().push(request);
@@ -262,6 +270,23 @@ impl Entry {
                     value,
                 });
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::last_copied_epoch;
+    use log::epochs::{EpochStart, LeaderEpochs};
+
+    #[test]
+    fn the_end_of_a_copy_excludes_the_markers_that_an_earlier_leader_wrote_in_the_failover() {
+        let floor = 100;
+        let starts = [(3, 0), (floor, 10), (floor + 1, 11)];
+        let epochs: LeaderEpochs =
+            starts.into_iter().map(|(epoch, start_offset)| EpochStart { epoch, start_offset }).collect();
+        for leader_epoch in [floor, floor + 1] {
+            assert_eq!(epochs.end_offset_for(last_copied_epoch(leader_epoch, floor), 11).1, 10);
         }
     }
 }
