@@ -95,6 +95,21 @@ impl Log {
             .then_some(*sample)
     }
 
+    /// This log's leader epoch at the first sample whose batch has a higher one, if only this log has a writer span to confirm its epoch.
+    /// Unless the samples have a conflict, the other log then has the same batch with a corrupt epoch.
+    pub fn find_raised_epoch(&self, samples: &[Sample]) -> Option<i32> {
+        let end = self.log_end_offset();
+        let is_unconfirmed = |sample: &&Sample| {
+            sample.writer_id.is_none()
+                && sample.header.is_some_and(|it| it.partition_leader_epoch == sample.epoch)
+        };
+        samples.iter().filter(is_unconfirmed).find_map(|sample| {
+            let own =
+                self.epoch_at(sample.offset).filter(|own| *own < sample.epoch && sample.offset < end)?;
+            self.writers.read().at(sample.offset, own).map(|span| span.epoch)
+        })
+    }
+
     /// The offset from which the leader that wrote `offset` wrote all records up to it, as far as this log knows. 0 if it does not.
     pub fn writer_start(&self, offset: i64) -> i64 {
         let epochs = self.leader_epochs();

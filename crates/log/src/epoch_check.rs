@@ -3,8 +3,10 @@
 //! No checksum covers either of them, and a leader with wrong epochs makes intact followers truncate committed records.
 use crate::epochs::LeaderEpochs;
 use crate::error::LogError;
+use crate::examine::Examined;
 use crate::header::{BatchHeader, NO_LEADER_EPOCH};
 use crate::partition_log::Log;
+use crate::segment::Segment;
 
 /// How many of a partition's latest epochs are checked. In-sync followers never query older ones, which are left to the scrub.
 const EPOCHS_CHECKED: usize = 2;
@@ -44,6 +46,27 @@ impl EpochComparison {
     }
 }
 
+impl Examined {
+    /// Whether the first or last batch of a writer span has that span's epoch, but the checkpoint has another one there. It reads a
+    /// batch header only where the spans and the checkpoint differ.
+    pub(crate) fn has_wrong_epoch_checkpoint(&self) -> bool {
+        let (spans, start, end) = (self.writers.all(), self.start_offset(), self.end_offset());
+        let is_wrong = |offset: i64, epoch: i32| {
+            // The checkpoint omits deleted records, and the log start offset can be outdated after a crash.
+            let differs = self.epochs.epoch_at(offset).map_or(offset == end - 1, |listed| listed != epoch);
+            let segment = self.segments.range(..=offset).next_back();
+            differs && segment.and_then(|(_, segment)| batch_epoch(segment, offset)) == Some(epoch)
+        };
+        let ends = spans.iter().skip(1).map(|next| next.start_offset.min(end)).chain([end]);
+        // If the epochs have ever gone back, the checkpoint has dropped the higher ones.
+        spans.is_sorted_by_key(|span| span.epoch)
+            && spans.iter().zip(ends).any(|(span, until)| {
+                let first = span.start_offset.max(start);
+                first < until && (is_wrong(first, span.epoch) || is_wrong(until - 1, span.epoch))
+            })
+    }
+}
+
 impl Log {
     /// Records corruption if the batches at the boundaries of the newest epochs contradict the checkpoint. The append lock is held.
     pub(crate) fn check_epoch_boundaries(&self) {
@@ -68,8 +91,21 @@ impl Log {
             {
                 let reason =
                     format!("a batch has leader epoch {epoch}, but leader-epoch-checkpoint says {expected}");
-                self.record_corruption(offset, &LogError::corrupt(segment.path(), found.position, reason));
+                // If two batches agree, the checkpoint lacks their epoch, which may begin anywhere within the listed one.
+                let before = found.header.base_offset.saturating_sub(1).max(start);
+                let is_missing = epoch > expected
+                    && before < found.header.base_offset
+                    && self.segment_at(before).and_then(|it| batch_epoch(&it, before)) == Some(epoch);
+                let listed = epochs.iter().find(|entry| is_missing && entry.epoch == expected);
+                let from = listed.map_or(offset, |entry| entry.start_offset);
+                self.record_corruption(from, &LogError::corrupt(segment.path(), found.position, reason));
             }
         }
     }
+}
+
+/// The leader epoch in the header of the batch that contains `offset`.
+fn batch_epoch(segment: &Segment, offset: i64) -> Option<i32> {
+    let header = segment.locate(offset).ok()??.header;
+    (header.base_offset <= offset).then_some(header.partition_leader_epoch)
 }

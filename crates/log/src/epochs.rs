@@ -51,6 +51,13 @@ impl LeaderEpochs {
         true
     }
 
+    /// Adds an entry if its epoch is above all known ones.
+    pub(crate) fn assign_if_newer(&mut self, entry: EpochStart) {
+        if self.latest().is_none_or(|latest| entry.epoch > latest.epoch) {
+            self.assign(entry.epoch, entry.start_offset);
+        }
+    }
+
     /// The newest epoch.
     pub(crate) fn latest(&self) -> Option<EpochStart> {
         self.0.last().copied()

@@ -6,7 +6,8 @@
 //! Tested in `crates/log/tests/suite/damage.rs`.
 use crate::batch::Batch;
 use crate::epoch_check::EpochComparison;
-use crate::epochs::LeaderEpochs;
+use crate::epoch_recovery::EpochRecovery;
+use crate::epochs::{EpochStart, LeaderEpochs};
 use crate::error::LogError;
 use crate::extent::Extent;
 use crate::integrity::GAPS_FILE;
@@ -85,6 +86,7 @@ pub struct Examined {
     /// The epochs as stored in the checkpoint file.
     pub(crate) stored_epochs: LeaderEpochs,
     epoch_comparison: EpochComparison,
+    pub(crate) epoch_recovery: EpochRecovery,
     wrong_epoch_at: Option<i64>,
     /// Offsets of the producer snapshots.
     pub(crate) snapshots: BTreeSet<i64>,
@@ -107,7 +109,7 @@ pub struct Examined {
     /// Files left by interrupted operations, and orphaned indexes.
     leftovers: Vec<PathBuf>,
     pub(crate) has_set_aside: bool,
-    /// Whether the leader epoch checkpoint cannot be parsed, so that the epochs come from reading all segments.
+    /// Whether the leader epoch checkpoint is corrupt, so that the epochs come from reading all segments.
     pub(crate) has_corrupt_epochs: bool,
     pub(crate) writers: WriterSpans,
     pub(crate) uploaded_end: Option<UploadedEnd>,
@@ -119,10 +121,15 @@ pub struct Examined {
 impl Log {
     /// Scans a partition directory, which must exist.
     pub fn examine(options: LogOptions, trust: Trust) -> Result<Examined, LogError> {
-        let mut examined = Log::examine_once(options, trust, None)?;
+        let mut examined = Log::examine_once(options, trust, None, false)?;
+        if trust == Trust::Flushed && !examined.has_corrupt_epochs && examined.has_wrong_epoch_checkpoint() {
+            base::mark!("log.epoch_checkpoint_contradicts_writers");
+            tracing::error!(partition = %examined.options.partition, "leader-epoch-checkpoint contradicts the log and is rebuilt");
+            return Log::examine_once(examined.options, trust, None, true);
+        }
         if let Some(offset) = examined.epoch_comparison.corrupt_batch() {
             base::mark!("log.batch_has_wrong_epoch");
-            return Log::examine_once(examined.options, trust, Some(offset));
+            return Log::examine_once(examined.options, trust, Some(offset), false);
         }
         if let Some(epochs) = std::mem::take(&mut examined.epoch_comparison).correction() {
             let last = examined.end - 1;
@@ -139,6 +146,7 @@ impl Log {
         options: LogOptions,
         trust: Trust,
         wrong_epoch_at: Option<i64>,
+        rebuilds_epochs: bool,
     ) -> Result<Examined, LogError> {
         let mut names = file_names(&options)?;
         let has_file = |wanted: &str| names.iter().any(|(_, name)| name == wanted);
@@ -149,6 +157,7 @@ impl Log {
                 tracing::error!(%error, "rebuilding the leader epoch checkpoint from the log");
                 (LeaderEpochs::default(), true)
             }
+            Ok(_) if rebuilds_epochs => (LeaderEpochs::default(), true),
             result => (result?, false),
         };
         let end = options.log_start_offset.max(0);
@@ -158,6 +167,7 @@ impl Log {
             epochs: stored_epochs.clone(),
             stored_epochs,
             epoch_comparison: EpochComparison::default(),
+            epoch_recovery: EpochRecovery::default(),
             wrong_epoch_at,
             snapshots: BTreeSet::new(),
             segment_ends: BTreeSet::new(),
@@ -184,6 +194,7 @@ impl Log {
         }
         examined.find_files(names)?;
         examined.read_segments(trust)?;
+        examined.epoch_recovery.finish(&mut examined.epochs);
         Ok(examined)
     }
 }
@@ -476,9 +487,10 @@ impl Examined {
                     if header.is_control() {
                         self.control_offsets.push(header.base_offset);
                     }
-                }
-                if epochs.latest().is_none_or(|latest| header.partition_leader_epoch > latest.epoch) {
-                    epochs.assign(header.partition_leader_epoch, header.base_offset);
+                    let (epoch, start_offset) = (header.partition_leader_epoch, header.base_offset);
+                    epochs.assign_if_newer(EpochStart { epoch, start_offset });
+                } else {
+                    self.epoch_recovery.note(header, epochs, &self.writers);
                 }
                 if MarkerOutcome::of(batch).is_some_and(|verdict| !verdict.commits) {
                     aborting.insert(segment.base_offset);

@@ -2,6 +2,7 @@
 //!
 //! Invariants: corruption is recorded only if it shows under the append lock, so a concurrent append or truncation is never mistaken for it.
 //! A corrupt log stays online; only reads of the corrupt batch fail. Tested in `crates/log/tests/suite/corruption.rs`.
+use crate::epochs::EpochStart;
 use crate::error::LogError;
 use crate::header::{BatchHeader, NO_LEADER_EPOCH};
 use crate::partition_log::Log;
@@ -26,6 +27,8 @@ pub(crate) struct Integrity {
     pub(crate) has_future_epoch: AtomicBool,
     /// Records below this offset were written by an earlier process.
     pub(crate) inherited_end: AtomicI64,
+    /// The leader epochs that recovery took from a single batch. Those from `inherited_end` on have been truncated.
+    pub(crate) unconfirmed_epochs: Vec<EpochStart>,
     /// Whether a transactional batch has been read from the files.
     pub(crate) has_transactions: AtomicBool,
     /// False if the directory is known to hold no files that were set aside.
@@ -38,12 +41,13 @@ pub(crate) struct Integrity {
 }
 
 impl Integrity {
-    pub(crate) fn new(log_end: i64, has_set_aside: bool) -> Integrity {
+    pub(crate) fn new(log_end: i64, has_set_aside: bool, unconfirmed_epochs: Vec<EpochStart>) -> Integrity {
         Integrity {
             corrupt_offset: NO_CORRUPTION.into(),
             is_reported: false.into(),
             has_future_epoch: false.into(),
             inherited_end: log_end.into(),
+            unconfirmed_epochs,
             has_transactions: false.into(),
             has_set_aside: has_set_aside.into(),
             rebuilding: Mutex::default(),

@@ -178,6 +178,7 @@ impl Examined {
             writers,
             uploaded_end,
             has_corrupt_epochs,
+            epoch_recovery,
             ..
         } = self;
         let LogOptions { world, dir, .. } = &options;
@@ -229,7 +230,7 @@ impl Examined {
             flushed_at_ms: AtomicU64::new(world.clock.monotonic_ms()),
             dir_changed: AtomicBool::new(true),
             reserve: world.disk.reserve(dir),
-            integrity: Integrity::new(log_end, has_set_aside),
+            integrity: Integrity::new(log_end, has_set_aside, epoch_recovery.unconfirmed),
             offline: OnceLock::new(),
             closed: AtomicBool::new(false),
             config: RwLock::new(Arc::new(options.config)),
@@ -238,6 +239,7 @@ impl Examined {
         log.integrity.corruptions.add(has_lost_records.into());
         log.integrity.committed_truncations.add(has_lost_records.into());
         log.finish_opening(epochs_changed)?;
+        log.record_wrong_epochs(&epoch_recovery.corrupt);
         if log.config().flush_messages < i64::MAX {
             // Records that the previous process had not flushed will be served, and acknowledged if a producer retries them.
             log.flush()?;

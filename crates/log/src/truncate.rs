@@ -25,6 +25,8 @@ impl Log {
         if offset >= self.log_end_offset() {
             // A leader that appended nothing has left an epoch at the log end that the next leader does not have.
             self.forget_epochs_from(self.log_end_offset())?;
+            // In a log without records, that epoch may be what is corrupt.
+            self.note_truncation(self.log_end_offset());
             return Ok(self.log_end_offset());
         }
         // The first producer snapshot of a tiered log describes records that still exist, so it must survive.

@@ -46,11 +46,16 @@ impl WriterSpans {
 
     /// The span that contains `offset`, if it is for records of `epoch`.
     pub(crate) fn at(&self, offset: i64, epoch: i32) -> Option<WriterSpan> {
-        self.spans
-            .iter()
-            .rfind(|span| span.start_offset <= offset)
-            .filter(|span| span.epoch == epoch)
-            .copied()
+        self.containing(offset).filter(|span| span.epoch == epoch)
+    }
+
+    /// The last span that starts at or before `offset`. If a later span is missing, it has another epoch than the record.
+    pub(crate) fn containing(&self, offset: i64) -> Option<WriterSpan> {
+        self.spans.iter().rfind(|span| span.start_offset <= offset).copied()
+    }
+
+    pub(crate) fn all(&self) -> &[WriterSpan] {
+        &self.spans
     }
 
     fn truncate(&mut self, end: i64) {

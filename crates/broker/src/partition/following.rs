@@ -6,7 +6,7 @@ use super::{Partition, blocking};
 use crate::throttle::ThrottleKind;
 use base::reserve::Priority;
 use controller::view::is_coordinator_topic;
-use log::{Batch, LogError, WriterSpan};
+use log::{Batch, LogError, WriterSpan, differ_in_one_bit};
 use std::sync::atomic::Ordering;
 
 /// The leader that a follower fetches from.
@@ -209,6 +209,15 @@ impl Partition {
                 // This log lacks the leader's epoch, so it truncates to the end of its previous epoch and fetches again.
                 _ => own_epoch_end.min(own_end),
             };
+            let is_reverted = is_leader_reverted || self.peer_brokers.has_lost_znodes();
+            if to < end.min(self.log.high_watermark()) && !is_reverted {
+                // The leader has a record of a lower epoch at a committed offset. If a flipped bit explains that, nothing is lost.
+                self.log.check_unconfirmed_epochs(|batch| {
+                    batch.start_offset == to
+                        && (differ_in_one_bit(batch.epoch, epoch)
+                            || differ_in_one_bit(batch.epoch, own_epoch))
+                })?;
+            }
             base::mark!("broker.follower_diverges");
             self.truncate(leader_epoch, to, is_leader_reverted)
         })

@@ -46,7 +46,12 @@ impl Partition {
         samples: &[Sample],
         read: &mut PartitionRead,
     ) -> Result<bool, LogError> {
-        let Some(conflict) = blocking(|| self.log.find_conflict(samples))? else { return Ok(false) };
+        let Some(conflict) = blocking(|| self.log.find_conflict(samples))? else {
+            let Some(epoch) = self.log.find_raised_epoch(samples) else { return Ok(false) };
+            base::mark!("broker.follower_has_raised_epoch");
+            (read.diverging, read.history) = (Some(self.end_offset_for_epoch(epoch)), self.revert_history());
+            return Ok(true);
+        };
         if let Some(sample) = blocking(|| self.log.as_divergence(conflict, samples)) {
             base::mark!("broker.follower_diverges_below_log_start");
             (read.diverging, read.history) = (Some((sample.epoch, sample.offset)), self.revert_history());

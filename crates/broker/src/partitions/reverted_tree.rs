@@ -17,6 +17,14 @@ impl Partitions {
         else {
             return false;
         };
+        // No CRC covers the epoch of a batch either, so a single batch needs other evidence if a flipped bit can explain its epoch.
+        let without_highest_bit = epoch.checked_ilog2().map_or(epoch, |bit| epoch ^ (1 << bit));
+        if !is_ahead(&without_highest_bit)
+            && !self.peer_brokers.has_lost_znodes()
+            && partition.log().check_unconfirmed_epochs(|batch| batch.epoch == epoch).is_err()
+        {
+            return false;
+        }
         let ahead = EpochAhead { topic: partition.topic().clone(), partition: partition.index(), epoch };
         self.epochs_ahead.put(partition, ahead);
         true

@@ -158,3 +158,46 @@ async fn a_corrupt_log_start_checkpoint_deletes_nothing() {
         assert_eq!((cluster.log_start(1), cluster.log_end(1)), (log_start, 5));
     }
 }
+
+/// Stops a node so that its next start scans the log, as after a crash.
+async fn stop_uncleanly(cluster: &TestCluster, id: i32) {
+    cluster.stop_node(id).await;
+    std::fs::remove_file(cluster.path(id).join(".kafka_cleanshutdown")).unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_raised_leader_epoch_in_a_batch_is_repaired_and_not_reported_as_a_loss() {
+    // The last batch gets an epoch that the partition has not reached, its current one, or one in which nothing was written.
+    for (offset, epoch, elections) in [(4, 2048_i32, 1), (4, 1, 1), (4, 1, 2), (2, 2048, 1)] {
+        let mut cluster = with_records(&[1, 2], &[]).await;
+        stop_uncleanly(&cluster, 2).await;
+        let position = segment(&cluster, 2).len() / 5 * offset + 12;
+        let file = std::fs::OpenOptions::new().write(true).open(cluster.path(2).join(SEGMENT)).unwrap();
+        file.write_all_at(&epoch.to_be_bytes(), position as u64).unwrap();
+        for _ in 0..elections {
+            cluster.elect(1, &[1]).await;
+        }
+        cluster.start_node(2).await;
+        let is_repaired = || cluster.isr() == [1, 2] && cluster.content(2) == cluster.content(1);
+        cluster.until("2 is repaired", is_repaired).await;
+        assert!(cluster.problems(2).is_empty(), "epoch {epoch} at {offset} after {elections} elections");
+        let broker = cluster.broker(2);
+        let ahead = tokio::time::timeout(Duration::from_millis(1), broker.partitions().epochs_ahead()).await;
+        assert!(ahead.is_err());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_batch_is_evidence_of_a_revert_if_its_writer_span_confirms_the_epoch() {
+    let mut cluster = with_records(&[1], &[]).await;
+    cluster.elect(1, &[1]).await;
+    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
+    stop_uncleanly(&cluster, 1).await;
+    std::fs::remove_file(cluster.path(1).join("t-0/leader-epoch-checkpoint")).unwrap();
+    cluster.shared.change_partition("t", 0, |partition| partition.leader_epoch = 0);
+    cluster.start_node(1).await;
+    let broker = cluster.broker(1);
+    let ahead = tokio::time::timeout(Duration::from_secs(1), broker.partitions().epochs_ahead()).await;
+    assert_eq!(ahead.unwrap()[0].epoch, 1);
+    assert!(!broker.partition_for_test("t", 0).is_corrupt());
+}

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// The position of the leader epoch in a batch, which only the scrub checks.
+/// The position of the leader epoch in a batch, which reads do not check.
 pub(crate) const EPOCH: std::ops::Range<usize> = 12..16;
 
 /// A fixture whose log has `count` flushed batches of two records each, in segments of `segment_bytes`.

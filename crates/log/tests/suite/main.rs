@@ -11,6 +11,7 @@ mod full_disk;
 mod histories;
 mod identity;
 mod jumps;
+mod leader_epochs;
 mod lending;
 mod maintenance;
 mod missing_segments;

@@ -1,0 +1,100 @@
+//! Flipped bits in the leader epochs of batches and of `leader-epoch-checkpoint`, which no checksum covers.
+use crate::common::{Bench, batch};
+use crate::damage::{EPOCH, log_file};
+use log::{AppendOrigin, EpochStart, Log, WriterSpan};
+use std::os::unix::fs::FileExt;
+
+const CHECKPOINT: &str = "leader-epoch-checkpoint";
+
+/// A log with one unflushed record for each of `epochs`.
+fn written(bench: &Bench, epochs: &[i32], has_spans: bool) -> Log {
+    let log = bench.open();
+    for &epoch in epochs {
+        log.add_writers(has_spans.then_some(WriterSpan { start_offset: 0, epoch, writer_id: 1 }));
+        log.append(batch(&["a"]), epoch, AppendOrigin::Client).unwrap();
+    }
+    log
+}
+
+/// The directory of a process that crashed, in which the batch at `offset` has the epoch `wrong`.
+fn crashed(epochs: &[i32], has_spans: bool, offset: i64, wrong: i32) -> Bench {
+    let bench = Bench::new();
+    drop(written(&bench, epochs, has_spans));
+    let file = std::fs::OpenOptions::new().write(true).open(bench.log_path().join(log_file(0))).unwrap();
+    let position = offset as usize * batch(&["a"]).size() + EPOCH.start;
+    file.write_all_at(&wrong.to_be_bytes(), position as u64).unwrap();
+    bench
+}
+
+#[test]
+fn recovery_finds_an_epoch_that_the_next_batch_or_a_span_contradicts() {
+    let epochs = [2, 2, 2, 3, 3, 6];
+    let expected = written(&Bench::new(), &epochs, true).leader_epochs();
+    let raised = [(0, 2050), (1, 3), (2, 6), (3, 7), (4, 11)];
+    let lowered = [(0, 0), (0, i32::MIN + 2), (3, 2), (5, 4)];
+    for (offset, wrong) in raised.into_iter().chain(lowered) {
+        let log = crashed(&epochs, true, offset, wrong).open();
+        assert_eq!(log.corrupt_offset(), Some(offset), "{wrong} at {offset}");
+        assert_eq!(log.leader_epochs(), expected, "{wrong} at {offset}");
+    }
+    let log = crashed(&epochs, false, 1, 2050).open();
+    assert_eq!((log.corrupt_offset(), log.leader_epochs()), (Some(1), expected));
+}
+
+#[test]
+fn an_epoch_is_unconfirmed_only_if_a_single_batch_shows_it() {
+    for (epochs, has_spans, is_confirmed) in
+        [(&[2, 2, 3][..], true, true), (&[2, 2, 3, 3][..], false, true), (&[2, 2, 3][..], false, false)]
+    {
+        let bench = Bench::new();
+        drop(written(&bench, epochs, has_spans));
+        let log = bench.open();
+        assert_eq!((log.corrupt_offset(), log.latest_epoch()), (None, Some(3)));
+        assert_eq!(log.check_unconfirmed_epochs(|_| true).is_ok(), is_confirmed, "{epochs:?}");
+    }
+}
+
+#[test]
+fn no_restart_confirms_a_wrong_epoch() {
+    let bench = crashed(&[2, 2], true, 1, 2050);
+    drop(bench.open());
+    let log = bench.open();
+    assert!(log.check_unconfirmed_epochs(|it| it == EpochStart { epoch: 2050, start_offset: 1 }).is_err());
+    log.close().unwrap();
+    let log = bench.open_with(true, 2);
+    assert_eq!((log.corrupt_offset(), log.latest_epoch()), (Some(1), Some(2)));
+}
+
+#[test]
+fn a_checkpoint_that_contradicts_both_the_batches_and_their_spans_is_rebuilt() {
+    let bench = Bench::new();
+    let log = written(&bench, &[1, 1, 2, 2, 2, 4, 4], true);
+    log.close().unwrap();
+    let path = bench.log_path().join(CHECKPOINT);
+    let intact = std::fs::read_to_string(&path).unwrap();
+    for (entry, wrong) in [("1 0", "0 0"), ("2 2", "6 2"), ("2 2", "2 3"), ("4 5", "4 4"), ("4 5", "4 7")] {
+        std::fs::write(&path, intact.replace(entry, wrong)).unwrap();
+        let opened = bench.open_with(true, 7);
+        assert_eq!((opened.corrupt_offset(), opened.leader_epochs()), (None, log.leader_epochs()), "{wrong}");
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), intact);
+    }
+}
+
+#[test]
+fn without_spans_a_repair_includes_all_batches_of_an_epoch_that_the_checkpoint_lacks() {
+    let bench = Bench::new();
+    written(&bench, &[1, 2, 2, 2, 4], false).close().unwrap();
+    std::fs::write(bench.log_path().join(CHECKPOINT), "0\n3\n1 0\n6 1\n4 4\n").unwrap();
+    assert_eq!(bench.open_with(true, 5).corrupt_offset(), Some(0));
+}
+
+#[test]
+fn the_repair_of_a_log_without_records_removes_its_wrong_epoch() {
+    let bench = Bench::new();
+    let log = written(&bench, &[6], false);
+    log.advance_high_watermark(1);
+    log.delete_records_before(1).unwrap();
+    log.check_leader_epochs(2);
+    log.set_corrupt_segments_aside(log.refetch_offset().unwrap()).unwrap();
+    assert_eq!((log.corrupt_offset(), log.latest_epoch()), (None, None));
+}
