@@ -4,16 +4,18 @@
 //! the log has lost the first, znode changes are lost. If it has lost the second, a directory without a partition may belong to a topic
 //! that the tree never knew. Otherwise that topic was deleted.
 //!
-//! Invariant: the file is replaced only after what it proves has been reported durably. It is not fsynced, because an older, torn or
-//! missing file only proves less.
-//! Tested in `compat/restores/test_losses.py`.
+//! Invariants: the file is replaced only after what it proves has been reported durably. It is fsynced before a new partition accepts
+//! records, because a power loss can be the reason for a restore. An older, corrupt or missing file only proves less.
+//! Tested in `compat/restores/test_losses.py` and `testing/sim/regressions/power-loss-before-a-revert-of-the-znodes.steps`.
 use super::Partitions;
 use crate::znodes::ZNODES_DIR;
-use base::{OpenMode, World};
+use base::{File, OpenMode, World};
 use controller::view::{ClusterView, TopicView};
 use ensemble::{Ensemble, EntryId, EntryStatus};
 use log::Notice;
+use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 const FILE: &str = ".zoolog_tree_position";
 const BYTES_MAX: u64 = 256;
@@ -115,15 +117,31 @@ impl Partitions {
         }
         let created = if is_newer { ensemble.entry_id(created_zxid) } else { before.created };
         let text = known.insert(TreePosition { applied: ensemble.entry_id(applied), created }).encode();
-        for directory in self.dirs.all() {
-            let path = directory.dir.path().join(FILE);
-            let file = self.world.disk.open(&path, OpenMode::ReadWrite);
-            if let Err(error) = file.and_then(|file| file.write_all_at(text.as_bytes(), 0)) {
+        let dirs = self.dirs.all().iter().map(|directory| directory.dir.path());
+        let written: Vec<_> = dirs.map(|dir| (dir, write(&self.world, dir, &text))).collect();
+        // Applying a view takes this lock, and must not wait for the fsync of a periodic checkpoint.
+        drop(known);
+        for (dir, file) in written {
+            if let Err(error) = file.and_then(|file| file.sync_data()) {
                 // The checkpoints in the same directory report a failing disk.
-                tracing::debug!(path = %path.display(), %error, "cannot record the position of the znodes");
+                tracing::debug!(dir = %dir.display(), %error, "cannot record the position of the znodes");
+                // The next checkpoint writes the file again, even if the tree has not changed.
+                if let Some(position) = self.tree_position.lock().as_mut() {
+                    position.applied = NO_ENTRY;
+                }
             }
         }
     }
+}
+
+/// Overwrites the file in a log directory. Its name is durable afterwards, but its content is not.
+fn write(world: &World, dir: &Path, text: &str) -> io::Result<Arc<dyn File>> {
+    let file = world.disk.open(&dir.join(FILE), OpenMode::ReadWrite)?;
+    if file.length()? == 0 {
+        world.disk.sync_dir(dir)?;
+    }
+    file.write_all_at(text.as_bytes(), 0)?;
+    Ok(file)
 }
 
 #[cfg(test)]
