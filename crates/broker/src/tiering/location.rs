@@ -11,6 +11,8 @@ pub(super) enum Evidence {
     Moved,
     /// It had these addresses, and the directory was never recorded.
     SameAddresses,
+    /// It had these addresses, and this broker has since started on an empty disk. That is a move only if no other broker knows better.
+    NewDisk,
     /// It had neither, and this broker had recorded both.
     Foreign,
     /// It had neither, but this broker's record is missing or incomplete.
@@ -20,10 +22,15 @@ pub(super) enum Evidence {
 impl Evidence {
     pub(super) fn of(known: &BTreeMap<i32, Location>, id: i32, own: &Location) -> Evidence {
         let mut all = known.values();
-        if all.clone().any(|it| it == own) {
+        let had_other_disk = |it: &Location| {
+            it.addresses == own.addresses && it.directory_id.is_some() && it.directory_id != own.directory_id
+        };
+        if all.clone().any(|it| it.addresses == own.addresses && it.directory == own.directory) {
             Evidence::Same
         } else if all.clone().any(|it| it.addresses == own.addresses && it.directory.is_none()) {
             Evidence::SameAddresses
+        } else if known.get(&id).is_some_and(had_other_disk) {
+            Evidence::NewDisk
         } else if all.any(|it| it.addresses == own.addresses || it.directory == own.directory) {
             Evidence::Moved
         } else if known.get(&id).is_some_and(|it| it.directory.is_some()) {
@@ -38,7 +45,8 @@ impl Evidence {
     pub(super) fn timeouts(self, known_locations: usize) -> u64 {
         match self {
             Evidence::Moved if known_locations > 1 => 2,
-            Evidence::Same | Evidence::Moved | Evidence::Foreign => 1,
+            Evidence::NewDisk if known_locations > 1 => 5,
+            Evidence::Same | Evidence::Moved | Evidence::NewDisk | Evidence::Foreign => 1,
             Evidence::SameAddresses => 4,
             Evidence::Unrecorded => 6,
         }
@@ -54,6 +62,7 @@ mod tests {
         let at = |addresses: &str, directory: Option<&str>| Location {
             addresses: addresses.to_owned(),
             directory: directory.map(str::to_owned),
+            directory_id: None,
         };
         let known = BTreeMap::from([(1, at("a", Some("x"))), (2, at("b", None))]);
         let evidence = |id, addresses, directory| Evidence::of(&known, id, &at(addresses, Some(directory)));
@@ -64,5 +73,31 @@ mod tests {
         assert_eq!(evidence(2, "b", "y"), Evidence::SameAddresses);
         assert_eq!(evidence(2, "c", "y"), Evidence::Unrecorded);
         assert_eq!(evidence(3, "c", "y"), Evidence::Unrecorded);
+    }
+
+    #[test]
+    fn a_broker_on_an_empty_disk_decides_after_those_that_kept_theirs() {
+        let at = |addresses: &str, directory: &str, id: Option<&str>| Location {
+            addresses: addresses.to_owned(),
+            directory: Some(directory.to_owned()),
+            directory_id: id.map(str::to_owned),
+        };
+        let known = BTreeMap::from([(1, at("a", "x", Some("old"))), (2, at("b", "y", None))]);
+        let evidence =
+            |node, addresses, directory, id| Evidence::of(&known, node, &at(addresses, directory, Some(id)));
+        assert_eq!(evidence(1, "a", "z", "new"), Evidence::NewDisk);
+        assert_eq!(evidence(1, "a", "z", "old"), Evidence::Moved);
+        assert_eq!(evidence(1, "c", "z", "new"), Evidence::Foreign);
+        assert_eq!(evidence(2, "b", "y", "new"), Evidence::Same);
+        assert_eq!(evidence(2, "b", "z", "new"), Evidence::Moved);
+        let order = [
+            Evidence::Same,
+            Evidence::Moved,
+            Evidence::SameAddresses,
+            Evidence::NewDisk,
+            Evidence::Unrecorded,
+        ];
+        assert!(order.windows(2).all(|pair| pair[0].timeouts(3) < pair[1].timeouts(3)));
+        assert_eq!(Evidence::NewDisk.timeouts(1), 1);
     }
 }

@@ -159,7 +159,8 @@ impl Tiering {
         let view = self.controller.view();
         let addresses = addresses_of(&view, self.controller.node_id());
         let directory = self.ensemble.config().dir.join(TopicPartition::new(ZNODES_TOPIC, 0).to_string());
-        Location { addresses, directory: self.world.disk.file_id(&directory) }
+        let directory_id = Some(log::id::format_id(self.ensemble.config().directory_id));
+        Location { addresses, directory: self.world.disk.file_id(&directory), directory_id }
     }
 
     pub(super) async fn advance(&self, current: Ownership) -> Result<Ownership, TieringError> {
@@ -357,7 +358,8 @@ impl Tiering {
                  broker is down, start it. Meanwhile {TAKE_OVER_ADVICE}"
             ))),
             Verdict::Stopped => {
-                self.ownership.has_moved.store(evidence == Evidence::Moved, Ordering::Release);
+                let has_moved = matches!(evidence, Evidence::Moved | Evidence::NewDisk);
+                self.ownership.has_moved.store(has_moved, Ordering::Release);
                 Ok(())
             }
         }

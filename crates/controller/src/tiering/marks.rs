@@ -113,7 +113,11 @@ impl Controller {
                 znode.locations.insert(self.node_id(), location);
                 // The mark covers these brokers, and they may stop before they have recorded their locations.
                 for (id, addresses) in broker_addresses {
-                    znode.locations.entry(id).or_insert(Location { addresses, directory: None });
+                    znode.locations.entry(id).or_insert(Location {
+                        addresses,
+                        directory: None,
+                        directory_id: None,
+                    });
                 }
                 znode.heartbeat_interval_ms = Some(heartbeat_interval_ms);
                 znode.moved_ms = moved_ms.or(znode.moved_ms);

@@ -74,6 +74,10 @@ pub struct Location {
     pub addresses: String,
     /// The [`base::Disk::file_id`] of its znode log's directory. It is missing while only another broker has recorded this location.
     pub directory: Option<String>,
+    /// The `directory.id` of its znode log, which a copy keeps and an empty disk does not. It only decides how long a broker waits, so
+    /// a version that does not know it may drop it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory_id: Option<String>,
 }
 
 /// A topic that has used tiered storage.
