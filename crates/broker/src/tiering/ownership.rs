@@ -346,9 +346,9 @@ impl Tiering {
             )));
         }
         let owner_silence_ms = silence_ms(ownership.znode.heartbeat_interval_ms.unwrap_or(0));
-        let silence_ms =
-            self.silence_ms().max(owner_silence_ms).saturating_mul(evidence.timeouts(known.len()));
-        match seen.heartbeat.observe(self.store.heartbeat().await?, self.now_ms(), silence_ms) {
+        let (timeout_ms, timeouts) =
+            (self.silence_ms().max(owner_silence_ms), evidence.timeouts(known.len()));
+        match seen.heartbeat.observe(self.store.heartbeat().await?, self.now_ms(), timeout_ms, timeouts) {
             Verdict::Unknown => Err(TieringError::Outdated),
             Verdict::Running => Err(TieringError::NotOwner(format!(
                 "the bucket's owner is running elsewhere, so this cluster is a copy; {TAKE_OVER_ADVICE}"
