@@ -72,11 +72,11 @@ fn last_copied_epoch(leader_epoch: i32, floor: i32) -> i32 {
 
 impl Copies {
     fn pipelines(&self, is_polled: bool, options: FailoverOptions) -> Pipelines<'_> {
-        let has_transactions = self.evidence.as_ref().is_some_and(|it| !it.markers.is_empty());
         match &self.outputs {
             Some(outputs) => Pipelines::Copied(outputs),
-            None if is_polled && has_transactions => Pipelines::PolledSince(options.complete_until_ms),
-            None => Pipelines::Ignored,
+            // A copy without markers proves nothing, because it can end before a producer's first transaction.
+            None if is_polled => Pipelines::PolledSince(options.complete_until_ms),
+            None => Pipelines::UncomparedSince(options.complete_until_ms),
         }
     }
 

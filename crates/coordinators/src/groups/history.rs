@@ -25,6 +25,8 @@ pub(super) enum Pipelines<'a> {
     Copied(&'a Outputs),
     /// Polled commits do not show their transactions. Those from this time on may be ahead of their output.
     PolledSince(i64),
+    /// Below cluster level 5, the markers of other partitions are unknown. Transactions from this time on may lack output.
+    UncomparedSince(i64),
 }
 
 /// An offset from which a group loses nothing.
@@ -156,7 +158,12 @@ impl<'a> History<'a> {
         });
         let verdict = match self.pipelines {
             Pipelines::Copied(outputs) => outputs.verdict(producer_id, marker),
-            Pipelines::Ignored | Pipelines::PolledSince(_) => Verdict::Complete,
+            Pipelines::UncomparedSince(since) if sequence.is_none_or(|it| it.time_ms >= since) => {
+                Verdict::Unknown
+            }
+            Pipelines::Ignored | Pipelines::PolledSince(_) | Pipelines::UncomparedSince(_) => {
+                Verdict::Complete
+            }
         };
         for (key, (value, position)) in staged {
             self.commit(key, value, position, verdict);
@@ -467,6 +474,22 @@ mod tests {
             history.record(record(Some(1), 0), 5, 0, Some(7));
             history.marker(7, false, Some(marker(5, false)));
             assert_eq!(outcome(history), expected, "{decided:?} {copied:?}");
+        }
+    }
+
+    #[test]
+    fn recent_transactions_that_cannot_be_compared_are_reported() {
+        let link = link(None, None);
+        for (since_ms, is_last_copied, expected) in
+            [(0, true, Some(-1)), (150, true, Some(10)), (400, true, None), (400, false, Some(20))]
+        {
+            let mut history = History::new(&link, 0, 0, Pipelines::UncomparedSince(since_ms));
+            for number in 1..=3 {
+                history.record(record(Some(10 * i64::from(number)), 0), number.into(), 0, Some(7));
+                history.marker(7, true, (number < 3 || is_last_copied).then(|| marker(number, false)));
+            }
+            history.record(record(Some(40), 500), 4, 500, None);
+            assert_eq!(outcome(history), [None, expected], "{since_ms} {is_last_copied}");
         }
     }
 
