@@ -52,7 +52,7 @@ pub(super) struct Commits {
     confirmed: Option<i64>,
     /// Whether a tombstone follows the topic's last check.
     is_deleted_since_check: bool,
-    /// The offset before the first commit that has to be undone, and before the first one that may have to.
+    /// The lowest offset before a commit that has to be undone, and before one that may have to.
     rewound: Option<SafeOffset>,
     doubted: Option<SafeOffset>,
 }
@@ -172,8 +172,14 @@ impl<'a> History<'a> {
 
     fn commit(&mut self, key: Key, value: OffsetValue, position: i64, verdict: Verdict<'_>) {
         let is_confirmed = self.confirmed_end(&key.1).is_some_and(|end| position < end);
+        let is_polled = matches!(self.pipelines, Pipelines::PolledSince(_));
         let commits = self.keys.entry(key).or_default();
-        let offset = commits.current.as_ref().map(|(value, _)| value.offset);
+        // A reset between two polls can have had any lower offset. The failover's own record keeps the time of the commit.
+        let is_reset = |previous: &OffsetValue| {
+            is_polled && value.offset < previous.offset && value.committed_at != previous.committed_at
+        };
+        let previous = commits.current.as_ref().map(|(previous, _)| previous);
+        let offset = previous.filter(|it| !is_reset(it)).map(|it| it.offset);
         let before =
             |reason, missing: &[String]| SafeOffset { offset, reason, missing_output: missing.to_vec() };
         let is_certain = offset.is_some() || self.gap_end == 0;
@@ -182,8 +188,9 @@ impl<'a> History<'a> {
         } else {
             &mut commits.doubted
         };
+        let is_lowest = verdict != Verdict::Complete && slot.as_ref().is_none_or(|it| offset < it.offset);
         // Later commits of a held topic refer to its successor.
-        if slot.is_none() && commits.deleted_with_topic.is_none() && !commits.is_deleted_since_check {
+        if is_lowest && commits.deleted_with_topic.is_none() && !commits.is_deleted_since_check {
             *slot = match verdict {
                 Verdict::Complete => None,
                 Verdict::Missing(missing) => Some(before(OffsetReason::MissingOutput, missing)),
@@ -490,6 +497,32 @@ mod tests {
             }
             history.record(record(Some(40), 500), 4, 500, None);
             assert_eq!(outcome(history), [None, expected], "{since_ms} {is_last_copied}");
+        }
+    }
+
+    #[test]
+    fn a_pipeline_that_was_reset_between_incomplete_transactions_returns_to_the_reset() {
+        let (link, outputs) = (link(None, None), outputs(false, 1..=3, Some(1), (0, 0)));
+        let mut history = History::new(&link, 0, 0, Pipelines::Copied(&outputs));
+        let commits = [(100, Some(1)), (110, Some(2)), (5, None), (15, Some(3))];
+        for (position, (offset, number)) in (0..).zip(commits) {
+            history.record(record(Some(offset), 0), position, 0, number.map(|_| 7));
+            if let Some(number) = number {
+                history.marker(7, true, Some(marker(number, false)));
+            }
+        }
+        assert_eq!(outcome(history), [Some(5), None]);
+    }
+
+    #[test]
+    fn a_polled_offset_that_goes_back_is_reported_unless_the_failover_has_lowered_it() {
+        let mut link = link(None, None);
+        link.record.copies_coordinators = false;
+        for (committed_at, expected) in [(200, Some(-1)), (100, None)] {
+            let mut history = History::new(&link, 0, 0, Pipelines::PolledSince(150));
+            history.record(record(Some(100), 100), 0, 100, None);
+            history.record(record(Some(15), committed_at), 1, 200, None);
+            assert_eq!(outcome(history), [None, expected], "{committed_at}");
         }
     }
 
