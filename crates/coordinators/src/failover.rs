@@ -25,6 +25,8 @@ pub struct FailoverOptions {
     pub is_dry_run: bool,
     /// All copies have the records that the source had committed at this time, in milliseconds since the epoch.
     pub complete_until_ms: i64,
+    /// Transactions are compared with their output from this time on. It is later than `complete_until_ms` only during a first copy.
+    pub compared_since_ms: i64,
 }
 
 /// What is known about the copies on all nodes.
@@ -72,7 +74,11 @@ impl Coordinators {
         {
             let expiration_ms = offsets.log().config().producer_id_expiration_ms;
             let expired_until_ms = broker.world().clock.wall_ms().saturating_sub(expiration_ms);
-            let outputs = Outputs::new(&evidence.markers, options.complete_until_ms, expired_until_ms);
+            let outputs = Outputs::new(
+                &evidence.markers,
+                options.complete_until_ms..options.compared_since_ms,
+                expired_until_ms,
+            );
             let outputs = self.transactions().read_outputs(link, outputs).await?;
             report.warnings.extend(outputs.warnings());
             copies.outputs = Some(outputs);

@@ -74,6 +74,10 @@ pub struct PartitionStatus {
     pub lag_records: Option<i64>,
     /// The time since nothing was known to be missing. It grows while the source is unreachable.
     pub lag_ms: i64,
+    /// Set if the copy is behind and its leader has never seen it complete, so that it can lack records from before `lag_ms`.
+    /// It is the timestamp of the last copied batch, or 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_copy_until_ms: Option<i64>,
     /// Whether the local log has an open transaction.
     pub has_open_transaction: bool,
     /// Why the partition is not copied.
@@ -132,6 +136,9 @@ pub struct FailoverReport {
     pub end_offsets: BTreeMap<String, Vec<Option<i64>>>,
     /// Records that the source accepted during this time before the failover may be missing.
     pub lag_ms: i64,
+    /// Set if the first copy of a partition may be incomplete. It can lack the records since this timestamp, whatever `lag_ms` is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first_copy_until_ms: Option<i64>,
     /// The transactions that were open in the copy.
     pub transactions: Vec<ResolvedTransaction>,
     /// The group offsets that exceeded the copy.

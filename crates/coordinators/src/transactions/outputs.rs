@@ -7,6 +7,7 @@ use super::api::{Status, TransactionState};
 use controller::link::LastMarker;
 use controller::view::OFFSETS_TOPIC;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The place of a marker or decision among those of its producer. In transaction version 2 each has its own epoch. In version 1
@@ -41,8 +42,9 @@ pub(crate) enum Verdict<'a> {
 /// The transactions of all producers.
 #[derive(Default)]
 pub(crate) struct Outputs {
-    /// Every copy has the transactions that were decided before this time.
-    complete_until_ms: i64,
+    /// Every copy has the transactions that were decided before this period, and those after it are compared. Within it, a missing
+    /// marker proves nothing: the source may have deleted it, or its topic, before the first copy.
+    uncompared_ms: Range<i64>,
     /// A partition forgets a producer whose last marker is older than this time.
     expired_until_ms: i64,
     /// By producer ID, topic and partition.
@@ -66,8 +68,8 @@ struct Decisions {
 }
 
 impl Outputs {
-    pub(crate) fn new(markers: &[LastMarker], complete_until_ms: i64, expired_until_ms: i64) -> Outputs {
-        let mut outputs = Outputs { complete_until_ms, expired_until_ms, ..Outputs::default() };
+    pub(crate) fn new(markers: &[LastMarker], uncompared_ms: Range<i64>, expired_until_ms: i64) -> Outputs {
+        let mut outputs = Outputs { uncompared_ms, expired_until_ms, ..Outputs::default() };
         for it in markers {
             let topic = outputs.markers.entry(it.producer_id).or_default().entry(it.topic.clone());
             let sequence = Sequence { epoch: it.epoch, time_ms: it.time_ms.unwrap_or(i64::MIN) };
@@ -103,7 +105,7 @@ impl Outputs {
         {
             decisions.last_with_offsets.extend(partitions.iter().map(|index| (*index, sequence(i64::MIN))));
         }
-        let is_recent = status.updated_at >= self.complete_until_ms;
+        let is_recent = status.updated_at >= self.uncompared_ms.end;
         if status.state != PrepareCommit || !is_recent || decisions.incomplete.is_some() {
             return;
         }
@@ -142,7 +144,12 @@ impl Outputs {
         {
             return Verdict::Missing(missing);
         }
-        let recent = marker.filter(|it| it.sequence.time_ms >= self.complete_until_ms);
+        if marker
+            .map_or(!self.uncompared_ms.is_empty(), |it| self.uncompared_ms.contains(&it.sequence.time_ms))
+        {
+            return Verdict::Unknown;
+        }
+        let recent = marker.filter(|it| it.sequence.time_ms >= self.uncompared_ms.end);
         let Some(OffsetsMarker { partition, sequence, previous }) = recent else { return Verdict::Complete };
         let Some(it) = decisions.filter(|it| sequence.time_ms >= it.known_from_ms) else {
             return Verdict::Unknown;
@@ -211,11 +218,20 @@ pub(crate) mod tests {
             epoch: it.epoch,
             time_ms: Some(it.time_ms),
         });
-        let mut outputs = Outputs::new(last.as_slice(), complete_until_ms, expired_until_ms);
+        let mut outputs =
+            Outputs::new(last.as_slice(), complete_until_ms..complete_until_ms, expired_until_ms);
         for status in decided.flat_map(|number| records(number, is_v2)) {
             outputs.note(&"copier".into(), &status, |topic| topic == "out");
         }
         outputs
+    }
+
+    #[test]
+    fn a_transaction_that_a_first_copy_may_lack_is_unknown() {
+        let outputs = Outputs { uncompared_ms: 150..250, ..outputs(true, 1..=3, Some(3), (250, 0)) };
+        let found = [1, 2, 3].map(|number| outputs.verdict(7, offsets_marker(number, true, 0)));
+        assert_eq!(found, [Verdict::Complete, Verdict::Unknown, Verdict::Complete]);
+        assert_eq!(outputs.verdict(7, None), Verdict::Unknown);
     }
 
     #[test]

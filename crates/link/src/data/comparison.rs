@@ -79,6 +79,7 @@ impl DataLink {
     /// A new leader does not know when the copy was last complete, and assumes the time of its last batch.
     fn estimate_age(&self, assigned: &Assigned, link: &LinkView, last: Option<BatchHeader>) {
         let mut progress = assigned.progress.lock();
+        progress.last_timestamp = last.as_ref().map_or(0, |it| it.max_timestamp);
         let Some(last) = last else { return };
         let earliest_ms = if link.is_failback { 0 } else { link.started_ms };
         let age_ms = self.broker.world().clock.wall_ms().saturating_sub(last.max_timestamp.max(earliest_ms));

@@ -108,7 +108,8 @@ impl DataLink {
         }
     }
 
-    /// This node's part of a failover. `lag_ms` is the highest lag of any partition of the link.
+    /// This node's part of a failover. `lag_ms` is the highest lag of any partition of the link, and `first_copy_until_ms` is
+    /// that of the report.
     ///
     /// # Errors
     /// A partition is not ready. The call can be repeated.
@@ -117,16 +118,19 @@ impl DataLink {
         context: &LinkContext,
         is_dry_run: bool,
         lag_ms: i64,
+        first_copy_until_ms: Option<i64>,
     ) -> Result<FailoverReport, String> {
         let measured_ms = match self.link() {
             Some(link) if !is_dry_run => link.state_since_ms,
             _ => self.broker.world().clock.wall_ms(),
         };
-        let complete_until_ms = measured_ms.saturating_sub(lag_ms).saturating_sub(TORN_MARGIN_MS);
+        let compared_since_ms = measured_ms.saturating_sub(lag_ms).saturating_sub(TORN_MARGIN_MS);
+        let complete_until_ms =
+            first_copy_until_ms.unwrap_or(i64::MAX).saturating_sub(TORN_MARGIN_MS).min(compared_since_ms);
         let link = self.link().ok_or("there is no cluster link")?;
         // A marker can be older than its decision by the difference between the clocks of two brokers.
         let evidence =
-            crate::groups::evidence(context, &link, complete_until_ms.saturating_sub(TORN_MARGIN_MS)).await?;
+            crate::groups::evidence(context, &link, compared_since_ms.saturating_sub(TORN_MARGIN_MS)).await?;
         let (mut done, mut predicted) = (self.failover.lock().await, FailoverReport::default());
         let report = if is_dry_run { &mut predicted } else { &mut *done };
         report.fenced_producers = 0;
@@ -135,7 +139,7 @@ impl DataLink {
                 "below cluster level 5, offsets are not compared with the output of transactions".to_owned(),
             );
         }
-        let options = FailoverOptions { is_dry_run, complete_until_ms };
+        let options = FailoverOptions { is_dry_run, complete_until_ms, compared_since_ms };
         let outcome = self.coordinators.fail_over(&self.broker, options, evidence, report).await;
         merge_reports(report, FailoverReport::default());
         outcome?;

@@ -157,6 +157,10 @@ pub(super) struct Progress {
     since_ms: i64,
     /// The copy has everything that the original had at this time.
     pub(super) complete_ms: Option<i64>,
+    /// Whether the copy has reached an end offset of the original. Until then, `complete_ms` is at most an estimate.
+    pub(super) has_reached_end: bool,
+    /// The timestamp of the last copied batch, or 0.
+    pub(super) last_timestamp: i64,
     /// An end offset that the copy has not reached, and when the original had it.
     next_end: Option<(i64, i64)>,
     /// The current problem, and since when there has been one.
@@ -191,9 +195,11 @@ impl Progress {
     pub(super) fn note_ends(&mut self, end: i64, at_ms: i64, copied_end: i64) {
         if let Some((_, reached_ms)) = self.next_end.take_if(|(next, _)| *next <= copied_end) {
             self.complete_ms = self.complete_ms.max(Some(reached_ms));
+            self.has_reached_end = true;
         }
         if copied_end >= end {
             (self.complete_ms, self.next_end) = (Some(at_ms), None);
+            self.has_reached_end = true;
         } else {
             self.next_end.get_or_insert((end, at_ms));
         }
@@ -283,6 +289,8 @@ impl Replica {
             }
             state if state.is_mirror() || state == LinkState::FailingOver => {
                 status.lag_records = progress.source_end.map(|end| (end - end_offset).max(0));
+                let is_first_copy = !progress.has_reached_end && status.lag_records > Some(0);
+                status.first_copy_until_ms = is_first_copy.then_some(progress.last_timestamp.max(0));
                 // A copy that may still have deleted keys is not complete.
                 status.lag_records.take_if(|lag| *lag == 0 && progress.unchecked_gap_ms.is_some());
                 status.stopped = link.topics.get(topic).and_then(|it| it.hold.clone()).or(problem);
@@ -381,9 +389,9 @@ mod tests {
         let mut progress = Progress::default();
         progress.note_ends(100, 1, 50);
         progress.note_ends(200, 2, 90);
-        assert_eq!(progress.complete_ms, None);
+        assert_eq!((progress.complete_ms, progress.has_reached_end), (None, false));
         progress.note_ends(300, 3, 150);
-        assert_eq!(progress.complete_ms, Some(1));
+        assert_eq!((progress.complete_ms, progress.has_reached_end), (Some(1), true));
         progress.note_ends(300, 4, 300);
         assert_eq!(progress.complete_ms, Some(4));
     }

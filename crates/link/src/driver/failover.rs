@@ -20,6 +20,9 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the report waits for followers to replicate the end of the copy.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+/// During the first copy, the stored time of the last complete copy stays within this time of the link's start.
+const FIRST_PROGRESS_MS: i64 = 30_000;
+const FIRST_COPY_WARNING: &str = "the first copy of some partitions may be incomplete, so they can lack records that are older than the lag";
 
 /// A number that changes with every partition leader election.
 pub(crate) fn leader_epoch_sum(view: &ClusterView) -> i64 {
@@ -47,7 +50,7 @@ impl LinkRuntime {
             require(&link, "failover", &[LinkState::Following, LinkState::Forwarding])?;
         }
         let missing = self.missing_data(&link).await;
-        let resolved = self.resolve_on_nodes(&link, true, missing.lag_ms).await?;
+        let resolved = self.resolve_on_nodes(&link, true, &missing).await?;
         Ok(merged(missing, resolved))
     }
 
@@ -56,10 +59,11 @@ impl LinkRuntime {
         &self,
         link: &LinkView,
         is_dry_run: bool,
-        lag_ms: i64,
+        missing: &FailoverReport,
     ) -> Result<FailoverReport, String> {
         require_leaders(&self.context.controller.view(), link)?;
-        let request = NodeRequest::FailOver { is_dry_run, lag_ms };
+        let (lag_ms, first_copy_until_ms) = (missing.lag_ms, missing.first_copy_until_ms);
+        let request = NodeRequest::FailOver { is_dry_run, lag_ms, first_copy_until_ms };
         let responses = self.context.call_nodes::<(i64, FailoverReport)>(link, request).await?;
         let (view, mut report) = (self.context.controller.view(), FailoverReport::default());
         for topic in view.topics.values().filter(|topic| !is_dry_run && link.links(&topic.name)) {
@@ -91,16 +95,24 @@ impl LinkRuntime {
         let is_followed = |it: &&PartitionStatus| !status.held_topics.contains_key(&it.topic);
         let ends: Vec<_> =
             status.partitions.iter().filter(is_followed).map(|it| it.source_end_offset).collect();
+        let mut first_copy_until_ms =
+            status.partitions.iter().filter(is_followed).filter_map(|it| it.first_copy_until_ms).min();
         if ends.is_empty() || ends.contains(&None) {
             base::mark!("link.failover_without_source_end");
             // Without a leader that has reached the source, only the stored time shows since when records are missing.
             let complete_ms = link.complete_ms.unwrap_or(link.started_ms);
             status.lag_ms = status.lag_ms.max(self.context.world.clock.wall_ms().saturating_sub(complete_ms));
+            if complete_ms.saturating_sub(link.started_ms) < FIRST_PROGRESS_MS {
+                first_copy_until_ms = Some(0);
+            }
         } else {
             // A topic that was created up to one round before the copy was last complete is still unknown.
             status.lag_ms = status.lag_ms.saturating_add(SYNC_INTERVAL.as_millis() as i64);
         }
         status.lag_ms = status.lag_ms.max(data::CONFIRMED_MS);
+        if first_copy_until_ms.is_some() {
+            status.warnings.push(FIRST_COPY_WARNING.to_owned());
+        }
         let end_offsets = end_offsets(&status.partitions);
         status.partitions.retain(|it| !is_confirmed(it) || it.stopped.is_some());
         status.partitions.iter_mut().for_each(|it| it.lag_records = it.lag_records.filter(|lag| *lag > 0));
@@ -122,6 +134,7 @@ impl LinkRuntime {
             end_offsets,
             incomplete_partitions: status.partitions,
             lag_ms: status.lag_ms,
+            first_copy_until_ms,
             tree: status.tree,
             ..FailoverReport::default()
         }
@@ -182,10 +195,10 @@ impl Driver {
     }
 
     async fn resolve(&self, link: &LinkView, is_dry_run: bool) -> Result<FailoverReport> {
-        let lag_ms = link.failover.as_ref().map_or(0, |report| report.lag_ms);
+        let missing = link.failover.clone().unwrap_or_default();
         let deadline = Instant::now() + STEP_TIMEOUT;
         loop {
-            match self.runtime.resolve_on_nodes(link, is_dry_run, lag_ms).await {
+            match self.runtime.resolve_on_nodes(link, is_dry_run, &missing).await {
                 Ok(report) => return Ok(report),
                 Err(error) if Instant::now() < deadline => {
                     self.runtime.driver_status.lock().errors = vec![error]
