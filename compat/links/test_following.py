@@ -166,6 +166,17 @@ def test_compacted_and_tiered_topics_follow(cluster, tmp_path_factory):
 
 
 @long
+def test_a_new_tiered_topic_is_written_back_to_a_source_without_a_bucket(cluster, tmp_path_factory):
+    source, target = cluster(), cluster(settings=FileBucket(tmp_path_factory.mktemp("bucket")).settings)
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("promote", "--yes", "--quiet-period", "0s")
+    topics.create(target.kafka, "tiered", remote_storage_enable="true")
+    write(target, "tiered", "x")
+    target.wait_status("not tiered at the source")
+    eventually(lambda: records_of(source.kafka, "tiered"), [(0, 0, b"x")])
+
+
+@long
 def test_a_paused_or_frozen_source_leaves_the_standby_working(cluster):
     source, standby = cluster(), cluster()
     topics.create(source.kafka, "orders")

@@ -6,7 +6,7 @@
 //! Tested in `compat/links/test_rights.py` and `crates/kafka/tests/it/link_metadata.rs`.
 use super::configs::{self, TOPICS_PER_REQUEST, replication_factor};
 use super::recreated::{Delays, Outcome, source_id};
-use super::translation::{MIN_ISR_KEY, SourceConfig, changes_at_source, overrides_at_source};
+use super::translation::{MIN_ISR_KEY, SourceConfig, TIERED_KEY, changes_at_source, overrides_at_source};
 use super::{Report, Result, Round, SyncError, examples, is_deleted};
 use client::Error;
 use client::kafka::{Cluster, NewTopic, Resource, Topic};
@@ -66,7 +66,7 @@ impl Round<'_> {
         let chunks = existing.len().div_ceil(TOPICS_PER_REQUEST);
         for (index, chunk) in existing.chunks(TOPICS_PER_REQUEST).enumerate() {
             if round.is_none_or(|round| round % chunks == index) {
-                outcome = outcome.and(self.write_back_configs(chunk).await);
+                outcome = outcome.and(self.write_back_configs(chunk, report).await);
             }
         }
         for (ours, theirs) in existing {
@@ -141,15 +141,24 @@ impl Round<'_> {
                 let settings =
                     Vec::from_iter(overrides_at_source(&broker, &topic.overrides, defaults, replicas));
                 let (partitions, replicas) = (Some(count as i32), i16::try_from(replicas).ok());
-                source
-                    .create_topic(&NewTopic { name: topic.name.to_string(), partitions, replicas, settings })
-                    .await
+                let mut new = NewTopic { name: topic.name.to_string(), partitions, replicas, settings };
+                let is_remote = |(key, _): &(String, String)| key.starts_with("remote.");
+                match source.create_topic(&new).await {
+                    // A source without tiered storage must still get the records.
+                    Err(Error::Kafka { code, .. })
+                        if !code.is_retriable() && new.settings.iter().any(is_remote) =>
+                    {
+                        new.settings.retain(|it| !is_remote(it));
+                        source.create_topic(&new).await
+                    }
+                    outcome => outcome,
+                }
             }
         }
     }
 
     /// What the link cannot read at the source is not copied after a demotion either, so it is skipped.
-    async fn write_back_configs(&self, topics: &[(&TopicView, &Topic)]) -> Result<()> {
+    async fn write_back_configs(&self, topics: &[(&TopicView, &Topic)], report: &mut Report) -> Result<()> {
         let names: Vec<&str> = topics.iter().map(|(ours, _)| &*ours.name).collect();
         let configs = configs::readable(self.source, &names).await?;
         let (broker, defaults) =
@@ -157,6 +166,13 @@ impl Round<'_> {
         let mut outcome = Ok(());
         for ((ours, theirs), config) in topics.iter().zip(&configs) {
             let Some(config) = config else { continue };
+            let is_tiered_there = config.value(TIERED_KEY).is_some_and(|it| it.eq_ignore_ascii_case("true"));
+            if ours.config.remote_storage_enable && !is_tiered_there {
+                report.warn(
+                    "these topics are not tiered at the source, whose disks keep all their records",
+                    &ours.name,
+                );
+            }
             let changes = changes_at_source(
                 &broker,
                 (&ours.overrides, replication_factor(ours)),

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 pub(super) const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 pub(crate) const MIN_ISR_KEY: &str = "min.insync.replicas";
 pub(crate) const SIZE_KEY: &str = "max.message.bytes";
+pub(super) const TIERED_KEY: &str = "remote.storage.enable";
 
 /// Which values of a key can replace a given one without a loss for clients or their data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,7 +127,7 @@ pub(crate) fn translate(
     }
     // Disabling tiered storage would delete this cluster's objects.
     for (key, value) in current {
-        if is_throttle(key) || (key == "remote.storage.enable" && value.eq_ignore_ascii_case("true")) {
+        if is_throttle(key) || (key == TIERED_KEY && value.eq_ignore_ascii_case("true")) {
             wanted.insert(key.clone(), value.clone());
         }
     }
@@ -170,7 +171,7 @@ pub(super) fn overrides_at_source(
         None => INHERITED.contains(&(key.as_str(), Substitute::Equal)) && !key.ends_with(".max.ms"),
     });
     wanted.extend(ours.clone());
-    wanted.retain(|key, _| !key.starts_with("remote.") && !is_throttle(key));
+    wanted.retain(|key, _| !is_throttle(key));
     wanted.iter().map(|(key, value)| (key.clone(), limited(key, value, their_replicas))).collect()
 }
 
@@ -260,6 +261,13 @@ mod tests {
         let expected = map("retention.ms=-1 min.insync.replicas=2 segment.ms=5");
         assert_eq!(overrides_at_source(&broker, &ours, &theirs, 2), expected);
         assert_eq!(overrides_at_source(&broker, &ours, &map(""), 2)["retention.ms"], "-1");
+    }
+
+    #[test]
+    fn a_new_topic_at_the_source_is_tiered_like_the_local_one() {
+        let (broker, ours) =
+            (BrokerConfig::default(), map("remote.storage.enable=true local.retention.ms=5"));
+        assert_eq!(overrides_at_source(&broker, &ours, &defaults(&broker), 1), ours);
     }
 
     #[test]
