@@ -361,7 +361,9 @@ impl Model {
             let committed =
                 observed.and_then(|it| it.committed.get(&Group::Copier)).copied().unwrap_or(NO_OFFSET);
             let is_lost = transaction.outcome == Outcome::Committed && visible == 0;
-            if is_lost && committed >= offset && !failover.names_group(Group::Copier) {
+            // No offset brings back an input that was deleted.
+            let has_input = observed.is_some_and(|it| it.start < offset);
+            if is_lost && has_input && committed >= offset && !failover.names_group(Group::Copier) {
                 let text = format!(
                     "the pipeline continues at {committed} without its output for offset {}",
                     offset - 1
