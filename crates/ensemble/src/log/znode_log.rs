@@ -71,8 +71,8 @@ pub(crate) struct ZnodeLog {
 
 impl ZnodeLog {
     /// Checkpoints the flushed offset durably, so that the next startup can distinguish corruption from a torn write. Also
-    /// checkpoints the committed offset, which that startup can serve before there is a leader. This is called periodically:
-    /// corruption of entries flushed since the last call looks like a torn write.
+    /// checkpoints the committed offset durably, which that startup can serve before there is a leader. This is called
+    /// periodically: corruption of entries flushed since the last call looks like a torn write.
     pub(crate) fn note_flushed(&self) -> io::Result<()> {
         // Concurrent writers would clash on the temporary file, and a stale offset must not overwrite one that a truncation has
         // lowered.
@@ -80,21 +80,26 @@ impl ZnodeLog {
         if !*may_note {
             return Ok(());
         }
-        self.write_committed()?;
+        if let Some(end) = self.flushed_committed_end() {
+            committed::note_durably(&*self.world.disk, &self.dir, end)?;
+        }
         let content = self.flushed().to_string();
         self.world.disk.write_file_atomic(&self.dir.join(FLUSHED_MARK), content.as_bytes())
     }
 
-    /// Records only the committed offset, which needs no fsync.
+    /// Records only the committed offset, without fsync.
     pub(crate) fn note_committed(&self) -> io::Result<()> {
         let may_note = self.noting.lock();
-        if *may_note { self.write_committed() } else { Ok(()) }
+        match self.flushed_committed_end() {
+            Some(end) if *may_note => committed::note(&*self.world.disk, &self.dir, end),
+            _ => Ok(()),
+        }
     }
 
-    fn write_committed(&self) -> io::Result<()> {
+    /// The end of the entries that are both committed and flushed, if the log has one.
+    fn flushed_committed_end(&self) -> Option<LogOffset> {
         let committed = self.committed().min(self.flushed());
-        let Some(epoch) = self.log.epoch_at(committed - 1) else { return Ok(()) };
-        committed::note(&*self.world.disk, &self.dir, LogOffset::new(committed, epoch))
+        self.log.epoch_at(committed - 1).map(|epoch| LogOffset::new(committed, epoch))
     }
 
     /// Stops writing checkpoints, as if the process had crashed.
