@@ -46,7 +46,9 @@ fn replace_log(
         end: end.offset,
         written_ms: written_ms.unwrap_or_else(|| world.clock.wall_ms()),
     };
-    let timeline = Timeline::next(world, used, cause).map_err(io::Error::other)?;
+    // Nodes that are recovered together recognize each other's timelines as separate only by the first zxid.
+    let slot = u64::from(config.node_id.unsigned_abs());
+    let timeline = Timeline::at(world.clock.wall_ms(), slot, used, cause).map_err(io::Error::other)?;
     let mut editor = Editor { tree, next: timeline.zxid, time_ms: timeline.time_ms };
     editor.enter(config, &timeline)?;
 

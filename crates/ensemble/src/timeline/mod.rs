@@ -3,7 +3,8 @@
 //! The older state does not know those numbers, so they are bounded by time: a cluster uses at most one epoch and about a million zxids per
 //! second on average. `begin` starts a timeline in the log of a stopped node. See docs/internals/timelines.md.
 //!
-//! Invariant: for the same state, a later call of [`Timeline::next`] returns higher numbers.
+//! Invariants: for the same state, a later call of [`Timeline::next`] returns higher numbers. Two nodes that `begin` a timeline get
+//! different first zxids if their IDs differ modulo 1,024.
 mod ancestry;
 mod begin;
 
@@ -99,15 +100,14 @@ impl Timeline {
         Timeline::at(world.clock.wall_ms(), world.random.u64(), used, cause)
     }
 
-    fn at(time_ms: i64, random: u64, used: Used, cause: TimelineCause) -> Result<Timeline, NumbersExhausted> {
+    /// The first zxid equals `slot` modulo [`ZXIDS_PER_MS`], which distinguishes the timelines that begin in one millisecond.
+    fn at(time_ms: i64, slot: u64, used: Used, cause: TimelineCause) -> Result<Timeline, NumbersExhausted> {
         let (clock_ms, margin_ms) = (clock_ms(time_ms), margin_ms(time_ms, used.written_ms));
         let epoch_margin = (margin_ms / 1_000) as i32;
-        // Two nodes that begin in the same millisecond should not get the same timeline.
-        let jitter = (random % ZXIDS_PER_MS as u64) as i64;
-        let zxid = used.end.checked_add(margin_ms * ZXIDS_PER_MS + jitter);
+        let zxid = (used.end / ZXIDS_PER_MS + 1 + margin_ms).max(clock_ms).checked_mul(ZXIDS_PER_MS);
         let (zxid, epoch) = zxid.zip(used.epoch.checked_add(epoch_margin)).ok_or(NumbersExhausted(used))?;
         Ok(Timeline {
-            zxid: zxid.max(clock_ms * ZXIDS_PER_MS + jitter),
+            zxid: zxid + (slot % ZXIDS_PER_MS as u64) as i64,
             epoch: epoch.max((clock_ms / 1_000) as i32),
             epoch_margin,
             parent_end: used.end,
@@ -188,6 +188,17 @@ mod tests {
                 assert!(second.zxid >= first.zxid + 3_600_000_000, "{first:?} {second:?}");
                 assert!(second.epoch_after(1 << 30) >= first.epoch_after(1 << 30) + 3_600);
             }
+        }
+    }
+
+    #[test]
+    fn timelines_in_different_slots_differ_whatever_their_logs() {
+        let begin = |slot, end| {
+            let used = Used { epoch: 7, end, written_ms: NOW_MS };
+            Timeline::at(NOW_MS, slot, used, TimelineCause::Recover).unwrap().zxid
+        };
+        for end in [5_000, 1 << 55] {
+            assert!((0..2_048).all(|ahead| begin(1, end + ahead) != begin(3, end)));
         }
     }
 

@@ -149,6 +149,8 @@ async fn a_recovery_passes_all_used_numbers_and_only_a_node_with_later_entries_r
     assert!(first.zxid > zxid.0 && first.epoch >= epoch + Timeline::EPOCH_JUMP_MIN / 2, "{first:?}");
     assert!(second.zxid > first.zxid + 1_000_000 && second.epoch > first.epoch, "{second:?}");
     cluster.converge(&[0]).await;
+    let node_id = i64::from(cluster.node(0).config().node_id);
+    assert_eq!([first.zxid % 1_024, second.zxid % 1_024], [node_id; 2], "no other node gets these zxids");
     assert!(create(cluster.node(0), "/new").await.0 > second.zxid);
     assert!(cluster.node(0).read(|view| view.tree().session(session).is_some()), "sessions survive");
     cluster.converge(&[1, 2, 3, 4]).await;
