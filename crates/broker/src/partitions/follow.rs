@@ -158,7 +158,7 @@ impl Partitions {
     }
 
     /// Whether this node is the leader or in the ISR, according to the stored state.
-    fn is_leader_or_in_isr(&self, partition: &PartitionView) -> bool {
+    pub(super) fn is_leader_or_in_isr(&self, partition: &PartitionView) -> bool {
         let id = self.peer_brokers.node_id();
         partition.leader == id || partition.isr.contains(&id)
     }
@@ -228,6 +228,9 @@ impl Partitions {
         let (lost, openings): (Vec<_>, _) = openings.into_iter().partition(|opening| opening.is_lost);
         if !lost.is_empty() {
             self.note_lost(view, lost);
+        }
+        if self.has_absent.load(Ordering::Relaxed) {
+            self.report_missing(due);
         }
         if openings.is_empty() {
             return;
@@ -390,7 +393,7 @@ impl Partitions {
     /// again.
     fn note_lost(&self, view: &ClusterView, lost: Vec<Opening>) {
         let mut elsewhere = 0;
-        for Opening { topic, index, wanted, dir: dir_path, is_lost: _ } in lost {
+        for Opening { topic, index, wanted, .. } in lost {
             let id = self.peer_brokers.node_id();
             let state = view.partition(&topic, index);
             if let Some(dir) = self.dirs.found_dir(&wanted.partition) {
@@ -401,9 +404,6 @@ impl Partitions {
                 );
             } else if state.is_some_and(|state| state.isr.iter().any(|other| *other != id)) {
                 elsewhere += 1;
-            } else {
-                let place = dir_path.dir.partition_dir(&wanted.partition);
-                self.report_missing(&wanted, &place, state.is_some_and(|state| state.replicas.len() > 1));
             }
             self.host(&topic, index, wanted.topic_id, Hosted::Offline(MissingLogReason::Lost));
         }

@@ -122,6 +122,7 @@ pub struct Partitions {
     /// The directories of `log.dirs` that could not be used at startup.
     failed_dirs: Vec<PathBuf>,
     hanging: hanging::HangingReplicas,
+    missing: missing::ReportedPartitions,
     /// Held while the set of partitions changes. True after shutdown.
     changing: Mutex<bool>,
     /// The last applied view.
@@ -148,6 +149,7 @@ impl Partitions {
             validates_schemas: AtomicBool::new(false),
             failed_dirs,
             hanging: Mutex::default(),
+            missing: Mutex::default(),
             world,
             peer_brokers,
             tiering,

@@ -1,5 +1,5 @@
 //! Missing partition directories: an empty log never replaces acknowledged records, and other replicas restore them.
-use super::cluster::{TestCluster, record};
+use super::cluster::{IsrOutcome, TestCluster, record};
 use crate::ErrorCode;
 use crate::requests::Acks;
 
@@ -70,6 +70,32 @@ async fn a_leader_that_lost_its_disk_gives_up_leadership() {
     cluster.until("1 is back", || cluster.isr() == [1, 2]).await;
     cluster.until_same(1, 2).await;
     assert_eq!(cluster.log_end(1), 40);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_directory_is_reported_once_no_other_isr_member_can_replace_it() {
+    let mut cluster = with_records(&[1, 2]).await;
+    cluster.stop_node(1).await;
+    cluster.empty_disk(1);
+    // Only the test changes the ISR.
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    cluster.elect(1, &[1, 2]).await;
+    cluster.start_node(1).await;
+    cluster.settle().await;
+    let says = |text: &str| {
+        let problems = cluster.problems(1);
+        problems.iter().any(|it| it.kind == "partition_directory_missing" && it.message.contains(text))
+    };
+    assert!(!says("t-0"));
+    cluster.shared.change_partition("t", 0, |partition| partition.offline = vec![2]);
+    cluster.until("no replica has a log", || says("create the empty directory")).await;
+    cluster.shared.change_partition("t", 0, |partition| {
+        partition.offline.clear();
+        partition.isr = vec![1];
+    });
+    cluster.until("2 has a log outside the ISR", || says("elect --unclean")).await;
+    cluster.elect(2, &[2]).await;
+    cluster.until("the problem ends", || !says("t-0")).await;
 }
 
 #[tokio::test(start_paused = true)]
