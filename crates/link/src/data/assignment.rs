@@ -1,6 +1,7 @@
 //! Assigns each led partition to the worker of its leader at the source.
 //!
-//! Invariant: a change of the local view takes effect without waiting for the source.
+//! Invariants: a change of the local view takes effect without waiting for the source. A source that does not respond is reported
+//! in time, however many brokers it has, and also if no partition is linked.
 //! Tested in `compat/links/test_following.py`.
 use super::DataLink;
 use super::leader::SourceLeader;
@@ -8,12 +9,13 @@ use super::replica::{Assigned, Conditions, Direction, Problem, Replica};
 use super::worker::CopyWorker;
 use super::write_back::WriteBack;
 use controller::ClusterView;
-use controller::link::LinkView;
+use controller::link::{LinkState, LinkView};
 use controller::view::is_coordinator_topic;
 use kafka_wire::messages::metadata::MetadataRequestTopic;
 use kafka_wire::messages::{MetadataRequest, MetadataResponse};
 use net::Address;
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -25,6 +27,10 @@ const METADATA_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const METADATA_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// The timeout of a metadata request.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long all brokers of the source may take to respond before that is an error. It allows for one timeout.
+const SILENCE_MAX: Duration = Duration::from_secs(8);
+/// The subject of the errors of metadata requests.
+const METADATA_ACTIVITY: &str = "reading the source's metadata";
 /// The maximum number of source brokers from which one node copies.
 const WORKERS_MAX: usize = 512;
 
@@ -72,7 +78,8 @@ impl DataLink {
             names.dedup();
             names.retain(|name| is_active(&view, name));
             let mut error = None;
-            if !names.is_empty() {
+            let has_topics = !names.is_empty();
+            if has_topics || (self.controller.is_active() && needs_source(&view)) {
                 let topic =
                     |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
                 let topics = Some(names.into_iter().map(topic).collect());
@@ -81,24 +88,40 @@ impl DataLink {
                 kafka.add_servers(
                     view.link.iter().flat_map(|link| crate::context::servers_of(link)).collect(),
                 );
-                match kafka.call_any(&request).await {
-                    Ok(mut response) => {
+                let round = async {
+                    let mut response = kafka.call_any(&request).await?;
+                    if has_topics {
                         response.topics.sort_by(|a, b| a.name.as_deref().cmp(&b.name.as_deref()));
                         response
                             .topics
                             .iter_mut()
                             .for_each(|it| it.partitions.sort_by_key(|it| it.partition_index));
                         sender.send_replace(response);
-                        // This adds the brokers to the client's bootstrap servers.
-                        is_failing = is_failing && kafka.cluster_with(&[]).await.is_err();
                     }
-                    Err(failure) => (is_failing, error) = (true, Some(failure.to_string())),
-                }
+                    if is_failing {
+                        // This adds the brokers to the client's bootstrap servers.
+                        kafka.cluster_with(&[]).await?;
+                    }
+                    Ok::<(), client::Error>(())
+                };
+                error = self.report_silence(round).await.err().map(|it| it.to_string());
+                is_failing = error.is_some();
             }
-            self.set_error("reading the source's metadata", error);
+            self.set_error(METADATA_ACTIVITY, error);
             tokio::time::sleep(METADATA_INTERVAL_MIN).await;
             let _is_stale = tokio::time::timeout(METADATA_INTERVAL_MAX, self.stale_metadata.notified()).await;
         }
+    }
+
+    /// Awaits metadata requests, and sets an error if they take too long. They fail only after a timeout for each broker.
+    async fn report_silence<T>(&self, requests: impl Future<Output = T>) -> T {
+        let mut requests = pin!(requests);
+        if let Ok(outcome) = tokio::time::timeout(SILENCE_MAX, requests.as_mut()).await {
+            return outcome;
+        }
+        base::mark!("link.source_is_silent");
+        self.set_error(METADATA_ACTIVITY, Some(format!("no response within {SILENCE_MAX:?}")));
+        requests.await
     }
 
     fn assign(self: &Arc<Self>, workers: &mut BTreeMap<Address, Worker>, metadata: &MetadataResponse) {
@@ -140,6 +163,13 @@ impl DataLink {
             }
         }
     }
+}
+
+/// Whether the link copies from the source or writes back to it now.
+fn needs_source(view: &ClusterView) -> bool {
+    view.link.as_ref().is_some_and(|link| {
+        !link.is_paused && (link.state.copies() || (link.state == LinkState::Promoted && link.writes_back))
+    })
 }
 
 /// Whether a linked topic is copied or watched now.
