@@ -25,7 +25,8 @@ pub struct FailoverOptions {
     pub is_dry_run: bool,
     /// All copies have the records that the source had committed at this time, in milliseconds since the epoch.
     pub complete_until_ms: i64,
-    /// Transactions are compared with their output from this time on. It is later than `complete_until_ms` only during a first copy.
+    /// Transactions are compared with their output from this time on. It is later than `complete_until_ms` only during a first copy
+    /// or a hold.
     pub compared_since_ms: i64,
 }
 

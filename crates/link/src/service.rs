@@ -196,12 +196,12 @@ impl LinkRuntime {
             }
             NodeRequest::Groups(request) => super::groups::serve(&self.context, &link, request).await?,
             NodeRequest::PrepareDemotion => encode(&self.data()?.prepare_demotion().await?),
-            NodeRequest::FailOver { is_dry_run, lag_ms, first_copy_until_ms } => {
+            NodeRequest::FailOver { is_dry_run, lag_ms, incomplete_since_ms } => {
                 let epochs = leader_epoch_sum(&views.borrow());
                 let data = self.data()?;
                 encode(&(
                     epochs,
-                    data.fail_over(&self.context, is_dry_run, lag_ms, first_copy_until_ms).await?,
+                    data.fail_over(&self.context, is_dry_run, lag_ms, incomplete_since_ms).await?,
                 ))
             }
             NodeRequest::Confirm => {

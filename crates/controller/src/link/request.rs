@@ -155,9 +155,9 @@ pub enum NodeRequest {
         is_dry_run: bool,
         /// The highest lag of a partition.
         lag_ms: i64,
-        /// As in the report. Nodes of 0.3.0 ignore it.
+        /// A first copy or a held topic can lack the records since this time, whatever the lag is. Nodes of 0.3.0 ignore it.
         #[serde(default)]
-        first_copy_until_ms: Option<i64>,
+        incomplete_since_ms: Option<i64>,
     },
     /// Tests whether the node reaches the source with these settings. The response is `null`. From cluster level 5 on.
     Connect {

@@ -139,6 +139,9 @@ pub struct FailoverReport {
     /// Set if the first copy of a partition may be incomplete. It can lack the records since this timestamp, whatever `lag_ms` is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub first_copy_until_ms: Option<i64>,
+    /// Set if a topic is held. Its copy can lack the records since this time, whatever `lag_ms` is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub held_since_ms: Option<i64>,
     /// The transactions that were open in the copy.
     pub transactions: Vec<ResolvedTransaction>,
     /// The group offsets that exceeded the copy.

@@ -108,8 +108,8 @@ impl DataLink {
         }
     }
 
-    /// This node's part of a failover. `lag_ms` is the highest lag of any partition of the link, and `first_copy_until_ms` is
-    /// that of the report.
+    /// This node's part of a failover. `lag_ms` is the highest lag of any partition that is not held. A first copy or a held
+    /// topic can also lack the records since `incomplete_since_ms`.
     ///
     /// # Errors
     /// A partition is not ready. The call can be repeated.
@@ -118,7 +118,7 @@ impl DataLink {
         context: &LinkContext,
         is_dry_run: bool,
         lag_ms: i64,
-        first_copy_until_ms: Option<i64>,
+        incomplete_since_ms: Option<i64>,
     ) -> Result<FailoverReport, String> {
         let measured_ms = match self.link() {
             Some(link) if !is_dry_run => link.state_since_ms,
@@ -126,7 +126,7 @@ impl DataLink {
         };
         let compared_since_ms = measured_ms.saturating_sub(lag_ms).saturating_sub(TORN_MARGIN_MS);
         let complete_until_ms =
-            first_copy_until_ms.unwrap_or(i64::MAX).saturating_sub(TORN_MARGIN_MS).min(compared_since_ms);
+            incomplete_since_ms.unwrap_or(i64::MAX).saturating_sub(TORN_MARGIN_MS).min(compared_since_ms);
         let link = self.link().ok_or("there is no cluster link")?;
         // A marker can be older than its decision by the difference between the clocks of two brokers.
         let evidence =

@@ -62,8 +62,8 @@ impl LinkRuntime {
         missing: &FailoverReport,
     ) -> Result<FailoverReport, String> {
         require_leaders(&self.context.controller.view(), link)?;
-        let (lag_ms, first_copy_until_ms) = (missing.lag_ms, missing.first_copy_until_ms);
-        let request = NodeRequest::FailOver { is_dry_run, lag_ms, first_copy_until_ms };
+        let incomplete_since_ms = missing.first_copy_until_ms.into_iter().chain(missing.held_since_ms).min();
+        let request = NodeRequest::FailOver { is_dry_run, lag_ms: missing.lag_ms, incomplete_since_ms };
         let responses = self.context.call_nodes::<(i64, FailoverReport)>(link, request).await?;
         let (view, mut report) = (self.context.controller.view(), FailoverReport::default());
         for topic in view.topics.values().filter(|topic| !is_dry_run && link.links(&topic.name)) {
@@ -97,11 +97,14 @@ impl LinkRuntime {
             status.partitions.iter().filter(is_followed).map(|it| it.source_end_offset).collect();
         let mut first_copy_until_ms =
             status.partitions.iter().filter(is_followed).filter_map(|it| it.first_copy_until_ms).min();
+        let now_ms = self.context.world.clock.wall_ms();
+        let held_partitions = status.partitions.iter().filter(|it| !is_followed(it));
+        let held_since_ms = held_partitions.map(|it| last_complete_ms(it, now_ms)).min();
         if ends.is_empty() || ends.contains(&None) {
             base::mark!("link.failover_without_source_end");
             // Without a leader that has reached the source, only the stored time shows since when records are missing.
             let complete_ms = link.complete_ms.unwrap_or(link.started_ms);
-            status.lag_ms = status.lag_ms.max(self.context.world.clock.wall_ms().saturating_sub(complete_ms));
+            status.lag_ms = status.lag_ms.max(now_ms.saturating_sub(complete_ms));
             if complete_ms.saturating_sub(link.started_ms) < FIRST_PROGRESS_MS {
                 first_copy_until_ms = Some(0);
             }
@@ -135,6 +138,7 @@ impl LinkRuntime {
             incomplete_partitions: status.partitions,
             lag_ms: status.lag_ms,
             first_copy_until_ms,
+            held_since_ms,
             tree: status.tree,
             ..FailoverReport::default()
         }
@@ -212,6 +216,13 @@ impl Driver {
     }
 }
 
+/// When a held partition was last complete, or 0 if that is unknown. The time of the hold can be much later, as after a pause.
+fn last_complete_ms(held: &PartitionStatus, now_ms: i64) -> i64 {
+    // A leader that has never copied the partition only knows the link's progress, which excludes held topics.
+    let since_ms = held.source_end_offset.map_or(0, |_| now_ms.saturating_sub(held.lag_ms));
+    since_ms.min(held.first_copy_until_ms.unwrap_or(i64::MAX))
+}
+
 fn held_warning(topic: &str, reason: &str) -> String {
     format!("the topic {topic} was held: {reason}")
 }
@@ -262,4 +273,20 @@ fn shortened(mut report: FailoverReport) -> FailoverReport {
         report.tree = None;
     }
     report
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_held_partition_can_lack_records_of_any_age_unless_its_leader_has_copied_it() {
+        for (source_end_offset, first_copy_until_ms, expected) in
+            [(Some(5), None, 900), (Some(5), Some(300), 300), (None, None, 0)]
+        {
+            let held =
+                PartitionStatus { source_end_offset, first_copy_until_ms, lag_ms: 100, ..Default::default() };
+            assert_eq!(last_complete_ms(&held, 1_000), expected);
+        }
+    }
 }
