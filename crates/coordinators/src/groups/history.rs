@@ -158,7 +158,10 @@ impl<'a> History<'a> {
         });
         let verdict = match self.pipelines {
             Pipelines::Copied(outputs) => outputs.verdict(producer_id, marker),
-            Pipelines::UncomparedSince(since) if sequence.is_none_or(|it| it.time_ms >= since) => {
+            // A polled log has markers only from when this cluster accepted writes. A fail-back may have set their output aside.
+            Pipelines::PolledSince(since) | Pipelines::UncomparedSince(since)
+                if sequence.is_none_or(|it| it.time_ms >= since) =>
+            {
                 Verdict::Unknown
             }
             Pipelines::Ignored | Pipelines::PolledSince(_) | Pipelines::UncomparedSince(_) => {
@@ -524,6 +527,19 @@ mod tests {
             history.record(record(Some(15), committed_at), 1, 200, None);
             assert_eq!(outcome(history), [None, expected], "{committed_at}");
         }
+    }
+
+    #[test]
+    fn a_recent_transaction_of_a_former_source_is_reported_if_offsets_are_polled() {
+        let mut link = link(None, None);
+        link.record.copies_coordinators = false;
+        let mut history = History::new(&link, 0, 0, Pipelines::PolledSince(150));
+        for number in 1..=2 {
+            history.record(record(Some(10 * i64::from(number)), 0), number.into(), 0, Some(7));
+            history.marker(7, true, Some(marker(number, false)));
+        }
+        history.record(record(Some(30), 300), 3, 300, None);
+        assert_eq!(outcome(history), [None, Some(10)]);
     }
 
     #[test]
