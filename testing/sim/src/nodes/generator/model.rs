@@ -214,6 +214,8 @@ pub(super) struct Model {
     pub(super) lost_records: BTreeMap<WriteId, u64>,
     /// The same for znodes.
     pub(super) lost_znodes: BTreeSet<String>,
+    /// The acknowledged locks whose paths were issued again since the last comparison. They are lost.
+    pub(super) replaced_locks: Vec<(String, Znode)>,
     /// The topic that the link's `--topics` does not select.
     pub(super) unlinked: Option<TopicName>,
     /// The groups that an application has used at the active cluster.

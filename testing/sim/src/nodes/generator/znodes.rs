@@ -126,7 +126,8 @@ impl Simulation {
             let (mut model, znode) = (model.borrow_mut(), Znode { value, zxid: zxid.0, sent_ms });
             model.issue(kind, number, above);
             model.issue(Number::Zxid, zxid.0, zxid_above);
-            model.history.znodes.insert(path, znode);
+            let previous = model.history.znodes.insert(path.clone(), znode);
+            model.replaced_locks.extend(previous.filter(|_| write == ZnodeWrite::Lock).map(|it| (path, it)));
             model.config_values.extend((write == ZnodeWrite::CompareAndSet).then_some(znode));
             true
         }))
@@ -187,13 +188,18 @@ impl Simulation {
             let text = format!("on node {node}, {path} is {:?} instead of {}", values.get(path), znode.value);
             Some((Check::ZnodeLost, text))
         };
-        self.hosts.nodes_of(cluster).filter_map(lost_at).collect()
+        let replaced = model.replaced_locks.iter().find(|(_, znode)| !may_be_lost(znode));
+        let replaced = replaced.map(|(path, znode)| {
+            (Check::ZnodeLost, format!("{path} was created again, although it had the value {}", znode.value))
+        });
+        self.hosts.nodes_of(cluster).filter_map(lost_at).chain(replaced).collect()
     }
 
     /// Gives up the znodes that the active cluster lacks. A znode of which it has never heard starts its counters again.
     pub(super) fn adopt_znodes(&self, occasion: &Occasion) {
         let values = self.values_at(self.hosts.nodes_of(self.active).start);
         let model = &mut *self.model.borrow_mut();
+        model.replaced_locks.clear();
         let lost = model.history.znodes.extract_if(.., |path, znode| !has(&values, path, znode));
         let lost: Vec<String> = lost.map(|(path, _)| path).filter(|path| path != CONFIG).collect();
         if matches!(occasion, Occasion::Failover(it) if it.is_of_one_history) {
