@@ -68,6 +68,13 @@ impl Failover {
         self.report.group_offsets.iter().any(|it| it.group == group.as_str() && !it.is_applied)
     }
 
+    /// The offset to which the report asks the operator to move a group.
+    fn proposed_offset(&self, group: Group, name: TopicName, index: usize) -> Option<i64> {
+        let mut unapplied = self.report.group_offsets.iter().filter(|it| !it.is_applied);
+        let key = (group.as_str(), name.as_str(), index);
+        unapplied.find(|it| (&*it.group, &*it.topic, it.partition as usize) == key).map(|it| it.to)
+    }
+
     /// Whether the operator is told that a group's offset may belong to another topic with this name.
     fn doubts_topic(&self, group: Group, name: TopicName, index: usize) -> bool {
         self.report.group_offsets.iter().any(|it| {
@@ -363,9 +370,18 @@ impl Model {
             let is_lost = transaction.outcome == Outcome::Committed && visible == 0;
             // No offset brings back an input that was deleted.
             let has_input = observed.is_some_and(|it| it.start < offset);
-            if is_lost && has_input && committed >= offset && !failover.names_group(Group::Copier) {
+            if !is_lost || !has_input {
+                continue;
+            }
+            let name = self.history.topics[&input].name;
+            let proposed = failover.proposed_offset(Group::Copier, name, index);
+            let resumed = committed.min(proposed.unwrap_or(committed));
+            // The failover promises no particular offset in these inputs.
+            let is_any_entry_enough = self.unlinked == Some(name)
+                || (failover.lacks_topic_check && self.history.current.get(&name) != Some(&input));
+            if resumed >= offset && !(is_any_entry_enough && failover.names_group(Group::Copier)) {
                 let text = format!(
-                    "the pipeline continues at {committed} without its output for offset {}",
+                    "the pipeline continues at {resumed} without its output for offset {}",
                     offset - 1
                 );
                 findings.push((Check::OutputLost, text));
