@@ -212,6 +212,9 @@ pub struct LinkedTopic {
     pub is_released: bool,
     /// Whether it was a fail-back that released the topic. No operator has then approved the source's deletions.
     pub is_failback: bool,
+    /// Whether groups may still have offsets from before a fail-back that the source lacks. It is set only if offsets are polled.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_stale_offsets: bool,
     /// Each partition at the source when an operator last released the topic. It outlasts the release, so that every leader
     /// applies the approved deletions. Empty if a fail-back, a demotion or Zoolog 0.3.0 released the topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]

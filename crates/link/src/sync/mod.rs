@@ -143,6 +143,9 @@ impl MetadataSync {
         let outcome = self.configs.copy(&round, &metadata, &mut report).await;
         report.add("topic configuration", outcome);
         round.copy_offsets(&metadata, &mut report).await;
+        if let Err(error) = Box::pin(round.delete_stale_offsets()).await {
+            report.errors.push(format!("cannot delete the group offsets that the source lacks: {error}"));
+        }
         if report.errors.is_empty() {
             self.uncopied.report(&round, &mut report).await;
         }

@@ -77,6 +77,7 @@ impl Round<'_> {
                 let mut entry = entry_for(local, self.link.topics.get(name).map(|it| &**it), topic);
                 if self.link.is_failback && !self.link.links(name) && entry.hold.is_none() {
                     (entry.is_released, entry.is_failback) = (true, true);
+                    entry.has_stale_offsets = !self.link.copies_coordinators;
                 }
                 existing.push((local, topic, entry.hold.clone()));
                 entries.push((name.into(), Some(entry)));

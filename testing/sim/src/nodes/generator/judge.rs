@@ -547,7 +547,7 @@ fn judge_groups(topic: &Topic, observed: &ObservedTopic, occasion: &Occasion, fi
                     found == NO_OFFSET && position.since_ms.is_some_and(|ms| ms < failover.offsets_copied_ms),
                 ),
                 _ if occasion.reports(OFFSETS_TOPIC) => (position.reached, false),
-                // A link that polls offsets deletes none, so a former source keeps those that a failover has lost.
+                // A link that polls offsets deletes them only at the start of a fail-back.
                 Occasion::Switch if position.committed == NO_OFFSET => (position.reached, false),
                 Occasion::Steady | Occasion::Switch | Occasion::Loss { .. } => {
                     (position.reached, found != position.committed && !position.pending.contains(&found))
