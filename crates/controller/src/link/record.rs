@@ -105,6 +105,9 @@ pub struct LinkRecord {
     /// from cluster level 5 on.
     #[serde(default)]
     pub complete_ms: Option<i64>,
+    /// The last stored time at which no selected topic was missing, held or in its first copy. From cluster level 5 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub complete_copy: Option<CompleteCopy>,
     /// The last stored check of the topics that are not held. From cluster level 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic_check: Option<TopicCheck>,
@@ -171,7 +174,24 @@ impl LinkRecord {
             state if state.copies() => LinkState::Following,
             _ => return self,
         };
-        LinkRecord { state, is_paused: true, is_restored: true, ..self }
+        LinkRecord { state, is_paused: true, is_restored: true, complete_copy: None, ..self }
+    }
+}
+
+/// Evidence that this cluster had all records of all selected topics. Unlike [`LinkRecord::complete_ms`], it includes no estimate.
+/// It is removed before anything that can make older records missing, such as a release or another selection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CompleteCopy {
+    /// In milliseconds since the Unix epoch.
+    pub time_ms: i64,
+    /// The generation of the link whose topics were complete.
+    pub generation: i64,
+}
+
+impl CompleteCopy {
+    /// Whether the topic was already linked. A later one can have records of any age.
+    pub fn covers(self, topic: &LinkedTopic) -> bool {
+        topic.linked_generation <= self.generation
     }
 }
 

@@ -74,10 +74,9 @@ pub struct PartitionStatus {
     pub lag_records: Option<i64>,
     /// The time since nothing was known to be missing. It grows while the source is unreachable.
     pub lag_ms: i64,
-    /// Set if the copy is behind and its leader has never seen it complete, so that it can lack records from before `lag_ms`.
-    /// It is the timestamp of the last copied batch, or 0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub first_copy_until_ms: Option<i64>,
+    /// Whether the leader has never seen the copy complete, so that it can lack records from before `lag_ms`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_lag_estimated: bool,
     /// Whether the local log has an open transaction.
     pub has_open_transaction: bool,
     /// Why the partition is not copied.
@@ -90,6 +89,13 @@ pub struct PartitionStatus {
     pub set_aside: Option<String>,
     /// Whether the topic is released, and the ISR no longer has records that the source lacks.
     pub is_release_done: bool,
+}
+
+impl PartitionStatus {
+    /// Whether its leader has seen the copy complete `lag_ms` ago.
+    pub fn is_lag_measured(&self) -> bool {
+        self.source_end_offset.is_some() && !self.is_lag_estimated
+    }
 }
 
 /// The copy of the source's znodes.
@@ -136,12 +142,9 @@ pub struct FailoverReport {
     pub end_offsets: BTreeMap<String, Vec<Option<i64>>>,
     /// Records that the source accepted during this time before the failover may be missing.
     pub lag_ms: i64,
-    /// Set if the first copy of a partition may be incomplete. It can lack the records since this timestamp, whatever `lag_ms` is.
+    /// Set if older records may be missing too, as in a first copy or a held topic: those since this time. 0 means any age.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub first_copy_until_ms: Option<i64>,
-    /// Set if a topic is held. Its copy can lack the records since this time, whatever `lag_ms` is.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub held_since_ms: Option<i64>,
+    pub incomplete_since_ms: Option<i64>,
     /// The transactions that were open in the copy.
     pub transactions: Vec<ResolvedTransaction>,
     /// The group offsets that exceeded the copy.

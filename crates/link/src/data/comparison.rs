@@ -78,12 +78,10 @@ impl DataLink {
 
     /// A new leader does not know when the copy was last complete, and assumes the time of its last batch.
     fn estimate_age(&self, assigned: &Assigned, link: &LinkView, last: Option<BatchHeader>) {
-        let mut progress = assigned.progress.lock();
-        progress.last_timestamp = last.as_ref().map_or(0, |it| it.max_timestamp);
         let Some(last) = last else { return };
         let earliest_ms = if link.is_failback { 0 } else { link.started_ms };
         let age_ms = self.broker.world().clock.wall_ms().saturating_sub(last.max_timestamp.max(earliest_ms));
-        progress.complete_ms.get_or_insert(self.now_ms() - age_ms.max(0));
+        assigned.progress.lock().complete_ms.get_or_insert(self.now_ms() - age_ms.max(0));
     }
 
     async fn execute(
@@ -131,7 +129,10 @@ impl DataLink {
                 debug_assert!(assigned.conditions.is_released);
                 let reason = "the source of the cluster link does not have these records";
                 self.cancel_key_removals(assigned, link).await?;
-                assigned.progress.lock().is_truncated = true;
+                {
+                    let mut progress = assigned.progress.lock();
+                    (progress.is_truncated, progress.has_reached_end) = (true, false);
+                }
                 self.broker.partitions().truncate_mirror(partition, at, from, reason).await?;
                 note_set_aside(assigned, from.max(copy.start)..copy.end, reason);
                 Ok(())
@@ -255,7 +256,7 @@ impl DataLink {
         let start = assigned.partition.log().log_start_offset();
         {
             let mut progress = assigned.progress.lock();
-            (progress.compared, progress.is_truncated) = (None, true);
+            (progress.compared, progress.is_truncated, progress.has_reached_end) = (None, true, false);
         }
         self.broker.partitions().restart_mirror(&assigned.partition, at, offset, reason).await?;
         note_set_aside(assigned, start..at.end_offset, reason);

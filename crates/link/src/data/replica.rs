@@ -159,8 +159,6 @@ pub(super) struct Progress {
     pub(super) complete_ms: Option<i64>,
     /// Whether the copy has reached an end offset of the original. Until then, `complete_ms` is at most an estimate.
     pub(super) has_reached_end: bool,
-    /// The timestamp of the last copied batch, or 0.
-    pub(super) last_timestamp: i64,
     /// An end offset that the copy has not reached, and when the original had it.
     next_end: Option<(i64, i64)>,
     /// The current problem, and since when there has been one.
@@ -289,8 +287,7 @@ impl Replica {
             }
             state if state.is_mirror() || state == LinkState::FailingOver => {
                 status.lag_records = progress.source_end.map(|end| (end - end_offset).max(0));
-                let is_first_copy = !progress.has_reached_end && status.lag_records > Some(0);
-                status.first_copy_until_ms = is_first_copy.then_some(progress.last_timestamp.max(0));
+                status.is_lag_estimated = !progress.has_reached_end;
                 // A copy that may still have deleted keys is not complete.
                 status.lag_records.take_if(|lag| *lag == 0 && progress.unchecked_gap_ms.is_some());
                 status.stopped = link.topics.get(topic).and_then(|it| it.hold.clone()).or(problem);

@@ -206,7 +206,6 @@ impl DataLink {
         }
         let bytes: usize = batches.iter().map(Batch::size).sum();
         let records = batches.iter().map(|it| u64::from(it.header().record_count.unsigned_abs())).sum();
-        let last_timestamp = batches.last().map(|it| it.header().max_timestamp);
         if bytes >= BLOCKING_BYTES_MIN {
             let partition = assigned.partition.clone();
             let append =
@@ -220,9 +219,6 @@ impl DataLink {
         self.copied_records.add(records);
         let (end, mut progress) = (assigned.position().end_offset, assigned.progress.lock());
         progress.source_end = Some(high_watermark.max(end));
-        progress.last_timestamp = last_timestamp.unwrap_or(progress.last_timestamp);
-        // A partition that is copied again starts with an empty log.
-        progress.has_reached_end &= !was_empty;
         progress.note_ends(high_watermark, sent_ms, end);
         progress.note_source_start(log_start_offset.min(end), self.now_ms(), delete_delay_ms(assigned, link));
         progress.clear_problem();

@@ -20,9 +20,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the report waits for followers to replicate the end of the copy.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
-/// During the first copy, the stored time of the last complete copy stays within this time of the link's start.
-const FIRST_PROGRESS_MS: i64 = 30_000;
-const FIRST_COPY_WARNING: &str = "the first copy of some partitions may be incomplete, so they can lack records that are older than the lag";
+const OLDER_RECORDS_WARNING: &str = "records from before the lag may be missing too, because the link has no evidence that all topics were completely copied until then";
 
 /// A number that changes with every partition leader election.
 pub(crate) fn leader_epoch_sum(view: &ClusterView) -> i64 {
@@ -62,8 +60,8 @@ impl LinkRuntime {
         missing: &FailoverReport,
     ) -> Result<FailoverReport, String> {
         require_leaders(&self.context.controller.view(), link)?;
-        let incomplete_since_ms = missing.first_copy_until_ms.into_iter().chain(missing.held_since_ms).min();
-        let request = NodeRequest::FailOver { is_dry_run, lag_ms: missing.lag_ms, incomplete_since_ms };
+        let FailoverReport { lag_ms, incomplete_since_ms, .. } = *missing;
+        let request = NodeRequest::FailOver { is_dry_run, lag_ms, incomplete_since_ms };
         let responses = self.context.call_nodes::<(i64, FailoverReport)>(link, request).await?;
         let (view, mut report) = (self.context.controller.view(), FailoverReport::default());
         for topic in view.topics.values().filter(|topic| !is_dry_run && link.links(&topic.name)) {
@@ -93,28 +91,22 @@ impl LinkRuntime {
             status = status::collect(&self.context, link).await;
         }
         let is_followed = |it: &&PartitionStatus| !status.held_topics.contains_key(&it.topic);
-        let ends: Vec<_> =
-            status.partitions.iter().filter(is_followed).map(|it| it.source_end_offset).collect();
-        let mut first_copy_until_ms =
-            status.partitions.iter().filter(is_followed).filter_map(|it| it.first_copy_until_ms).min();
-        let now_ms = self.context.world.clock.wall_ms();
-        let held_partitions = status.partitions.iter().filter(|it| !is_followed(it));
-        let held_since_ms = held_partitions.map(|it| last_complete_ms(it, now_ms)).min();
-        if ends.is_empty() || ends.contains(&None) {
-            base::mark!("link.failover_without_source_end");
-            // Without a leader that has reached the source, only the stored time shows since when records are missing.
-            let complete_ms = link.complete_ms.unwrap_or(link.started_ms);
-            status.lag_ms = status.lag_ms.max(now_ms.saturating_sub(complete_ms));
-            if complete_ms.saturating_sub(link.started_ms) < FIRST_PROGRESS_MS {
-                first_copy_until_ms = Some(0);
-            }
-        } else {
+        let followed: Vec<_> = status.partitions.iter().filter(is_followed).collect();
+        let (now_ms, mut lag_ms) = (self.context.world.clock.wall_ms(), status.lag_ms);
+        if !followed.is_empty() && followed.iter().all(|it| it.source_end_offset.is_some()) {
             // A topic that was created up to one round before the copy was last complete is still unknown.
-            status.lag_ms = status.lag_ms.saturating_add(SYNC_INTERVAL.as_millis() as i64);
+            lag_ms = lag_ms.saturating_add(SYNC_INTERVAL.as_millis() as i64);
         }
-        status.lag_ms = status.lag_ms.max(data::CONFIRMED_MS);
-        if first_copy_until_ms.is_some() {
-            status.warnings.push(FIRST_COPY_WARNING.to_owned());
+        if followed.is_empty() || !followed.iter().all(|it| it.is_lag_measured()) {
+            base::mark!("link.failover_without_source_end");
+            // Unless a leader has seen its copy complete, only the stored time shows since when records are missing.
+            lag_ms = lag_ms.max(now_ms.saturating_sub(link.complete_ms.unwrap_or(link.started_ms)));
+        }
+        status.lag_ms = lag_ms.max(data::CONFIRMED_MS);
+        let complete_ms = last_complete_ms(link, &status.partitions, now_ms);
+        let incomplete_since_ms = Some(complete_ms).filter(|ms| *ms < now_ms.saturating_sub(status.lag_ms));
+        if incomplete_since_ms.is_some() {
+            status.warnings.push(OLDER_RECORDS_WARNING.to_owned());
         }
         let end_offsets = end_offsets(&status.partitions);
         status.partitions.retain(|it| !is_confirmed(it) || it.stopped.is_some());
@@ -137,8 +129,7 @@ impl LinkRuntime {
             end_offsets,
             incomplete_partitions: status.partitions,
             lag_ms: status.lag_ms,
-            first_copy_until_ms,
-            held_since_ms,
+            incomplete_since_ms,
             tree: status.tree,
             ..FailoverReport::default()
         }
@@ -216,11 +207,17 @@ impl Driver {
     }
 }
 
-/// When a held partition was last complete, or 0 if that is unknown. The time of the hold can be much later, as after a pause.
-fn last_complete_ms(held: &PartitionStatus, now_ms: i64) -> i64 {
-    // A leader that has never copied the partition only knows the link's progress, which excludes held topics.
-    let since_ms = held.source_end_offset.map_or(0, |_| now_ms.saturating_sub(held.lag_ms));
-    since_ms.min(held.first_copy_until_ms.unwrap_or(i64::MAX))
+/// The time until which all selected topics are known to be complete, including held ones, or 0. The timestamps of records are no
+/// evidence, because clients choose them.
+fn last_complete_ms(link: &LinkView, partitions: &[PartitionStatus], now_ms: i64) -> i64 {
+    // Without it, a selected topic may not even exist here.
+    let Some(stored) = link.complete_copy else { return 0 };
+    let of_partition = |it: &PartitionStatus| match link.topics.get(it.topic.as_str()) {
+        _ if it.is_lag_measured() => now_ms.saturating_sub(it.lag_ms),
+        Some(topic) if stored.covers(topic) => stored.time_ms,
+        _ => 0,
+    };
+    partitions.iter().map(of_partition).min().unwrap_or(stored.time_ms)
 }
 
 fn held_warning(topic: &str, reason: &str) -> String {
@@ -278,15 +275,31 @@ fn shortened(mut report: FailoverReport) -> FailoverReport {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use controller::link::{CompleteCopy, LinkedTopic};
+    use std::sync::Arc;
 
     #[test]
-    fn a_held_partition_can_lack_records_of_any_age_unless_its_leader_has_copied_it() {
-        for (source_end_offset, first_copy_until_ms, expected) in
-            [(Some(5), None, 900), (Some(5), Some(300), 300), (None, None, 0)]
-        {
-            let held =
-                PartitionStatus { source_end_offset, first_copy_until_ms, lag_ms: 100, ..Default::default() };
-            assert_eq!(last_complete_ms(&held, 1_000), expected);
+    fn records_of_any_age_may_be_missing_without_evidence_of_a_complete_copy() {
+        let stored = Some(CompleteCopy { time_ms: 300, generation: 7 });
+        for (complete_copy, linked_generation, source_end_offset, is_lag_estimated, expected) in [
+            (stored, 8, Some(5), false, 900),
+            (stored, 7, Some(5), true, 300),
+            (stored, 7, None, false, 300),
+            (stored, 8, Some(5), true, 0),
+            (stored, 8, None, false, 0),
+            (None, 7, Some(5), false, 0),
+        ] {
+            let mut link = LinkView::default();
+            link.record.complete_copy = complete_copy;
+            link.topics.insert("t".into(), Arc::new(LinkedTopic { linked_generation, ..Default::default() }));
+            let partition = PartitionStatus {
+                topic: "t".into(),
+                source_end_offset,
+                is_lag_estimated,
+                lag_ms: 100,
+                ..Default::default()
+            };
+            assert_eq!(last_complete_ms(&link, &[partition], 1_000), expected);
         }
     }
 }

@@ -136,14 +136,14 @@ impl Driver {
             // One topic that cannot be copied must not keep the link from learning the source's brokers.
             let copied = self.copy_metadata(&link).await;
             let link = self.check_topics(&link).await?;
-            let remembered = self.remember_source(&link).await;
+            let remembered = self.remember_source(&link, copied.is_ok()).await;
             copied?;
             self.keep_epochs_ahead(&*remembered?).await?;
         } else if link.state == LinkState::Promoted && link.writes_back && !link.is_paused {
             let source = self.source(&link);
             let warnings = self.sync.write_back(&source, &link, false).await?;
             self.runtime.driver_status.lock().warnings = warnings;
-            self.remember_source(&link).await?;
+            self.remember_source(&link, false).await?;
         }
         Ok(())
     }
@@ -191,7 +191,7 @@ impl Driver {
         if matches!(link.state, LinkState::Detaching | LinkState::FailingOver) {
             return self.delete_unavailable_topic(&link, name).await.map(|()| Vec::new());
         }
-        let link = self.recover(link).await?;
+        let mut link = self.recover(link).await?;
         if link.state == LinkState::Promoted && link.writes_back {
             require_ready(&link, "release", &[LinkState::Promoted])?;
         } else {
@@ -200,6 +200,10 @@ impl Driver {
         if name == ensemble::ZNODES_TOPIC && link.follows_tree {
             self.runtime.tree.accept_source().await?;
             return Ok(Vec::new());
+        }
+        // The topic may be copied again.
+        if link.complete_copy.is_some() && link.links(name) {
+            link = self.change(&link, |it| it.complete_copy = None).await?;
         }
         let source = self.source(&link);
         let warnings = self.sync.release(&source, &link, name).await?;

@@ -8,7 +8,9 @@ use crate::{check, data, status, sync};
 use client::kafka::{Cluster, PORT_DEFAULT};
 use controller::ClusterLevel;
 use controller::link::LinkState::{Demoting, Draining, Following, Forwarding, Promoted, Starting, Switching};
-use controller::link::{LinkRecord, LinkView, NodeRequest, Severity, UpdateOptions};
+use controller::link::{
+    CompleteCopy, LinkRecord, LinkView, NodeRequest, PartitionStatus, Severity, UpdateOptions,
+};
 use controller::view::is_internal_topic;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,8 +99,13 @@ impl Driver {
         if obstacles.is_empty() { Ok(()) } else { Err(obstacles.join("; ").into()) }
     }
 
-    /// Stores the source's brokers when one is new, and at intervals when the copy was last complete.
-    pub(super) async fn remember_source(&mut self, link: &Arc<LinkView>) -> Result<Arc<LinkView>> {
+    /// Stores the source's brokers when one is new, and at intervals when the copy was last complete. `has_all_topics` says
+    /// whether the last round has linked every selected topic.
+    pub(super) async fn remember_source(
+        &mut self,
+        link: &Arc<LinkView>,
+        has_all_topics: bool,
+    ) -> Result<Arc<LinkView>> {
         if self.context.controller.view().level < ClusterLevel::VERIFIED_LINKS {
             return Ok(link.clone());
         }
@@ -107,21 +114,36 @@ impl Driver {
         if brokers.iter().all(|it| link.source_brokers.contains(it)) {
             brokers.clone_from(&link.source_brokers);
         }
-        let mut complete_ms = link.complete_ms;
-        if link.state.copies() && self.checkpointed_at.is_none_or(|at| at.elapsed() >= CHECKPOINT_INTERVAL) {
+        let (mut complete_ms, mut complete_copy) = (link.complete_ms, link.complete_copy);
+        let is_due = self.checkpointed_at.is_none_or(|at| at.elapsed() >= CHECKPOINT_INTERVAL);
+        let follows_all =
+            has_all_topics && link.topics.values().all(|it| it.hold.is_none() && !it.is_released);
+        let is_covered = complete_copy.is_some_and(|copy| link.topics.values().all(|it| copy.covers(it)));
+        // The end of a first copy is stored at once.
+        if link.state.copies() && (is_due || (follows_all && !is_covered)) {
             let now_ms = self.context.world.clock.wall_ms();
             let status = status::collect(&self.context, link).await;
-            if status.lag_records.is_some() {
-                complete_ms = complete_ms.max(Some(now_ms - status.lag_ms.max(data::CONFIRMED_MS)));
+            let time_ms = now_ms - status.lag_ms.max(data::CONFIRMED_MS);
+            let is_complete = follows_all && status.partitions.iter().all(PartitionStatus::is_lag_measured);
+            if status.lag_records.is_some() && (is_due || is_complete) {
+                complete_ms = complete_ms.max(Some(time_ms));
+                if is_complete {
+                    complete_copy = Some(CompleteCopy { time_ms, generation: link.generation });
+                }
             }
-            self.checkpointed_at = complete_ms.map(|_| Instant::now());
+            if is_due {
+                self.checkpointed_at = complete_ms.map(|_| Instant::now());
+            }
         }
-        if (&brokers, complete_ms) == (&link.source_brokers, link.complete_ms) {
+        if (&brokers, complete_ms, complete_copy)
+            == (&link.source_brokers, link.complete_ms, link.complete_copy)
+        {
             return Ok(link.clone());
         }
         let check = self.sync.last_topic_check(link);
         self.change(link, |it| {
-            (it.source_brokers, it.complete_ms, it.topic_check) = (brokers, complete_ms, check)
+            (it.source_brokers, it.topic_check) = (brokers, check);
+            (it.complete_ms, it.complete_copy) = (complete_ms, complete_copy);
         })
         .await
     }
@@ -175,6 +197,7 @@ fn updated(link: &LinkRecord, options: &UpdateOptions) -> Result<LinkRecord> {
         if link.fallback_state.is_some() {
             return Err(Refusal::UnfinishedSwitch.into());
         }
+        record.complete_copy = None;
     }
     Ok(record)
 }

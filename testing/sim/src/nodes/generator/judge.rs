@@ -20,6 +20,8 @@ pub(super) struct Failover {
     pub(super) offsets_copied_ms: u64,
     /// Whether the standby's cluster level is too low to tell to which topic of one name a copied commit belongs.
     pub(super) lacks_topic_check: bool,
+    /// Whether the operator has sent a release or another `--topics`.
+    pub(super) may_lack_old_topics: bool,
 }
 
 /// What has happened since the last comparison.
@@ -229,7 +231,10 @@ impl Model {
                             && !(name == TopicName::Compacted && may_be_compacted(*id))
                     };
                     // The standby cannot name a partition of which it has never heard.
+                    let is_any_age_reported =
+                        failover.may_lack_old_topics && failover.report.incomplete_since_ms == Some(0);
                     let is_reported = failover.names_partition(name.as_str(), index)
+                        || (found.is_none() && is_any_age_reported)
                         || (observed.is_none()
                             && (failover.warns_of(name) || failover.covers(self.writes[&id].sent_ms)));
                     if failover.is_of_one_history && missing.iter().any(was_copied) {
