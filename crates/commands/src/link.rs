@@ -373,12 +373,13 @@ fn needs_operator(status: &Value) -> Option<&'static str> {
 
 /// Whether the copy has everything that the source had when the wait began.
 fn has_caught_up(status: &Value, waited: Duration) -> bool {
-    let is_current = |part: &Value| {
-        let is_recent =
-            part["lag_ms"].as_u64().is_some_and(|lag| Duration::from_millis(lag) + POLL_INTERVAL <= waited);
-        part["lag_records"].is_number() && part["stopped"].is_null() && is_recent
+    let is_recent = |part: &Value| {
+        part["lag_ms"].as_u64().is_some_and(|lag| Duration::from_millis(lag) + POLL_INTERVAL <= waited)
     };
+    let is_current =
+        |part: &Value| part["lag_records"].is_number() && part["stopped"].is_null() && is_recent(part);
     status["state"] != "starting"
+        && is_recent(status)
         && items(status, "partitions").iter().all(is_current)
         && (status["tree"].is_null() || is_current(&status["tree"]))
 }

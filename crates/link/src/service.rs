@@ -28,6 +28,7 @@ pub struct LinkRuntime {
     pub(super) tree: TreeLink,
     /// The errors and warnings of the driver.
     pub(super) driver_status: Mutex<NodeStatus>,
+    pub(super) metadata_age: Mutex<status::MetadataAge>,
     data: Mutex<Option<Arc<DataLink>>>,
     verifications: Verifications,
     front_end: Arc<dyn LinkComponent>,
@@ -42,6 +43,7 @@ impl LinkRuntime {
             tree: TreeLink::new(context.ensemble.clone()),
             data: Mutex::default(),
             driver_status: Mutex::default(),
+            metadata_age: Mutex::new(status::MetadataAge::Unknown(context.world.clock.monotonic_ms())),
             verifications: Verifications::default(),
             context,
             front_end,
@@ -239,6 +241,8 @@ impl LinkService for LinkRuntime {
             status.errors.extend(errors);
             status.warnings.extend(warnings);
             status.tree = (link.follows_tree && link.state.is_mirror()).then(|| self.tree.status());
+            let (age, clock) = (*self.metadata_age.lock(), &self.context.world.clock);
+            status.metadata_lag_ms = age.lag_ms(&link, clock.monotonic_ms(), clock.wall_ms());
         }
         status::correct_lags(&mut status, &link, is_failing, self.context.world.clock.wall_ms());
         self.front_end.report(&mut status);

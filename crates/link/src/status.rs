@@ -1,8 +1,10 @@
 //! Combines the reports of all nodes into the status of the link.
 //!
-//! Invariant: every linked partition is listed. Its lag is unknown, never none, if its leader has not reported or the source is silent.
+//! Invariants: every linked partition is listed. Its lag is unknown, never none, if its leader has not reported or the source is silent.
+//! The link's lag also covers the topics that the driver has not found yet.
 use super::LinkContext;
 use super::data::CONFIRMED_MS;
+use super::driver::SYNC_INTERVAL;
 use controller::ClusterView;
 use controller::link::{
     DirectClient, LinkRecord, LinkState, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus,
@@ -15,6 +17,28 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// A source that has not confirmed a complete copy for this long counts as silent, although no request has failed yet.
 const SILENT_MS: i64 = 5_000;
+
+/// How current the copy of the source's metadata is. Times are monotonic milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MetadataAge {
+    /// The driver began at this time, and has not completed a round.
+    Unknown(u64),
+    /// The last complete round began at this time.
+    Copied(u64),
+}
+
+impl MetadataAge {
+    /// For how long the next round is overdue. As for a partition, a short delay is no lag.
+    pub(super) fn lag_ms(self, link: &LinkRecord, monotonic_ms: u64, wall_ms: i64) -> i64 {
+        let elapsed_ms = |since_ms: u64| monotonic_ms.saturating_sub(since_ms).cast_signed();
+        let age_ms = match self {
+            MetadataAge::Unknown(since_ms) => elapsed_ms(since_ms).max(stored_lag_ms(link, wall_ms)),
+            MetadataAge::Copied(since_ms) => elapsed_ms(since_ms),
+        };
+        let overdue_ms = age_ms - SYNC_INTERVAL.as_millis() as i64;
+        if link.state.copies() && overdue_ms >= CONFIRMED_MS { overdue_ms } else { 0 }
+    }
+}
 
 /// Corrects a node's lags, which are those of the source's last responses. `is_failing` says whether a request to it has failed.
 pub(super) fn correct_lags(status: &mut NodeStatus, link: &LinkRecord, is_failing: bool, now_ms: i64) {
@@ -124,6 +148,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
         status.warnings.extend(link.follows_tree.then(|| super::check::NO_TREE_DEMOTION.to_owned()));
     }
     status.warnings.extend(fenced_topics(view, link));
+    let metadata_lag_ms = reports.iter().map(|(_, it)| it.metadata_lag_ms).max().unwrap_or(0);
     let mut reported = BTreeMap::new();
     for (node, report) in reports {
         reported.extend(report.partitions.into_iter().map(|it| ((node, it.topic.clone(), it.partition), it)));
@@ -153,7 +178,11 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     }
     let followed = || status.partitions.iter().filter(|it| !status.held_topics.contains_key(&it.topic));
     status.lag_records = followed().try_fold(0, |sum, it| Some(it.lag_records?.saturating_add(sum)));
-    status.lag_ms = followed().map(|it| it.lag_ms).max().unwrap_or(0);
+    status.lag_ms = followed().map(|it| it.lag_ms).fold(metadata_lag_ms, i64::max);
+    if metadata_lag_ms > 0 && followed().next().is_none() {
+        // No fetch shows whether the source responds.
+        status.lag_records = None;
+    }
     for messages in [&mut status.errors, &mut status.warnings] {
         messages.sort();
         messages.dedup();
@@ -187,6 +216,19 @@ mod tests {
         assert_eq!(corrected(&link, true, Some(0), 0), (Some(0), 0), "another broker has failed");
         assert_eq!(corrected(&link, false, Some(0), SILENT_MS), (None, SILENT_MS));
         assert_eq!(corrected(&LinkRecord { is_paused: true, ..link }, false, Some(0), 0), (None, 0));
+    }
+
+    #[test]
+    fn overdue_metadata_is_lag() {
+        let link =
+            LinkRecord { state: LinkState::Following, complete_ms: Some(75_000), ..Default::default() };
+        let lag_ms = |age: MetadataAge, link: &LinkRecord| age.lag_ms(link, 10_000, 100_000);
+        assert_eq!(lag_ms(MetadataAge::Copied(6_001), &link), 0);
+        assert_eq!(lag_ms(MetadataAge::Copied(1_000), &link), 7_000);
+        assert_eq!(lag_ms(MetadataAge::Unknown(9_000), &link), 23_000);
+        let link = LinkRecord { complete_ms: None, ..link };
+        assert_eq!(lag_ms(MetadataAge::Unknown(1_000), &link), 7_000);
+        assert_eq!(lag_ms(MetadataAge::Copied(0), &LinkRecord { state: LinkState::Promoted, ..link }), 0);
     }
 
     #[test]

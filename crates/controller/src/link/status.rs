@@ -11,7 +11,7 @@ pub struct LinkStatus {
     pub link: LinkRecord,
     /// The sum of the partitions' lags; `None` if one is unknown.
     pub lag_records: Option<i64>,
-    /// The highest lag of a partition.
+    /// The highest lag of a partition or of the source's metadata.
     pub lag_ms: i64,
     /// The reason for each topic that waits for an operator.
     pub held_topics: BTreeMap<String, String>,
@@ -40,6 +40,8 @@ pub struct NodeStatus {
     pub partitions: Vec<PartitionStatus>,
     /// The copy of the znodes, if this node makes it.
     pub tree: Option<TreeStatus>,
+    /// For how long the copy of the source's metadata is overdue, if this node makes it. Topics may be missing since then.
+    pub metadata_lag_ms: i64,
     /// The direct clients of the source that this node has detected.
     pub direct_clients: Vec<DirectClient>,
     /// The shortest time for which it has looked for direct writes in a partition that had earlier records.

@@ -23,6 +23,7 @@ mod verification;
 pub(super) use error::DriverError;
 pub(super) use failover::leader_epoch_sum;
 
+use super::status::MetadataAge;
 use super::sync::MetadataSync;
 use super::transition::{Event, require_ready};
 use super::{LinkContext, LinkRuntime, check};
@@ -37,7 +38,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 /// How often the source's metadata is copied, and a failed step is repeated.
-const SYNC_INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a release waits until all partitions of the topic have applied it, and how often it checks that.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -98,6 +99,7 @@ impl Driver {
     /// Forgets what was cached about the link.
     fn reset(&mut self) {
         *self.runtime.driver_status.lock() = Default::default();
+        *self.runtime.metadata_age.lock() = MetadataAge::Unknown(self.context.world.clock.monotonic_ms());
         *self = Driver::new(self.runtime.clone());
     }
 
@@ -275,6 +277,9 @@ impl Driver {
     async fn copy_metadata(&mut self, link: &LinkView) -> Result<Arc<LinkView>> {
         let source = self.source(link);
         let warnings = self.sync.run(&source, &*self.current(link)?).await;
+        if let Some(copied_ms) = self.sync.copied_ms {
+            *self.runtime.metadata_age.lock() = MetadataAge::Copied(copied_ms);
+        }
         self.runtime.driver_status.lock().warnings =
             warnings.map_err(|error| format!("cannot copy the source's metadata: {error}"))?;
         self.current(link)

@@ -78,6 +78,8 @@ pub struct MetadataSync {
     before_pause: Vec<String>,
     /// The driver's last check, which can be newer than the stored one.
     pub(crate) topic_check: Option<TopicCheck>,
+    /// When the last round began that has reached its end, in monotonic milliseconds. Single resources may have failed in it.
+    pub(crate) copied_ms: Option<u64>,
 }
 
 /// The inputs of one round.
@@ -116,7 +118,7 @@ impl MetadataSync {
     /// The state before the first round.
     pub fn new(context: LinkContext) -> MetadataSync {
         let (configs, uncopied, delays, before_pause) = Default::default();
-        MetadataSync { context, configs, uncopied, delays, before_pause, topic_check: None }
+        MetadataSync { context, configs, uncopied, delays, before_pause, topic_check: None, copied_ms: None }
     }
 
     /// The newest check of the topics that are not held.
@@ -126,6 +128,7 @@ impl MetadataSync {
 
     /// Runs one round and returns its warnings. A failure of one resource does not keep the others from being copied.
     pub async fn run(&mut self, source: &Kafka, link: &LinkView) -> Result<Vec<String>, String> {
+        let began_ms = self.context.world.clock.monotonic_ms();
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         let metadata = source.call_any(&request).await.map_err(|error| error.to_string())?;
         let link = self.with_current_topics(link)?;
@@ -149,6 +152,7 @@ impl MetadataSync {
         if report.errors.is_empty() {
             self.uncopied.report(&round, &mut report).await;
         }
+        self.copied_ms = Some(began_ms);
         // A link starts although single resources fail. Its next round reports them.
         if !report.errors.is_empty() && link.state != LinkState::Starting {
             return Err(examples(report.errors));
