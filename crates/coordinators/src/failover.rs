@@ -103,6 +103,9 @@ impl Coordinators {
                 Err(error) => return Err(format!("{partition} is not replicated: {error}")),
             }
         }
+        if let Some(link) = &view.link {
+            self.transactions().fence_earlier_producers(link, options.is_dry_run, report).await;
+        }
         Ok(())
     }
 }

@@ -3,10 +3,11 @@
 //! `coordinator` receives the requests, and `transaction` is the state machine of one transactional ID.
 //! `markers` sends a decision to the partitions. `admission` verifies a transaction's first batch in a
 //! partition. `hanging` ends transactions on which a partition and the coordinator disagree. `outputs` finds those
-//! that a cluster link has copied only in part.
+//! that a cluster link has copied only in part, and `earlier_producers` fences a former source's own producers in a failover.
 mod admission;
 pub mod api;
 mod coordinator;
+mod earlier_producers;
 mod hanging;
 mod markers;
 pub(crate) mod outputs;

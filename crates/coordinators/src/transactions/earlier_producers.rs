@@ -1,0 +1,118 @@
+//! Fences the transactional producers from the time when a standby ordered the writes itself.
+//!
+//! With polled offsets, such a standby keeps its own `__transaction_state`. A producer that was replaced at the other cluster would
+//! therefore be valid again after a failover. The coordinator is loaded, so it fences them as it does for InitProducerId.
+//!
+//! Invariant: a coordinator that is unavailable delays the failover only briefly, and the report warns of it.
+//! Tested in `testing/sim/regressions/own-producer-after-a-second-failover.steps`.
+use super::coordinator::{TRANSACTIONS_TOPIC, Transactions};
+use controller::link::{FailoverReport, LinkRecord};
+use futures_util::{StreamExt as _, stream};
+use kafka_wire::ErrorCode;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The difference between the clocks of a cluster's nodes that is allowed for.
+const CLOCK_MARGIN_MS: i64 = 60_000;
+const TIMEOUT: Duration = Duration::from_secs(3);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// How many transactional IDs are fenced at the same time.
+const CONCURRENCY: usize = 64;
+const UNFENCED_WARNING: &str = "some transactional producers from before this cluster became a standby are not fenced, because their \
+     coordinator is unavailable; make sure that they are stopped";
+
+/// The transactional IDs that were last used until this time are fenced. Later ones belong to applications that run on the standby.
+fn used_until_ms(link: &LinkRecord) -> Option<i64> {
+    if link.copies_coordinators {
+        None
+    } else if link.demotions > 0 {
+        // The time of a demotion is not stored.
+        Some(i64::MAX)
+    } else {
+        link.is_failback.then(|| link.started_ms.saturating_add(CLOCK_MARGIN_MS))
+    }
+}
+
+impl Transactions {
+    /// Fences those that this node coordinates, and adds their number to the report.
+    pub(crate) async fn fence_earlier_producers(
+        &self,
+        link: &LinkRecord,
+        is_dry_run: bool,
+        report: &mut FailoverReport,
+    ) {
+        let Some(until_ms) = used_until_ms(link) else { return };
+        let mut fenced = BTreeSet::new();
+        let attempts = async {
+            while self.try_fence(until_ms, is_dry_run, &mut fenced).await.is_err() {
+                tokio::time::sleep(RETRY_BACKOFF).await;
+            }
+        };
+        let has_timed_out = tokio::time::timeout(TIMEOUT, attempts).await.is_err();
+        let view = self.partitions.view();
+        let is_offline = view
+            .topic(TRANSACTIONS_TOPIC)
+            .is_some_and(|topic| topic.partitions.iter().any(|it| it.leader < 0));
+        if has_timed_out || is_offline {
+            report.warnings.push(UNFENCED_WARNING.to_owned());
+        }
+        report.fenced_producers += fenced.len() as u64;
+    }
+
+    async fn try_fence(
+        &self,
+        until_ms: i64,
+        is_dry_run: bool,
+        fenced: &mut BTreeSet<Arc<str>>,
+    ) -> Result<(), ErrorCode> {
+        let mut pending = Vec::new();
+        for (id, _) in self.list(|status| status.updated_at <= until_ms)? {
+            if is_dry_run {
+                fenced.insert(id);
+            } else if !fenced.contains(&id) {
+                pending.push(self.fence_id(id));
+            }
+        }
+        let mut outcomes = stream::iter(pending).buffered(CONCURRENCY);
+        while let Some(outcome) = outcomes.next().await {
+            fenced.insert(outcome?);
+        }
+        Ok(())
+    }
+
+    async fn fence_id(&self, id: Arc<str>) -> Result<Arc<str>, ErrorCode> {
+        base::mark!("coordinators.earlier_producer_is_fenced");
+        // No client gets the new epoch, so its transaction timeout has no effect.
+        let outcome = self.init(&id, None, 1).await;
+        match outcome {
+            // An open transaction is aborted with the next epoch. Linked partitions get its markers only after the failover.
+            Ok(_) | Err(ErrorCode::CONCURRENT_TRANSACTIONS) => Ok(id),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_former_source_with_polled_offsets_fences_its_own_producers() {
+        for (copies_coordinators, is_failback, demotions, expected) in [
+            (false, false, 0, None),
+            (true, true, 1, None),
+            (false, true, 0, Some(7 + CLOCK_MARGIN_MS)),
+            (false, false, 1, Some(i64::MAX)),
+        ] {
+            let link = LinkRecord {
+                copies_coordinators,
+                is_failback,
+                demotions,
+                started_ms: 7,
+                ..Default::default()
+            };
+            assert_eq!(used_until_ms(&link), expected);
+        }
+    }
+}
