@@ -14,6 +14,7 @@ use super::worker::{THROTTLE_BURST_MS, throttle_rate};
 use crate::verify::{LocalLog, Pace, RecordCheck};
 use broker::Partition;
 use client::kafka::{Isolation, Kafka, OffsetSpec};
+use controller::admin::AdminError;
 use controller::link::{KeyRemoval, LinkView};
 use controller::view::OFFSETS_TOPIC;
 use controller::{ClusterLevel, Controller};
@@ -55,15 +56,13 @@ pub(super) fn warnings(link: &LinkView, replicas: &[Arc<Replica>]) -> Vec<String
     [(UNCHECKED_WARNING, false), (UPGRADE_WARNING, true)].into_iter().filter_map(warning).collect()
 }
 
-/// Names every partition with an unchecked gap, in one warning per topic. It reads the tree, because a leader that has not reached the
-/// source does not know of them.
-pub(crate) async fn failover_warnings(controller: &Controller, link: &LinkView) -> Vec<String> {
-    let listed = match controller.record_copied(link, UNCHECKED, &BTreeSet::new()).await {
-        Ok(listed) => listed,
-        Err(error) => {
-            return vec![format!("it is unknown whether compacted topics keep deleted keys: {error}")];
-        }
-    };
+/// The partitions with an unchecked gap, by topic. It reads the tree, because a leader that has not reached the source does not know
+/// of them.
+pub(crate) async fn unchecked_partitions(
+    controller: &Controller,
+    link: &LinkView,
+) -> Result<BTreeMap<String, BTreeSet<i32>>, AdminError> {
+    let listed = controller.record_copied(link, UNCHECKED, &BTreeSet::new()).await?;
     let (view, mut topics) = (controller.view(), BTreeMap::<String, BTreeSet<i32>>::new());
     for (id, index) in listed.iter().filter_map(|entry| entry.rsplit_once('-')) {
         let topic = log::id::parse_id(id).and_then(|id| view.topic_by_id(id));
@@ -71,6 +70,17 @@ pub(crate) async fn failover_warnings(controller: &Controller, link: &LinkView) 
             topics.entry(topic.name.to_string()).or_default().insert(index);
         }
     }
+    Ok(topics)
+}
+
+/// Names every partition with an unchecked gap, in one warning per topic.
+pub(crate) async fn failover_warnings(controller: &Controller, link: &LinkView) -> Vec<String> {
+    let topics = match unchecked_partitions(controller, link).await {
+        Ok(topics) => topics,
+        Err(error) => {
+            return vec![format!("it is unknown whether compacted topics keep deleted keys: {error}")];
+        }
+    };
     let warning = |(topic, indexes): (String, BTreeSet<i32>)| {
         let names: Vec<String> = indexes.iter().map(|index| format!("{topic}-{index}")).collect();
         format!(

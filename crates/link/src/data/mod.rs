@@ -17,7 +17,7 @@ mod replica;
 mod worker;
 mod write_back;
 
-pub(super) use deleted_keys::{UNCHECKED_WARNING, failover_warnings};
+pub(super) use deleted_keys::{UNCHECKED_WARNING, failover_warnings, unchecked_partitions};
 pub(super) use replica::CONFIRMED_MS;
 
 use crate::LinkContext;

@@ -142,6 +142,9 @@ impl<'a> Scope<'a> {
         self.compare_batches(&mut survey).await;
         let (mut differences, mut not_compared) = (survey.differences, Vec::new());
         let is_mirror = self.relation == Relation::Mirror;
+        if is_mirror && !job.options.full {
+            differences.extend(self.verify_key_checks(&survey.pairs, Instant::now() + catch_up).await);
+        }
         match (self.link.follows_tree, is_mirror) {
             (true, true) => {
                 differences.extend(self.verify_tree(job.options.znode_paths, Instant::now() + catch_up).await)
@@ -242,6 +245,27 @@ impl<'a> Scope<'a> {
             found.differences.retain(|it| messages.contains(&it.message));
         }
         Ok(found)
+    }
+
+    /// Waits until the link has checked the copies that may have missed tombstones. Their offsets and outer batches show no difference.
+    async fn verify_key_checks(&self, pairs: &[Pair], deadline: Instant) -> Vec<Difference> {
+        loop {
+            let unchecked = crate::data::unchecked_partitions(&self.context.controller, self.link).await;
+            let mut differences = Vec::new();
+            for target in pairs.iter().map(|it| &it.target).filter(|it| it.is_compacted) {
+                match unchecked.as_ref().map(|topics| topics.get(&*target.topic)) {
+                    Ok(Some(indexes)) if indexes.contains(&target.index) => {
+                        let text = "the copy may still have keys that the source has deleted; see `zoolog link status`";
+                        differences.push(difference(Kind::Lag, target, None, text.to_owned()));
+                    }
+                    Ok(_) => {}
+                    Err(error) => differences.push(unreadable(target, error)),
+                }
+            }
+            if differences.is_empty() || !may_retry(deadline).await {
+                return differences;
+            }
+        }
     }
 
     async fn verify_group_offsets(&self, deadline: Instant) -> Result<Vec<Difference>, client::Error> {
