@@ -65,6 +65,14 @@ impl Failover {
         self.report.warnings.iter().any(|warning| warning.contains(name.as_str()))
     }
 
+    /// Whether the operator is told that this partition, as `topic-index`, may keep keys whose tombstones its copy has missed.
+    fn may_keep_deleted_keys(&self, partition: &str) -> bool {
+        let warnings = self.report.warnings.iter();
+        let mut lists =
+            warnings.filter_map(|it| it.split_once("may keep keys that the source has deleted: "));
+        lists.any(|(_, list)| list.split(", ").any(|it| it == partition))
+    }
+
     /// Whether the operator is told to take a group back.
     fn names_group(&self, group: Group) -> bool {
         self.report.group_offsets.iter().any(|it| it.group == group.as_str() && !it.is_applied)
@@ -183,6 +191,12 @@ impl Model {
         }
         if !has_other_history {
             self.judge_transactions(observation, occasion, now_ms, &mut findings);
+        }
+        if let Some(failover) = failover {
+            findings.retain(|(check, text)| {
+                let partition = text.split_once(" has key ").filter(|_| *check == Check::DeletedDataReturns);
+                partition.is_none_or(|(partition, _)| !failover.may_keep_deleted_keys(partition))
+            });
         }
         findings
     }
@@ -427,10 +441,17 @@ impl Model {
         if matches!(occasion, Occasion::Failover(it) if it.is_of_one_history) {
             self.note_lost_records(observation, now_ms);
         }
-        if matches!(occasion, Occasion::Failover(it) if !it.is_of_one_history) {
-            // The offsets of the known tombstones can have had other records in this history.
-            for partition in self.history.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
-                partition.records.retain(|_, id| !self.writes[id].is_tombstone);
+        if let Occasion::Failover(failover) = occasion {
+            for topic in self.history.topics.values_mut() {
+                let name = topic.name;
+                for (index, partition) in topic.partitions.iter_mut().enumerate() {
+                    // In another history, the offsets of the known tombstones can have had other records.
+                    if !failover.is_of_one_history
+                        || failover.may_keep_deleted_keys(&format!("{name}-{index}"))
+                    {
+                        partition.records.retain(|_, id| !self.writes[id].is_tombstone);
+                    }
+                }
             }
         }
         let mut current = BTreeMap::new();

@@ -6,6 +6,7 @@ use super::links::{Reply, TIMEOUT_MS};
 use super::model::{Check, Finding};
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
 use bytes::Bytes;
+use controller::ClusterLevel;
 use controller::link::{DifferenceKind, LinkState, LinkStatus, VerifyReport};
 use serde_json::json;
 use std::path::Path;
@@ -29,6 +30,13 @@ pub(super) fn waits_for_operator(status: &LinkStatus) -> bool {
     !status.held_topics.is_empty()
         || status.tree.as_ref().is_some_and(|it| it.stopped.is_some())
         || partitions.any(|it| it.stopped.is_some() || it.write_back_lost.is_some() || it.has_stray_write)
+}
+
+/// Whether everything is copied, and the status says that only an upgrade can remove deleted keys.
+fn waits_for_upgrade(status: &LinkStatus) -> bool {
+    status.warnings.iter().any(|it| it.contains("upgrade all nodes before a promotion"))
+        && status.errors.is_empty()
+        && status.partitions.iter().all(|it| it.source_end_offset == Some(it.end_offset))
 }
 
 fn claims_no_lag(status: &LinkStatus) -> bool {
@@ -71,6 +79,7 @@ impl Simulation {
         let as_of_ms = self.changed_ms.max(calm_ms).max(self.link_restored_ms) + 1;
         self.wait((as_of_ms + STATUS_AGE_MS).saturating_sub(self.hosts.now_ms))?;
         let must_catch_up = self.is_all_calm() && !self.link.is_paused && !self.link.is_throttled;
+        let is_outdated = self.level_of(cluster) < ClusterLevel::VERIFIED_LINKS;
         let end_ms = self.hosts.now_ms + TIMEOUT_MS;
         let status = loop {
             let status = self.link_status(cluster)?.flatten();
@@ -79,6 +88,9 @@ impl Simulation {
             match status {
                 Some(status) if claims_no_lag(&status) => break status,
                 _ if is_waiting => return Ok("the link waits for the operator".to_owned()),
+                Some(status) if is_outdated && waits_for_upgrade(&status) => {
+                    return Ok("the link waits for an upgrade".to_owned());
+                }
                 _ if !must_catch_up => return Ok("the link is behind".to_owned()),
                 status if self.hosts.now_ms > end_ms => {
                     let shown = status.map(|it| (it.lag_records, it.lag_ms, it.errors, it.tree));
