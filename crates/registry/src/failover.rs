@@ -2,16 +2,29 @@
 //!
 //! Copied records and the caches of clients can refer to schemas that were not copied. Reusing such an ID would decode those
 //! records with a wrong schema.
+//!
+//! The copy can also lack the IDs that the source has skipped in its own failovers, as at the start of a fail-back. The leader
+//! epochs bound the number of those failovers, so the gap grows with the distance between an ID's epoch and the current one.
 use crate::follower::parse;
 use crate::leader::{FETCH_BYTES, STEP_TIMEOUT};
 use crate::records::{Key, LEVEL, Setting};
 use crate::state::{Position, State, retired_subject};
 use crate::{Error, Result, TOPIC};
 use broker::{Broker, Cursor, LinkMode, RequiredRole};
-use log::BatchBuilder;
+use controller::link::epoch_range;
+use log::{BatchBuilder, CheckedBatches};
 use serde_json::json;
+use std::collections::BTreeMap;
 
-const ID_GAP: i32 = 10_000;
+/// The IDs that are skipped for each range of leader epochs. A link and its failover take two ranges.
+const IDS_PER_RANGE: i32 = 5_000;
+
+/// The lowest ID that a failover with the epoch `floor` must retire if a batch of `epoch` has `id`.
+fn id_to_retire(id: i32, epoch: i32, floor: i32) -> i32 {
+    let ranges = (epoch_range(floor) - epoch_range(epoch)).max(2);
+    // The second bound holds even if compaction has removed the oldest batches in only one of the clusters.
+    id.saturating_add(ranges * IDS_PER_RANGE).max(epoch_range(floor) * IDS_PER_RANGE)
+}
 
 /// Retires an ID far above the highest one of each context, if this node leads `_schemas` during a failover.
 ///
@@ -19,7 +32,9 @@ const ID_GAP: i32 = 10_000;
 /// The partition is unavailable. The call can be repeated.
 pub async fn skip_ids_of_source(broker: &Broker) -> Result<()> {
     let is_failing_over = |partition: &broker::Partition| partition.link_mode() == LinkMode::FailingOver;
-    let epoch = broker.partitions().view().partition(TOPIC, 0).map_or(-1, |it| it.leader_epoch);
+    let view = broker.partitions().view();
+    let epoch = view.partition(TOPIC, 0).map_or(-1, |it| it.leader_epoch);
+    let floor = view.leader_epoch_floor(TOPIC);
     let led =
         broker.partitions().get(TOPIC, 0).filter(|it| is_failing_over(it) && it.check_leader(epoch).is_ok());
     let Some(partition) = led else { return Ok(()) };
@@ -28,21 +43,27 @@ pub async fn skip_ids_of_source(broker: &Broker) -> Result<()> {
         return Ok(());
     }
     partition.wait_for_commit(end - 1, epoch, STEP_TIMEOUT).await.map_err(Error::unavailable)?;
-    let (mut state, mut position) = (State::default(), Position { offset: start, ..Position::default() });
+    let (mut retired, mut position) = (BTreeMap::new(), Position { offset: start, ..Position::default() });
     let mut cursor = Cursor::new(&partition, start..end, RequiredRole::Leader(epoch), broker.world().workers);
     while let Some(read) = cursor.read(FETCH_BYTES).await.map_err(Error::unavailable)? {
-        parse(read.bytes, &mut position)?.into_iter().for_each(|record| state.apply(record));
-        // Only the highest IDs are needed, so the memory does not grow with the topic.
-        let contexts = std::mem::take(&mut state).contexts;
-        state.contexts = contexts;
+        for batch in CheckedBatches::new(read.bytes) {
+            // Only the highest IDs are kept, so the memory does not grow with the topic.
+            let (data, mut state) = (batch.map_err(Error::unavailable)?.to_bytes(), State::default());
+            parse(data, &mut position)?.into_iter().for_each(|record| state.apply(record));
+            for (context, id) in state.contexts {
+                let highest = retired.entry(context).or_insert(0);
+                *highest = id_to_retire(id, position.epoch, floor).max(*highest);
+            }
+        }
     }
-    // A batch of this epoch is from an earlier attempt.
-    if position.epoch == epoch || state.contexts.is_empty() || !is_failing_over(&partition) {
+    // A batch with an epoch of this failover is from an earlier attempt, possibly of another leader.
+    let is_done = (floor.min(epoch)..=epoch).contains(&position.epoch);
+    if is_done || retired.is_empty() || !is_failing_over(&partition) {
         return Ok(());
     }
     let (mut batch, now_ms) = (BatchBuilder::new(0), broker.world().clock.wall_ms());
-    for (context, highest) in &state.contexts {
-        let subject = retired_subject(context, highest.saturating_add(ID_GAP));
+    for (context, id) in &retired {
+        let subject = retired_subject(context, *id);
         let value = json!({ "subject": subject, LEVEL: "NONE" }).to_string();
         let key = Key::Setting(Setting::Config, subject).encode();
         batch
@@ -51,4 +72,39 @@ pub async fn skip_ids_of_source(broker: &Broker) -> Result<()> {
     }
     let last_offset = partition.append_own_at(batch, epoch, end).map_err(Error::unavailable)?;
     partition.wait_for_commit(last_offset, epoch, STEP_TIMEOUT).await.map_err(Error::unavailable)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use controller::link::EPOCH_GAP;
+
+    /// The ID that a failover retires. The log has IDs with the ranges of their leader epochs.
+    fn retired(log: &[(i32, i32)], range: i32) -> i32 {
+        let ids =
+            log.iter().map(|(id, of_id)| id_to_retire(*id, of_id * EPOCH_GAP + 3, range * EPOCH_GAP + 7));
+        ids.max().unwrap()
+    }
+
+    #[test]
+    fn the_first_failover_skips_ten_thousand_ids() {
+        assert_eq!(retired(&[(1, 0), (7, 0)], 2), 10_007);
+        assert_eq!(retired(&[(i32::MAX - 1, 0)], 2), i32::MAX);
+    }
+
+    #[test]
+    fn a_failover_skips_the_ids_of_earlier_failovers_that_were_not_copied() {
+        for first in [1, 100_001] {
+            // One ID is from before the first link, and one from after a promotion.
+            let mut source = vec![(first, 0), (first + 1, 1)];
+            for range in [3, 5, 8, 10, 70, 72] {
+                let highest = source[source.len() - 1].0;
+                for copied in 1..=source.len() {
+                    assert!(retired(&source[..copied], range) > highest + 9_000, "{source:?}, {copied}");
+                }
+                let id = retired(&source, range);
+                source.extend([(id, range), (id + 1, range)]);
+            }
+        }
+    }
 }

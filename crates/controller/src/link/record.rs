@@ -3,6 +3,15 @@ use super::{FailoverReport, TopicCheck};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// How far the start of a link, a demotion and a failover each raise the leader epochs above all known ones of both clusters.
+pub const EPOCH_GAP: i32 = 1 << 20;
+
+/// The index of the range of [`EPOCH_GAP`] leader epochs that contains this one. That of a failover is at least two above that of every
+/// earlier failover of either cluster, even if the link has copied nothing.
+pub fn epoch_range(leader_epoch: i32) -> i32 {
+    leader_epoch.max(0) / EPOCH_GAP
+}
+
 /// The state of a link.
 ///
 /// ```text

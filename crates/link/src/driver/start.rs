@@ -9,13 +9,13 @@ use crate::verify::Step;
 use crate::{LinkRuntime, advice};
 use client::kafka::{Cluster, Isolation, Kafka, OffsetSpec, PORT_DEFAULT};
 use controller::ClusterLevel;
-use controller::link::{Finding, LinkRecord, LinkState, LinkView, PromoteOptions, Severity, StartOptions};
+use controller::link::{
+    EPOCH_GAP, Finding, LinkRecord, LinkState, LinkView, PromoteOptions, Severity, StartOptions,
+};
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
 use kafka_wire::messages::MetadataRequest;
 use std::sync::Arc;
 
-/// The distance between the source's leader epochs and this cluster's.
-const EPOCH_GAP: i32 = 1 << 20;
 const DELETE_DELAY_DEFAULT_MS: u64 = 3_600_000;
 
 impl LinkRuntime {
