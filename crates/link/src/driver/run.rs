@@ -194,8 +194,8 @@ impl Driver {
             Action::BeginTree => tree.begin(&link.source_cluster_id).await?,
             Action::CutTree => tree.cut(&source, link.generation).await?,
             Action::CancelTreeCut => tree.cancel_cut(&source, link.generation).await?,
-            Action::ReleaseTree => tree.release(false).await?,
-            Action::FailOverTree => tree.release(true).await?,
+            Action::ReleaseTree => tree.release(None).await?,
+            Action::FailOverTree => tree.release(Some(link.leader_epoch_floor)).await?,
             Action::DeleteLink => self.context.controller.delete_link(&link).await?,
         }
         Ok(())

@@ -13,7 +13,7 @@ pub(crate) mod verification;
 use base::{Backoff, Mutex};
 use client::kafka::Kafka;
 use controller::layout;
-use controller::link::{LinkRecord, LinkState, TreeStatus};
+use controller::link::{LinkRecord, LinkState, TreeStatus, epoch_range};
 use ensemble::link::{Following, Origin, Promotion, ReadStart, Rejection, StoredState, TreeRequest};
 use ensemble::{Ensemble, Timeline, TimelineCause, Used};
 use follower::Follower;
@@ -147,16 +147,19 @@ impl TreeLink {
         Ok(Promotion { cluster_id: cluster_id(&self.ensemble).map_err(text)?, generation })
     }
 
-    /// Moves the zxids past the source's and makes the tree writable. A failover also raises the versions and sequence counters.
-    pub async fn release(&self, is_failover: bool) -> Result<(), String> {
+    /// Moves the zxids past the source's and makes the tree writable. A failover passes the link's leader epoch floor, and also
+    /// raises the versions and sequence counters.
+    pub async fn release(&self, failover_epoch: Option<i32>) -> Result<(), String> {
         let ensemble = &self.ensemble;
         let Some(mut follower) = Follower::load(ensemble).await.map_err(text)? else { return Ok(()) };
         let check = self.check_link(|state| !state.copies() && state != LinkState::Starting)?;
         // An incomplete copy can still have this cluster's own counters, which the source has passed in its own failover.
         let jump = if follower.progress.position.is_some() { COUNTER_JUMP } else { 2 * COUNTER_JUMP };
-        let raises = match is_failover {
-            true => blocking(ensemble, move |it| counter_jumps(it, jump)).await.map_err(text)?,
-            false => Vec::new(),
+        let raises = match failover_epoch.map(counter_floor) {
+            Some(floor) => {
+                blocking(ensemble, move |it| counter_jumps(it, jump, floor)).await.map_err(text)?
+            }
+            None => Vec::new(),
         };
         let mut ops = follower.commit_all_but_last(raises).await.map_err(text)?;
         ops.extend(StoredState::restrict_writes(None).into_iter().chain([check]));
@@ -171,7 +174,7 @@ impl TreeLink {
         let offset = progress.position.map_or(0, |it| it.offset);
         stored.state.following = None;
         stored.state.origin =
-            Some(Origin { cluster_id: progress.cluster_id, offset, is_complete: !is_failover });
+            Some(Origin { cluster_id: progress.cluster_id, offset, is_complete: failover_epoch.is_none() });
         let zxid = stored.commit(ensemble, ops, Zxid(after)).await.map_err(text)?;
         tracing::info!(%zxid, source_offset = offset, "the znodes are writable");
         Ok(())
@@ -289,7 +292,7 @@ fn has_own_znodes(tree: &Tree) -> bool {
 
 /// The operations that raise the version, the ACL version and the sequence counter of each copied znode. The source may have used
 /// the next values of any of them.
-fn counter_jumps(ensemble: &Ensemble, jump: i32) -> Result<Vec<Op>, String> {
+fn counter_jumps(ensemble: &Ensemble, jump: i32, floor: i32) -> Result<Vec<Op>, String> {
     let (scope, mut ops) = (ensemble.read(|view| Scope::of(view.tree())), Vec::new());
     ensemble.copy_tree(|view| {
         if let View::Node(node) = view
@@ -299,19 +302,45 @@ fn counter_jumps(ensemble: &Ensemble, jump: i32) -> Result<Vec<Op>, String> {
             let stat = node.stat;
             // With a raised counter, a container that has never had a child would be deleted.
             let is_unused_container = matches!(node.owner, Owner::Container) && stat.cversion == 0;
-            let cversion = if is_unused_container { 0 } else { raised(stat.cversion, jump) };
-            let version = raised(stat.aversion, jump);
+            let cversion = if is_unused_container { 0 } else { raised(stat.cversion, jump, floor) };
+            let version = raised(stat.aversion, jump, floor);
             ops.push(Op::SetAcl { path: node.path.into(), acl: node.acl.clone(), version });
-            ops.push(changes::counters(node.path.into(), raised(stat.version, jump), cversion));
+            ops.push(changes::counters(node.path.into(), raised(stat.version, jump, floor), cversion));
         }
     })?;
     Ok(ops)
 }
 
-/// Raises a counter as far as there is room. As an expected version, -1 means any, so it is skipped.
-fn raised(counter: i32, jump: i32) -> i32 {
+/// The lowest counter after the failover of a link with this epoch floor. It is above the jumps of earlier failovers that were not copied.
+fn counter_floor(leader_epoch: i32) -> i32 {
+    epoch_range(leader_epoch).saturating_mul(COUNTER_JUMP)
+}
+
+/// Raises a counter by `jump` and at least to `floor`, as far as there is room. As an expected version, -1 means any, so it is skipped.
+fn raised(counter: i32, jump: i32, floor: i32) -> i32 {
+    // A negative counter has overflowed, so it has passed the floor.
+    let jump = if counter < 0 { jump } else { jump.max(floor.saturating_sub(counter)) };
     match counter + jump.min(i32::MAX.saturating_sub(counter) / 2) {
         -1 => 0,
         raised => raised,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use controller::link::EPOCH_GAP;
+
+    #[test]
+    fn counters_pass_those_of_earlier_failovers_that_were_not_copied() {
+        let after = |counter, jump, range: i32| raised(counter, jump, counter_floor(range * EPOCH_GAP + 3));
+        assert_eq!(after(7, COUNTER_JUMP, 1), 1_000_007);
+        // Neither cluster completes a copy, so each raises a counter that has missed all earlier jumps.
+        assert_eq!(
+            [3, 5, 7].map(|range| after(7, 2 * COUNTER_JUMP, range)),
+            [3_000_000, 5_000_000, 7_000_000]
+        );
+        assert_eq!(after(9_000_000, COUNTER_JUMP, 3), 10_000_000);
+        assert_eq!(after(-5_000_000, COUNTER_JUMP, 3), -4_000_000);
     }
 }
