@@ -61,14 +61,15 @@ impl Persister {
         Ok(())
     }
 
-    /// Those of the partitions in which a group has no state.
+    /// Those of the partitions that exist, and in which a group has no state.
     pub(crate) async fn missing(
         self: &Arc<Self>,
         group: &Arc<str>,
         mut partitions: Vec<PartitionId>,
     ) -> Result<Vec<PartitionId>, ErrorCode> {
         let view = self.partitions.view();
-        partitions.retain(|(topic, _)| view.topic_by_id(*topic).is_some());
+        partitions
+            .retain(|(id, index)| view.topic_by_id(*id).is_some_and(|it| it.partition(*index).is_some()));
         let orders = partitions.into_iter().map(|partition| (partition, StateOperation::Summarize)).collect();
         let mut missing = Vec::new();
         for (partition, found) in self.carry(group, orders).await {

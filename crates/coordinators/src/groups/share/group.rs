@@ -13,6 +13,7 @@ use crate::groups::kind::Kind;
 use crate::groups::records::GroupRecord;
 use crate::machine::{Context, Machine, Now};
 use crate::share::PartitionId;
+use controller::view::ClusterView;
 use kafka_wire::ErrorCode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -230,6 +231,14 @@ impl ShareGroup {
     /// The partitions in which it has a state.
     pub(crate) fn partitions(&self) -> Vec<PartitionId> {
         topics::partitions(&self.persisted.topics.initialized).collect()
+    }
+
+    /// Those that exist. A group that a cluster link has copied can list more partitions than this cluster's topic has.
+    pub(super) fn existing_partitions(&self, view: &ClusterView) -> Vec<PartitionId> {
+        let mut partitions = self.partitions();
+        partitions
+            .retain(|(id, index)| view.topic_by_id(*id).is_some_and(|it| it.partition(*index).is_some()));
+        partitions
     }
 
     fn state(&self) -> &'static str {

@@ -150,7 +150,7 @@ impl ShareGroup {
         }
     }
 
-    /// Changes with the partitions that can be assigned, which only grow while the group has members.
+    /// Changes with the number of initialized partitions in each topic.
     fn hash(&self, wanted: &[&TopicView]) -> i64 {
         let mut hasher = DefaultHasher::new();
         for topic in wanted {
@@ -198,8 +198,8 @@ impl ShareGroup {
         targets
     }
 
-    /// Initializes state for the subscribed partitions that lack it, drops deleted topics, and retries overdue tasks. Returns
-    /// whether any initialization is pending.
+    /// Initializes state for the subscribed partitions that lack it, drops deleted topics and absent partitions, and retries
+    /// overdue tasks. Returns whether any initialization is pending.
     fn update_states(
         &mut self,
         epoch: i32,
@@ -215,13 +215,19 @@ impl ShareGroup {
         // The id of a topic with an unparsable znode is unknown, so nothing counts as deleted while one exists.
         let gone: Vec<_> =
             known.ids().filter(|id| view.topic_by_id(*id).is_none() && view.unreadable.is_empty()).collect();
-        if lacking.is_empty() && gone.is_empty() && known.initializing.is_empty() && known.deleting.is_empty()
+        let surplus: Vec<_> = wanted.iter().flat_map(|topic| known.surplus(topic)).collect();
+        if lacking.is_empty()
+            && gone.is_empty()
+            && surplus.is_empty()
+            && known.initializing.is_empty()
+            && known.deleting.is_empty()
         {
             return false;
         }
         let (mut topics, mut state_tasks) =
             (known.clone(), StateTasks { state_epoch: epoch, ..StateTasks::default() });
         gone.into_iter().for_each(|topic| topics.forget(topic));
+        surplus.into_iter().for_each(|partition| topics.forget_partition(partition));
         for (topic, index) in lacking {
             topics.begin(topic, index);
             state_tasks.initialize.insert((topic.id, index), NO_START);

@@ -99,8 +99,8 @@ impl Groups {
         group_id: &Arc<str>,
         partitions: Option<Vec<PartitionId>>,
     ) -> Result<BTreeMap<PartitionId, Result<ShareOffset, ErrorCode>>, ErrorCode> {
-        let own = self.shards.execute(group_id, |entry, _, _| {
-            Ok(ShareGroup::of(entry, false).map(|group| group.partitions()))
+        let own = self.shards.execute(group_id, |entry, context, _| {
+            Ok(ShareGroup::of(entry, false).map(|group| group.existing_partitions(context.view)))
         });
         let partitions = partitions.map_or(own.await?, Ok)?;
         Ok(self.share_store.offsets(group_id, partitions).await)

@@ -136,6 +136,25 @@ fn a_partition_is_assigned_once_the_group_has_a_state_in_it() {
 }
 
 #[test]
+fn a_copied_group_forgets_the_partitions_that_this_cluster_lacks() {
+    let mut bench = Bench::new();
+    bench.reads("a", 0);
+    bench.finish_state_tasks();
+    bench.view = view_of(&CONFIG, &[("t", 1, 1)]);
+    let group = ShareGroup::of(&mut bench.entry, false).unwrap();
+    assert_eq!(group.existing_partitions(&bench.view), [(T, 0)]);
+    bench.wait(1000);
+    assert_eq!(bench.reads("a", 0).1, [0]);
+    bench.view = view_of(&CONFIG, &[("t", 1, 2)]);
+    bench.wait(1000);
+    bench.reads("a", 0);
+    assert_eq!(bench.state_tasks[0].initialize, BTreeMap::from([((T, 1), -1)]));
+    bench.finish_state_tasks();
+    bench.wait(1000);
+    assert_eq!(bench.reads("a", 0).1, [0, 1]);
+}
+
+#[test]
 fn unreported_state_tasks_are_retried_also_by_the_next_coordinator() {
     let mut bench = Bench::new();
     let (epoch, _) = bench.reads("a", 0);

@@ -73,9 +73,26 @@ impl Topics {
 
     /// The partitions of these topics that can be assigned.
     pub(super) fn assignable(&self, topics: &[&TopicView]) -> Assignment {
-        let ready =
-            |topic: &&TopicView| Some((topic.id, self.initialized.get(&topic.id)?.partitions.clone()));
+        let ready = |topic: &&TopicView| {
+            let mut partitions = self.initialized.get(&topic.id)?.partitions.clone();
+            partitions.retain(|index| topic.partition(*index).is_some());
+            Some((topic.id, partitions))
+        };
         topics.iter().filter_map(ready).collect()
+    }
+
+    /// The listed partitions that a topic does not have. The source of a cluster link had them.
+    pub(super) fn surplus(&self, topic: &TopicView) -> Vec<PartitionId> {
+        let lists =
+            [&self.initializing, &self.initialized].into_iter().filter_map(|list| list.get(&topic.id));
+        let count = topic.partitions.len() as i32;
+        lists.flat_map(|it| it.partitions.range(count..)).map(|index| (topic.id, *index)).collect()
+    }
+
+    /// Forgets a partition that does not exist, so that its state is initialized if it is added.
+    pub(super) fn forget_partition(&mut self, partition: PartitionId) {
+        take(&mut self.initializing, partition);
+        take(&mut self.initialized, partition);
     }
 
     /// The partitions of a topic that have no state and no operation in progress.
