@@ -2,9 +2,9 @@
 //! of a deleted topic are not enough: a group can be without a coordinator, or its coordinator can fail to replicate them.
 //!
 //! A record header has the topic ID and the cluster ID. Linked clusters can have different IDs for the same topic, so only a commit
-//! of this cluster can prove that its topic was replaced.
+//! of this cluster can prove that its topic was replaced. Another cluster's ID counts only for a topic that the link does not copy.
 //!
-//! Invariant: an offset whose topic is not identified stays valid.
+//! Invariant: an offset whose topic is not identified stays valid if its partition exists.
 //! Tested in `crates/coordinators/src/tests/recreated_topics.rs` and `crates/coordinators/src/groups/tests/topic_identity.rs`.
 use super::coordinator::OFFSETS_TOPIC;
 use super::entry::Entry;
@@ -12,7 +12,7 @@ use super::offsets::tombstone;
 use super::records::{GroupRecord, OffsetValue};
 use crate::effects::Effects;
 use crate::machine::Context;
-use controller::view::ClusterView;
+use controller::view::{ClusterView, TopicView};
 use log::{RecordHeader, RecordView};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -51,6 +51,32 @@ impl TopicIdentity {
     fn local_id(&self, view: &ClusterView) -> Option<Uuid> {
         let (topic_id, cluster_id) = self.0.split_first_chunk::<TOPIC_ID_BYTES>()?;
         (cluster_id == view.cluster_id.as_bytes()).then(|| Uuid::from_bytes(*topic_id))
+    }
+
+    /// The topic ID, if it is one of another cluster.
+    fn foreign_id(&self, view: &ClusterView) -> Option<Uuid> {
+        let (topic_id, cluster_id) = self.0.split_first_chunk::<TOPIC_ID_BYTES>()?;
+        (cluster_id != view.cluster_id.as_bytes()).then(|| Uuid::from_bytes(*topic_id))
+    }
+}
+
+/// Whether a link has copied an offset without its topic, and this cluster's topic of that name is another one or lacks the partition.
+fn is_of_uncopied_partition(
+    view: &ClusterView,
+    topic: &TopicView,
+    partition: i32,
+    value: &OffsetValue,
+) -> bool {
+    if view.link.as_ref().is_some_and(|link| link.links(&topic.name)) {
+        return false;
+    }
+    let has_copied_offsets = view.link.as_ref().is_some_and(|link| link.copies_coordinators);
+    let is_absent = topic.partition(partition).is_none();
+    match &value.identity {
+        Some(identity) => {
+            identity.foreign_id(view).is_some_and(|id| is_absent || (has_copied_offsets && id != topic.id))
+        }
+        None => has_copied_offsets && is_absent,
     }
 }
 
@@ -105,19 +131,26 @@ impl Entry {
         source_id.and_then(log::id::parse_id) != Some(current.id)
     }
 
-    /// Removes the offsets of replaced topics, and gives the offsets that a link has copied the identity of this cluster's topic.
+    /// Removes the offsets of replaced topics and of partitions that a link has not copied. The other offsets that it has copied get
+    /// the identity of this cluster's topic.
     pub(super) fn check_topic_identities(&mut self, context: &Context<'_>, effects: &mut Effects<Entry>) {
         let view = context.view;
         for (topic, partition, value) in self.offsets.iter() {
-            let (Some(identity), Some(current)) = (&value.identity, view.topic(topic)) else { continue };
+            let Some(current) = view.topic(topic) else { continue };
+            let local_id = value.identity.as_ref().and_then(|it| it.local_id(view));
             // A new record would take precedence over the offset of an open transaction.
-            if identity.local_id(view) == Some(current.id) || self.offsets.is_undecided(topic, partition) {
+            if local_id == Some(current.id) || self.offsets.is_undecided(topic, partition) {
                 continue;
             }
             if self.is_replaced(view, topic, value) {
                 base::mark!("coordinators.offset_of_replaced_topic");
                 effects.records.push(tombstone(&self.id, topic, partition));
-            } else if let identity @ Some(_) = TopicIdentity::new(view, current.id) {
+            } else if is_of_uncopied_partition(view, current, partition, value) {
+                base::mark!("coordinators.offset_of_uncopied_partition");
+                effects.records.push(tombstone(&self.id, topic, partition));
+            } else if value.identity.is_some()
+                && let identity @ Some(_) = TopicIdentity::new(view, current.id)
+            {
                 base::mark!("coordinators.copied_offset_identified");
                 effects.records.push(GroupRecord::Offset {
                     group_id: self.id.clone(),

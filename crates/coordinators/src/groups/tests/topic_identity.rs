@@ -55,6 +55,28 @@ fn another_clusters_offset_is_valid_until_this_cluster_replaces_the_topic() {
 }
 
 #[test]
+fn a_copied_offset_applies_to_an_unlinked_topic_only_if_that_has_the_same_id_and_the_partition() {
+    for (is_linked, has_same_id, partitions, is_valid) in [
+        (false, true, 1, true),
+        (false, false, 1, false),
+        (false, true, 0, false),
+        (true, false, 1, true),
+        (true, true, 0, true),
+    ] {
+        let (mut bench, topic_id) = west();
+        bench.topic("t", partitions);
+        let mut link = LinkView::default();
+        link.record.copies_coordinators = true;
+        if is_linked {
+            link.topics.insert("t".into(), Arc::default());
+        }
+        bench.view.link = Some(Arc::new(link));
+        commit(&mut bench, "east", if has_same_id { topic_id } else { Uuid::from_u128(99) }, None);
+        assert_eq!(has_offset_after_check(&mut bench), is_valid, "{is_linked} {has_same_id} {partitions}");
+    }
+}
+
+#[test]
 fn an_offset_that_returns_with_its_topic_in_a_failback_is_valid() {
     let (mut bench, topic_id) = west();
     let mut link = LinkView::default();
