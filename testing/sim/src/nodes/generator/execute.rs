@@ -174,6 +174,11 @@ impl Simulation {
         if self.level() < required_level || (cluster != self.active && is_local) {
             return skipped();
         }
+        if cluster != self.active
+            && (self.standby_has_own_topic(name)? || (other != name && self.standby_has_own_topic(other)?))
+        {
+            return skipped();
+        }
         if cluster != self.active && self.standby() != Some(LinkState::Forwarding) {
             return match (action, usable(name), self.standby()) {
                 (Produce { .. }, Some((incarnation, _)), Some(LinkState::Following)) => {

@@ -305,6 +305,9 @@ impl Simulation {
         if record.state != LinkState::FailedOver {
             self.note_settings(cluster, &record);
         }
+        if record.state.is_mirror() && !was_mirror {
+            self.note_initial_topics();
+        }
         if record.state.is_mirror() == was_mirror || (!was_mirror && cluster != self.active) {
             return Ok(());
         }
@@ -365,6 +368,47 @@ impl Simulation {
             }
         }
         Ok(())
+    }
+
+    fn note_initial_topics(&mut self) {
+        let model = &mut *self.model.borrow_mut();
+        for (incarnation, topic) in &mut model.history.topics {
+            if model.history.current.get(&topic.name) != Some(incarnation) {
+                // The standby can still have this topic, but the source has no offsets for it.
+                for partition in &mut topic.partitions {
+                    partition.share_since_ms = None;
+                    partition.groups.values_mut().for_each(|position| position.since_ms = None);
+                }
+            } else if !topic.may_be_absent && model.unlinked != Some(topic.name) {
+                self.link.initial_topics.push(topic.name);
+            }
+        }
+    }
+
+    /// Whether a former source may have another topic of this name, which the link does not hold yet. That topic is not a copy, and
+    /// accepts writes.
+    pub(super) fn standby_has_own_topic(&mut self, name: TopicName) -> Result<bool, Ended> {
+        let cluster = 1 - self.active;
+        if self.standby().is_none()
+            || !self.clusters[cluster].was_active
+            || self.link.initial_topics.contains(&name)
+        {
+            return Ok(false);
+        }
+        let mut client = self.client(cluster, 0);
+        let Some(metadata) = self.complete(client.metadata(None))? else { return Ok(true) };
+        let Some(found) = metadata.topics.iter().find(|it| it.name.as_deref() == Some(name.as_str())) else {
+            return Ok(false);
+        };
+        let is_copy = {
+            let model = self.model.borrow();
+            model
+                .topic_ids
+                .get(&found.topic_id)
+                .is_some_and(|it| model.history.current.get(&name) == Some(it))
+        };
+        let is_linked = |status: LinkStatus| status.partitions.iter().any(|it| it.topic == name.as_str());
+        Ok(!is_copy && !self.link_status(cluster)?.flatten().is_some_and(is_linked))
     }
 
     fn note_settings(&mut self, cluster: usize, record: &LinkRecord) {

@@ -245,6 +245,9 @@ impl Simulation {
         let usable = self.model.borrow().usable(name).filter(|_| self.model.borrow().unlinked != Some(name));
         let can_start = self.setup.long_sessions && self.applications.is_none() && self.wrong_clock.is_none();
         let Some(topic) = usable.filter(|_| can_start && self.setup.two_clusters) else { return skipped() };
+        if self.standby_has_own_topic(name)? {
+            return skipped();
+        }
         let control = Rc::new(Control {
             rng: RefCell::new(self.hosts.rng.fork()),
             clusters: RefCell::default(),
