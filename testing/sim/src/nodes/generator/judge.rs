@@ -462,6 +462,11 @@ impl Model {
             self.topic_ids.insert(observed.id, incarnation);
             current.insert(*name, incarnation);
             let topic = self.topic(incarnation);
+            if matches!(occasion, Occasion::Failover(_)) {
+                for (index, lost) in topic.partitions.iter().enumerate().skip(observed.partitions.len()) {
+                    topic.rewound_groups.extend(lost.groups.keys().map(|group| (index, *group)));
+                }
+            }
             topic.partitions.resize_with(observed.partitions.len(), Partition::default);
             (topic.is_uncertain, topic.may_be_absent) = (false, false);
             topic.settings.clone_from(&observed.settings);
@@ -565,6 +570,11 @@ fn judge_groups(topic: &Topic, observed: &ObservedTopic, occasion: &Occasion, fi
     for (index, (partition, observed)) in topic.partitions.iter().zip(&observed.partitions).enumerate() {
         for (group, &found) in &observed.committed {
             let position = partition.groups.get(group).cloned().unwrap_or_default();
+            if (found, position.committed) == (0, NO_OFFSET)
+                && topic.rewound_groups.contains(&(index, *group))
+            {
+                continue;
+            }
             let (reached, is_lost) = match occasion {
                 Occasion::Failover(failover) if failover.doubts_topic(*group, name, index) => continue,
                 Occasion::Failover(failover) => (

@@ -146,6 +146,8 @@ pub(super) struct Topic {
     pub(super) is_uncertain: bool,
     /// Whether that request creates or deletes it.
     pub(super) may_be_absent: bool,
+    /// The groups that had read a partition which a failover has lost. They start at offset 0 if it is added again.
+    pub(super) rewound_groups: BTreeSet<(usize, Group)>,
 }
 
 /// The last acknowledged value of a znode. Values only grow.

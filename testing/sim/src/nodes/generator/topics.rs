@@ -13,6 +13,7 @@ use kafka_wire::messages::{
     IncrementalAlterConfigsRequest,
 };
 use kafka_wire::{ErrorCode, Request, Response};
+use std::collections::BTreeSet;
 
 const TIMEOUT_MS: i32 = 2_000;
 /// `retention.ms` of [`TopicName::Expiring`].
@@ -33,6 +34,7 @@ impl Topic {
             changed_ms: now_ms,
             is_uncertain: false,
             may_be_absent: false,
+            rewound_groups: BTreeSet::new(),
         }
     }
 }
