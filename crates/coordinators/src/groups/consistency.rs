@@ -44,7 +44,7 @@ impl Groups {
         self.share_store.inconsistent.count()
     }
 
-    /// Runs the checks after every leader change, until the future is dropped.
+    /// Runs the checks after every leader change and every added partition, until the future is dropped.
     pub(crate) async fn check_consistency(self: Arc<Groups>) {
         let mut views = self.partitions.applied();
         views.mark_changed();
@@ -54,7 +54,10 @@ impl Groups {
             tokio::time::sleep(DELAY).await;
             let view = views.borrow_and_update().clone();
             let changed = changed_topics(checked.as_deref(), &view);
-            let shares = match changed.contains(STATE_TOPIC) || changed.contains(OFFSETS_TOPIC) {
+            let may_lack_states = changed.contains(STATE_TOPIC)
+                || changed.contains(OFFSETS_TOPIC)
+                || checked.as_deref().is_some_and(|before| has_added_partitions(before, &view));
+            let shares = match may_lack_states {
                 true => self.check_share_states().await,
                 false => Ok(()),
             };
@@ -174,6 +177,13 @@ impl Groups {
         });
         Ok(listed?.at_once())
     }
+}
+
+/// Whether a topic has more partitions than `before`. A share group that a cluster link has copied can already list them as initialized.
+fn has_added_partitions(before: &ClusterView, now: &ClusterView) -> bool {
+    now.topics
+        .values()
+        .any(|new| before.topic(&new.name).is_some_and(|old| old.partitions.len() < new.partitions.len()))
 }
 
 /// The topics in which a partition has another leader epoch than `before`; all if there is no such view.
