@@ -319,6 +319,7 @@ impl Partition {
         }
         let Some(tier) = self.tier().filter(|_| position < leader_start) else { return };
         let remote = tier.log.load();
+        self.advance_over_uploaded(&remote);
         if self.may_have_to_upload(tier, &remote) {
             return;
         }
@@ -330,6 +331,19 @@ impl Partition {
                 segment: Some(segment.id),
                 keeps_records: false,
             });
+        }
+    }
+
+    /// Raises the high watermark over the local records that the uploads prove to be committed. A follower needs that to
+    /// upload them, and learns no high watermark from `OFFSET_MOVED_TO_TIERED_STORAGE`.
+    fn advance_over_uploaded(&self, remote: &RemoteLog) {
+        let end = remote.end_offset().min(self.log.log_end_offset());
+        let last = end - 1;
+        // If the last record is in a gap, a later upload from the same leader epoch includes it in its history.
+        let after_gap = || Some(remote.segments_after(last).first()?.epochs.first()?.0);
+        let uploaded_epoch = remote.epoch_at(last).or_else(after_gap);
+        if !self.is_corrupt() && uploaded_epoch.is_some() && uploaded_epoch == self.log.epoch_at(last) {
+            self.log.advance_high_watermark(end);
         }
     }
 
@@ -421,8 +435,7 @@ impl Partition {
         }
         let has_other_records = restart.keeps_records
             || self.log.log_end_offset() > offset
-            || (leadership.is_leader()
-                && self.tier().is_some_and(|it| self.has_records_in_gap(&it.log.load())))
+            || self.tier().is_some_and(|tier| self.has_records_in_gap(&tier.log.load()))
             || self.tier().is_some_and(|tier| self.diverges_from(&tier.log.load()));
         if self.is_corrupt() {
             self.mark_damaged();

@@ -117,9 +117,15 @@ impl Tiering {
         let ownership = self.verify().await.ok();
         // A leader cannot upload before its restart, which sets the records aside.
         let ownership = ownership.filter(|_| !partition.is_waiting_to_lead());
+        // A follower that has to restart receives no more markers, so it can never upload an open transaction.
+        let uploadable_end = match tier.is_bootstrapping.load(Ordering::Acquire) {
+            true => partition.log().last_stable_offset(),
+            false => i64::MAX,
+        };
         let (local, others): (Vec<SegmentId>, Vec<SegmentId>) =
             missing_segments(&before, &objects, &current).into_iter().partition(|segment| {
                 ownership.is_some()
+                    && segment.end_offset <= uploadable_end
                     && partition.log().log_start_offset() <= segment.base_offset.max(start)
                     && partition.continues(&current, segment.end_offset)
             });
