@@ -27,7 +27,8 @@ const UPLOAD_MS: u64 = 5_000;
 /// The time for the roll and the deletion of an expired segment.
 const EXPIRY_MS: u64 = 5_000;
 /// The problems that a take-over of the bucket ends.
-const TAKE_OVER_PROBLEMS: [&str; 2] = ["bucket_not_owned", "remote_segments_missing"];
+const TAKE_OVER_PROBLEMS: [&str; 3] =
+    ["bucket_not_owned", "remote_segments_missing", "remote_segments_unconfirmed"];
 /// These describe the last 30 s.
 const PAST_PROBLEMS: [&str; 2] = ["bucket_read_failed", "bucket_bootstrap_failed"];
 
