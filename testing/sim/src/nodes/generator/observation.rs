@@ -148,6 +148,8 @@ impl Client {
         let mut observed = ObservedPartition::default();
         let (mut offset, mut empty_responses) = (0, 0);
         let mut open = BTreeMap::<i64, Vec<i64>>::new();
+        // The offsets and producers of the records whose marker may have been in a lost object.
+        let mut before_gaps = BTreeMap::<i64, i64>::new();
         loop {
             let data = match self.fetch(name, index, offset, false).await {
                 Err(it)
@@ -165,6 +167,11 @@ impl Client {
             for entry in
                 entries(data.records.unwrap_or_default().to_bytes()).iter().filter(|it| it.offset >= first)
             {
+                if entry.offset > offset && name == TopicName::Tiered.as_str() {
+                    for (producer_id, offsets) in &open {
+                        before_gaps.extend(offsets.iter().map(|it| (*it, *producer_id)));
+                    }
+                }
                 offset = entry.offset + 1;
                 observed.batches.insert(entry.offset, *entry);
                 match entry.content {
@@ -190,6 +197,12 @@ impl Client {
             }
             if offset == first {
                 self.backs_off().await;
+            }
+        }
+        for (offset, producer_id) in before_gaps {
+            let aborted = self.fetch(name, index, offset, true).await?.aborted_transactions;
+            if aborted.iter().flatten().any(|it| it.producer_id == producer_id && it.first_offset <= offset) {
+                observed.records.entry(offset).and_modify(|record| record.1 = Visibility::Aborted);
             }
         }
         for group in groups {
