@@ -113,6 +113,7 @@ impl Partition {
         }
         change.changed = true;
         self.written_back.store(0, Ordering::Release);
+        self.matches_source.store(false, Ordering::Release);
         let outcome = if mode == LinkMode::Mirror {
             self.log.truncate_to(self.log.log_end_offset()).map(drop)
         } else if before == LinkMode::Mirror && leads && !leadership.awaits_restart {
@@ -194,6 +195,17 @@ impl Partition {
         let view = self.view();
         let link = view.link.as_ref().filter(|link| link.state.is_mirror());
         link.and_then(|link| link.topics.get(&self.topic)).is_some_and(|topic| topic.is_released)
+    }
+
+    /// Records that a comparison with the source has found no diverging records in this mirror.
+    pub fn set_matches_source(&self) {
+        self.matches_source.store(true, Ordering::Release);
+    }
+
+    /// Whether a fail-back may still replace records of this mirror. A consumer that read them would skip their replacements.
+    pub(super) fn awaits_failback(&self) -> bool {
+        !self.matches_source.load(Ordering::Acquire)
+            && self.view().link.as_ref().is_some_and(|link| link.is_failing_back(&self.topic))
     }
 
     fn was_demoted(&self) -> bool {

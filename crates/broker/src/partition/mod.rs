@@ -78,6 +78,8 @@ pub struct Partition {
     /// Until when it counts as full because a write found no space.
     out_of_space_until_ms: AtomicU64,
     beyond_end: linked::BeyondEnd,
+    /// Whether a cluster link has found no diverging records here since the partition became a mirror.
+    matches_source: AtomicBool,
     /// The offset below which a cluster link has written the records back to its source.
     written_back: AtomicI64,
     /// The local log start offset that survives a crash.
@@ -134,6 +136,7 @@ impl Partition {
             subscriptions: Default::default(),
             out_of_space_until_ms: AtomicU64::new(0),
             beyond_end: linked::BeyondEnd::default(),
+            matches_source: AtomicBool::new(false),
             written_back: AtomicI64::new(0),
             tier: OnceLock::new(),
             traffic: Traffic::default(),

@@ -214,7 +214,11 @@ impl Partition {
         let leads = leadership.is_leader();
         match reader {
             Reader::Consumer { allows_follower, .. } => {
-                self.check_role(&leadership, request.current_leader_epoch, !allows_follower)?
+                self.check_role(&leadership, request.current_leader_epoch, !allows_follower)?;
+                if leadership.terms.link == LinkMode::Mirror && leads && self.awaits_failback() {
+                    base::mark!("broker.fetch_awaits_failback");
+                    return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+                }
             }
             Reader::Replica(replica) => {
                 self.check_role(&leadership, request.current_leader_epoch, true)?;

@@ -83,6 +83,12 @@ impl LinkView {
         self.state.is_mirror() && self.links(topic)
     }
 
+    /// Whether a fail-back may still replace records of a topic that applications read.
+    pub fn is_failing_back(&self, topic: &str) -> bool {
+        let is_pending = self.topics.get(topic).is_some_and(|it| it.is_failback && it.hold.is_none());
+        is_pending && self.state.is_mirror() && !crate::view::is_internal_topic(topic) && topic != "_schemas"
+    }
+
     /// Whether the topic's leaders fetch from the source now.
     pub fn copies(&self, topic: &str) -> bool {
         self.state.copies() && !self.is_paused && self.topics.get(topic).is_some_and(|it| it.hold.is_none())

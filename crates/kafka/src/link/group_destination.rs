@@ -25,6 +25,8 @@ use std::time::Duration;
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(3);
 /// For how long it then does not wait again, so that a list of many groups waits only once.
 const SILENCE_MS: u64 = 5_000;
+/// How long a request for a local group's offsets waits for a fail-back before it gets a retriable error.
+const FAILBACK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Where a group's requests are executed.
 enum Host<'a> {
@@ -146,12 +148,30 @@ impl<'a> Destination<'a> {
         }
     }
 
+    /// Waits while a fail-back may still lower the requested offsets of a local group. A consumer reads them only once.
+    async fn await_failback(self, query: &OffsetFetchRequest) -> Result<(), ErrorCode> {
+        let is_pending =
+            |link: &LinkView| query.partitions.iter().flatten().any(|it| link.is_failing_back(&it.0));
+        let link = self.link().filter(|link| link.is_local_group(&query.group_id) && is_pending(link));
+        let Some(state) = link.map(|link| link.state) else { return Ok(()) };
+        base::mark!("kafka.offset_fetch_awaits_failback");
+        let forwarder = &self.node.forwarder;
+        let ended = forwarder.while_link(|link| link.state == state && is_pending(link));
+        let has_ended = tokio::time::timeout(FAILBACK_TIMEOUT, Box::pin(ended)).await.is_ok();
+        // In another state, the group can have another coordinator.
+        match has_ended && forwarder.link().is_some_and(|link| link.state == state) {
+            true => Ok(()),
+            false => Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS),
+        }
+    }
+
     /// A group's offsets. `member` is the ID and epoch of a member of a consumer or streams group.
     pub(crate) async fn fetch_offsets(
         self,
         member: Option<(&str, i32)>,
         query: OffsetFetchRequest,
     ) -> Result<Vec<FetchedOffset>, ErrorCode> {
+        self.await_failback(&query).await?;
         let relay = match self.host(&query.group_id)? {
             Host::Here(groups) => return groups.fetch_offsets_as(member, query).await,
             Host::Source(relay) => relay,

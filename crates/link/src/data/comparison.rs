@@ -172,6 +172,7 @@ impl DataLink {
             Action::Fetch { save } => {
                 self.save(assigned, at, save).await?;
                 self.follow_start(assigned, link).await?;
+                partition.set_matches_source();
                 let mut progress = assigned.progress.lock();
                 (progress.compared, progress.is_truncated) = (Some(assigned.conditions), false);
                 if evidence.high_watermark <= copy.end {
