@@ -41,7 +41,7 @@ pub enum OffsetReason {
     /// The start offset of a share group was never copied.
     ShareGroup,
     /// The offset was first committed or was removed after the last [`TopicCheck`], so the source may have deleted the topic.
-    /// Or the topic was held before the first check.
+    /// Or the topic was held before the first check, or the commit has the ID of another topic.
     UnconfirmedTopic,
 }
 

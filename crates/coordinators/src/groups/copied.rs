@@ -6,7 +6,7 @@ use super::coordinator::{Groups, OFFSETS_TOPIC};
 use super::entry::Entry;
 use super::failover::read_history;
 use super::history::{Conclusion, Pipelines};
-use super::records::GroupRecord;
+use super::records::{GroupRecord, OffsetValue};
 use crate::machine::{Now, RecordPosition};
 use crate::shard::read_entities;
 use broker::Partition;
@@ -83,6 +83,8 @@ impl CopiedGroups {
             for Conclusion { key, current, applied, .. } in history.map_err(|it| it.to_string())??.0 {
                 let applied = applied.filter(|it| it.reason == OffsetReason::HeldTopic);
                 let ((group_id, topic, partition), Some(applied)) = (key, applied) else { continue };
+                // The current commit can have the ID of the held topic's successor.
+                let current = current.map(|it| OffsetValue { identity: None, ..it });
                 let value = applied.offset.map(|offset| super::failover::moved(current, offset, now.wall));
                 let origin = RecordPosition { offset: -1, producer_id: None, now };
                 entities.apply(GroupRecord::Offset { group_id, topic, partition, value }, origin);

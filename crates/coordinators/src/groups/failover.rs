@@ -47,13 +47,29 @@ pub(super) fn read_history(
             LogEntry::Record { record, producer_id } => {
                 if let Some(Ok(Some(decoded))) = record.key.map(|key| GroupRecord::decode(key, record.value))
                 {
-                    history.record(decoded, offset, header.max_timestamp, producer_id);
+                    history.record(decoded.with_header(&record), offset, header.max_timestamp, producer_id);
                 }
             }
         }
     })?;
     let has_share_groups = history.has_share_groups;
-    Ok((history.finish(), has_share_groups))
+    let mut conclusions = history.finish();
+    conclusions.iter_mut().for_each(|it| rewind_if_unrelated(&view, it));
+    Ok((conclusions, has_share_groups))
+}
+
+/// Returns a group to the log start offset if its commit has the ID of another topic. The copy of `__consumer_offsets` can end
+/// before the tombstones of a linked topic's predecessor.
+fn rewind_if_unrelated(view: &ClusterView, conclusion: &mut Conclusion) {
+    let identity = conclusion.current.as_ref().and_then(|it| it.identity.as_ref());
+    if conclusion.is_unconfirmed
+        && identity.is_some_and(|it| it.is_unrelated_to_copy(view, &conclusion.key.1))
+    {
+        base::mark!("coordinators.copied_offset_of_another_topic");
+        let reason = OffsetReason::UnconfirmedTopic;
+        conclusion.applied = Some(SafeOffset { offset: None, reason, missing_output: Vec::new() });
+        conclusion.doubted = None;
+    }
 }
 
 /// A commit with another offset. The leader epoch of that offset is unknown.
@@ -106,7 +122,7 @@ impl Groups {
         let (conclusions, has_share_groups) = history.await.map_err(|error| error.to_string())??;
         let names = conclusions.iter().map(|Conclusion { key, .. }| (key.1.clone(), key.2)).collect();
         let ends = self.copied_ends(&view, names, options).await?;
-        for Conclusion { key: (group_id, topic, index), current, applied, doubted } in conclusions {
+        for Conclusion { key: (group_id, topic, index), current, applied, doubted, .. } in conclusions {
             let (end, from) = (
                 ends.get(&(topic.clone(), index)).copied().unwrap_or(0),
                 current.as_ref().map(|it| it.offset),

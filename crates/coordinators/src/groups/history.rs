@@ -235,7 +235,14 @@ impl<'a> History<'a> {
             let applied = commits.rewound.filter(|it| it.offset < kept).or(restored);
             let kept = applied.as_ref().map_or(kept, |it| it.offset);
             let doubted = [commits.doubted, unconfirmed].into_iter().flatten().min_by_key(|it| it.offset);
-            Conclusion { key, current, applied, doubted: doubted.filter(|it| it.offset < kept) }
+            let is_unconfirmed = link.copies_coordinators && held.is_none() && commits.confirmed.is_none();
+            Conclusion {
+                key,
+                current,
+                applied,
+                doubted: doubted.filter(|it| it.offset < kept),
+                is_unconfirmed,
+            }
         };
         keys.into_iter().map(conclude).collect()
     }
@@ -251,6 +258,8 @@ pub(super) struct Conclusion {
     pub(super) applied: Option<SafeOffset>,
     /// A lower offset, about which only the operator can decide.
     pub(super) doubted: Option<SafeOffset>,
+    /// Whether the topic is not held, and no check shows that any of the copied commits belongs to it.
+    pub(super) is_unconfirmed: bool,
 }
 
 impl Commits {

@@ -47,6 +47,14 @@ impl TopicIdentity {
         RecordHeader { key: HEADER_KEY, value: Some(&self.0[..]) }
     }
 
+    /// Whether this is neither the copy of a linked topic nor its original. False if the ID of the original is unknown.
+    pub(super) fn is_unrelated_to_copy(&self, view: &ClusterView, topic: &str) -> bool {
+        let linked = view.link.as_ref().and_then(|link| link.topics.get(topic));
+        let source_id = linked.and_then(|it| it.source_id.as_deref()).and_then(log::id::parse_id);
+        let (Some(source_id), Some(copy)) = (source_id, view.topic(topic)) else { return false };
+        !self.0.starts_with(source_id.as_bytes()) && !self.0.starts_with(copy.id.as_bytes())
+    }
+
     /// The topic ID, if it is one of this cluster.
     fn local_id(&self, view: &ClusterView) -> Option<Uuid> {
         let (topic_id, cluster_id) = self.0.split_first_chunk::<TOPIC_ID_BYTES>()?;

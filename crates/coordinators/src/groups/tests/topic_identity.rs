@@ -77,6 +77,25 @@ fn a_copied_offset_applies_to_an_unlinked_topic_only_if_that_has_the_same_id_and
 }
 
 #[test]
+fn a_commit_is_unrelated_to_a_copy_only_if_it_has_neither_of_its_topic_ids() {
+    let (mut bench, copy_id) = west();
+    let (source_id, other_id) = (Uuid::from_u128(98), Uuid::from_u128(99));
+    for (known_id, committed_in, expected) in [
+        (Some(source_id), other_id, true),
+        (Some(source_id), source_id, false),
+        (Some(source_id), copy_id, false),
+        (None, other_id, false),
+    ] {
+        let mut link = LinkView::default();
+        let topic = LinkedTopic { source_id: known_id.map(log::id::format_id), ..LinkedTopic::default() };
+        link.topics.insert("t".into(), Arc::new(topic));
+        bench.view.link = Some(Arc::new(link));
+        let identity = TopicIdentity::new(&bench.view, committed_in).unwrap();
+        assert_eq!(identity.is_unrelated_to_copy(&bench.view, "t"), expected);
+    }
+}
+
+#[test]
 fn an_offset_that_returns_with_its_topic_in_a_failback_is_valid() {
     let (mut bench, topic_id) = west();
     let mut link = LinkView::default();
