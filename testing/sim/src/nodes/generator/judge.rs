@@ -428,6 +428,19 @@ impl Model {
         self.lost_records = lost;
     }
 
+    /// Notes the groups of the partitions that a topic lacks after a failover. Offsets are stored by topic name, so they can be those
+    /// of another incarnation.
+    fn note_rewound_groups(&mut self, incarnation: Incarnation, partitions: usize) {
+        let (name, mut rewound) = (self.topic(incarnation).name, BTreeSet::new());
+        for topic in self.history.topics.values().filter(|it| it.name == name) {
+            rewound.extend(topic.rewound_groups.iter().filter(|(index, _)| *index >= partitions).copied());
+            for (index, lost) in topic.partitions.iter().enumerate().skip(partitions) {
+                rewound.extend(lost.groups.keys().map(|group| (index, *group)));
+            }
+        }
+        self.topic(incarnation).rewound_groups.extend(rewound);
+    }
+
     /// Makes an observation of the cluster that orders the writes the basis of the next comparison.
     pub(super) fn adopt(&mut self, observation: &Observation, occasion: &Occasion, now_ms: u64) {
         let is_lossy = matches!(occasion, Occasion::Failover(_) | Occasion::Loss { .. });
@@ -461,12 +474,10 @@ impl Model {
             self.history.topics.entry(incarnation).or_insert_with(|| Topic::new(*name, 0, now_ms));
             self.topic_ids.insert(observed.id, incarnation);
             current.insert(*name, incarnation);
-            let topic = self.topic(incarnation);
             if matches!(occasion, Occasion::Failover(_)) {
-                for (index, lost) in topic.partitions.iter().enumerate().skip(observed.partitions.len()) {
-                    topic.rewound_groups.extend(lost.groups.keys().map(|group| (index, *group)));
-                }
+                self.note_rewound_groups(incarnation, observed.partitions.len());
             }
+            let topic = self.topic(incarnation);
             topic.partitions.resize_with(observed.partitions.len(), Partition::default);
             (topic.is_uncertain, topic.may_be_absent) = (false, false);
             topic.settings.clone_from(&observed.settings);
