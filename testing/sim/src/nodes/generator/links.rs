@@ -183,6 +183,10 @@ impl Simulation {
                 | LinkUpdate { all_topics: Some(true), .. }
         );
         let (known, mut model) = (&mut self.clusters[cluster], self.model.borrow_mut());
+        if matches!(action, LinkStart { .. } | LinkRelease { .. }) {
+            let local = &mut model.local_groups[cluster];
+            local.committed_at_release.extend(local.committed.values().map(|(_, id)| *id));
+        }
         match action {
             LinkStart { .. } => {
                 known.may_report_losses |= known.was_active;

@@ -3,11 +3,20 @@
 //! Invariant: its progress is judged by the identity of the records, because a fail-back gives its offsets to other records.
 use super::client::{Client, Failure};
 use super::execute::{ATTEMPT_MS, Outcome, PROGRESS_MS, done, skipped};
-use super::model::{Check, WriteId};
+use super::model::{Check, Model, WriteId};
 use super::observation::Observation;
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
 use super::steps::{Group, TopicName};
 use kafka_wire::Str;
+
+impl Model {
+    /// Whether either cluster may have deleted a record, even if it has returned since.
+    fn may_have_been_deleted(&self, id: WriteId, index: usize, offset: i64, now_ms: u64) -> bool {
+        let incarnation = self.writes[&id].topic;
+        self.highest_deletions.get(&(incarnation, index)).is_some_and(|highest| offset < *highest)
+            || self.history.topics.get(&incarnation).is_some_and(|topic| self.expiry_ms(topic, id) <= now_ms)
+    }
+}
 
 impl Simulation {
     /// Whether a cluster coordinates its local group.
@@ -35,9 +44,15 @@ impl Simulation {
                 }
                 let last =
                     known.committed.get(&(*name, index)).filter(|(offset, id)| observed.has(*offset, *id));
-                if let Some((offset, _)) =
-                    last.filter(|(offset, _)| found <= *offset && !known.has_delayed_commit)
-                {
+                // The link cannot compare deleted records with the source's, so the group reads them again.
+                let is_rewound = |offset: i64, id: WriteId| {
+                    (0..=observed.start).contains(&found)
+                        && known.committed_at_release.contains(&id)
+                        && model.may_have_been_deleted(id, index, offset, self.hosts.now_ms)
+                };
+                if let Some((offset, _)) = last.filter(|(offset, id)| {
+                    found <= *offset && !known.has_delayed_commit && !is_rewound(*offset, *id)
+                }) {
                     findings.push((Check::OffsetLost, format!("{text}, but has committed {}", offset + 1)));
                 }
             }

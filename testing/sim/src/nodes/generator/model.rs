@@ -165,6 +165,8 @@ pub(super) struct LocalGroup {
     pub(super) passed: BTreeSet<WriteId>,
     /// The last record that it has committed in each partition, with its offset.
     pub(super) committed: BTreeMap<(TopicName, usize), (i64, WriteId)>,
+    /// The records that were in `committed` at a fail-back or a release.
+    pub(super) committed_at_release: BTreeSet<WriteId>,
     /// Whether one of its commits may still arrive.
     pub(super) has_delayed_commit: bool,
 }
@@ -208,6 +210,8 @@ pub(super) struct Model {
     pub(super) history: History,
     pub(super) writes: BTreeMap<WriteId, Write>,
     pub(super) topic_ids: BTreeMap<Uuid, Incarnation>,
+    /// The highest offset of a DeleteRecords in each partition, at either cluster. A failover or a restore does not lower it.
+    pub(super) highest_deletions: BTreeMap<(Incarnation, usize), i64>,
     /// The records whose every copy a fault has destroyed.
     pub(super) destroyed: BTreeSet<WriteId>,
     /// The records that have lost their object, and that only some disks have.

@@ -153,6 +153,8 @@ impl Client {
                 model.topic(incarnation).has_deleted_records = true;
                 let deleted_below = &mut model.partition(incarnation, index).deleted_below;
                 *deleted_below = offset.max(*deleted_below);
+                let highest = model.highest_deletions.entry((incarnation, index)).or_default();
+                *highest = offset.max(*highest);
             }
             let partitions = vec![DeleteRecordsPartition { partition_index: index as i32, offset }];
             let topics = vec![DeleteRecordsTopic { name: name.into(), partitions }];
