@@ -100,6 +100,8 @@ impl DataLink {
         };
         self.note_source(assigned, link, evidence, &action)?;
         let replaced_from = match action {
+            // The logs can already have differed among the records that the copy has deleted.
+            Action::SetAside { from } if from <= copy.start => Some(from.min(source.start)),
             Action::SetAside { from } => Some(from),
             // An empty log does not show whether groups have read records that the source lacks.
             Action::Restart
