@@ -65,7 +65,7 @@ pub enum Event {
         /// The offset.
         committed: i64,
     },
-    /// A replica that starts no elections is in this epoch. A later one ends this replica's epoch, as a vote request would.
+    /// An epoch that no election will announce, such as that of an observer. A later one ends this replica's epoch, as a vote request would.
     EpochSeen(i32),
     /// These nodes run a release whose leader ignores configuration files, so its followers must request their own votes.
     LegacyNodes(Vec<i32>),

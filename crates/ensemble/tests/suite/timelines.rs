@@ -2,6 +2,10 @@
 use crate::cluster::{connect, data};
 use crate::network::{Cluster, eventually};
 use ensemble::{Ensemble, Mode, Timeline};
+use kafka_wire::messages::BeginQuorumEpochRequest;
+use kafka_wire::messages::begin_quorum_epoch::{
+    BeginQuorumEpochRequestPartitionData, BeginQuorumEpochRequestTopicData,
+};
 use tree::{AclList, Create, CreateMode, Op, Request, Zxid};
 
 /// Creates a znode whose data is its path.
@@ -70,6 +74,26 @@ async fn an_epoch_that_is_elected_twice_is_detected() {
     }
     cluster.converge(&[2]).await;
     assert_lost_only_on(&cluster, 2, "/first").await;
+    cluster.stop().await;
+}
+
+/// The former voters of a recovered node can elect a leader in the epoch in which that node has elected itself.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_only_voter_fences_another_leader_of_its_epoch() {
+    let cluster = Cluster::start(1).await;
+    let node = cluster.node(0);
+    create(node, "/kept").await;
+    let (id, epoch) = (node.config().node_id, node.status().epoch);
+    let partition =
+        BeginQuorumEpochRequestPartitionData { leader_id: id + 1, leader_epoch: epoch, ..Default::default() };
+    let topic =
+        BeginQuorumEpochRequestTopicData { topic_name: "__znodes".into(), partitions: vec![partition] };
+    let begin = BeginQuorumEpochRequest { voter_id: id, topics: vec![topic], ..Default::default() };
+    let response = node.serve_peer(kafka_wire::Request::BeginQuorumEpoch(begin), 1).await;
+    let kafka_wire::Response::BeginQuorumEpoch(response) = response else { panic!("{response:?}") };
+    let partition = &response.topics[0].partitions[0];
+    assert_eq!(partition.error_code, kafka_wire::ErrorCode::FENCED_LEADER_EPOCH);
+    assert_eq!((partition.leader_id, partition.leader_epoch), (id, epoch + 2));
     cluster.stop().await;
 }
 
