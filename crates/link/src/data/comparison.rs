@@ -207,6 +207,7 @@ impl DataLink {
                 seen_ms = seen_ms.saturating_sub(delay_ms);
             }
             progress.source_end = Some(evidence.high_watermark);
+            progress.limit_deletions(evidence.source.start);
             progress.note_source_start(evidence.source.start, seen_ms, delay_ms);
             progress.is_truncated || assigned.conditions.is_released
         };

@@ -213,6 +213,13 @@ impl Progress {
         self.deletions.push_back((start, now_ms));
     }
 
+    /// Cancels the deletion of the records from `start` on, which the source has again, as after a restore.
+    pub(super) fn limit_deletions(&mut self, start: i64) {
+        for (offset, _) in &mut self.deletions {
+            *offset = start.min(*offset);
+        }
+    }
+
     /// The highest log start offset that the source has had for at least `delay_ms`.
     pub(super) fn due_start(&mut self, now_ms: i64, delay_ms: i64) -> i64 {
         let due = self.deletions.partition_point(|(_, seen_ms)| now_ms.saturating_sub(*seen_ms) >= delay_ms);
@@ -220,7 +227,7 @@ impl Progress {
         self.deletions.front().filter(|_| due > 0).map_or(0, |(start, _)| *start)
     }
 
-    /// The highest log start offset that the source is known to have had.
+    /// The source's last known log start offset.
     pub(super) fn source_start(&self) -> i64 {
         self.deletions.back().map_or(0, |(start, _)| *start)
     }
@@ -379,6 +386,17 @@ mod tests {
             assert!(progress.deletions.len() <= 35);
         }
         assert_eq!(progress.due_start(20_000, 0), 19_999);
+    }
+
+    #[test]
+    fn records_that_the_source_has_again_are_not_deleted() {
+        let mut progress = Progress::default();
+        progress.note_source_start(2, 0, 3_200);
+        progress.note_source_start(8, 1_000, 3_200);
+        progress.limit_deletions(4);
+        progress.note_source_start(4, 2_000, 3_200);
+        progress.note_source_start(6, 3_000, 3_200);
+        assert_eq!([3_200, 6_199, 6_200].map(|now_ms| progress.due_start(now_ms, 3_200)), [2, 4, 6]);
     }
 
     #[test]
