@@ -131,6 +131,19 @@ fn fenced_topics(view: &ClusterView, link: &LinkView) -> Option<String> {
     })
 }
 
+/// A copy continues if the source gets back records that the copy has already deleted.
+fn later_starts(status: &LinkStatus) -> Option<String> {
+    let followed = status.partitions.iter().filter(|it| !status.held_topics.contains_key(&it.topic));
+    let later = followed.filter(|it| it.earlier_source_start_offset.is_some());
+    let names = takeover::examples(later.map(|it| format!("{}-{}", it.topic, it.partition)));
+    (!names.is_empty()).then(|| {
+        format!(
+            "these copies lack earlier records that the source has, as after a restore of the source; before a switch, \
+             `zoolog link release TOPIC` copies them again: {names}"
+        )
+    })
+}
+
 fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>, now_ms: i64) -> LinkStatus {
     let mut status = LinkStatus { link: link.record.clone(), ..LinkStatus::default() };
     if link.is_restored {
@@ -176,6 +189,8 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
             }));
         }
     }
+    let warning = later_starts(&status);
+    status.warnings.extend(warning);
     let followed = || status.partitions.iter().filter(|it| !status.held_topics.contains_key(&it.topic));
     status.lag_records = followed().try_fold(0, |sum, it| Some(it.lag_records?.saturating_add(sum)));
     status.lag_ms = followed().map(|it| it.lag_ms).fold(metadata_lag_ms, i64::max);
@@ -216,6 +231,20 @@ mod tests {
         assert_eq!(corrected(&link, true, Some(0), 0), (Some(0), 0), "another broker has failed");
         assert_eq!(corrected(&link, false, Some(0), SILENT_MS), (None, SILENT_MS));
         assert_eq!(corrected(&LinkRecord { is_paused: true, ..link }, false, Some(0), 0), (None, 0));
+    }
+
+    #[test]
+    fn a_copy_that_starts_later_than_the_source_is_named() {
+        let partition = |topic: &str, earlier_source_start_offset| PartitionStatus {
+            topic: topic.to_owned(),
+            earlier_source_start_offset,
+            ..Default::default()
+        };
+        let mut status = LinkStatus { partitions: vec![partition("equal", None)], ..Default::default() };
+        assert_eq!(later_starts(&status), None);
+        status.partitions.extend([partition("held", Some(0)), partition("later", Some(0))]);
+        status.held_topics.insert("held".to_owned(), String::new());
+        assert!(later_starts(&status).is_some_and(|it| it.ends_with(": later-0")));
     }
 
     #[test]

@@ -70,6 +70,9 @@ pub struct PartitionStatus {
     pub end_offset: i64,
     /// The local high watermark.
     pub high_watermark: i64,
+    /// The source's log start offset, if the source has earlier records than the copy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub earlier_source_start_offset: Option<i64>,
     /// The source's last known high watermark.
     pub source_end_offset: Option<i64>,
     /// How many offsets the copy lacks; after a promotion, how many the source lacks. `None` if that is unknown.

@@ -294,6 +294,9 @@ impl Replica {
             }
             state if state.is_mirror() || state == LinkState::FailingOver => {
                 status.lag_records = progress.source_end.map(|end| (end - end_offset).max(0));
+                let source_start = progress.deletions.back().map(|(start, _)| *start);
+                status.earlier_source_start_offset =
+                    source_start.filter(|it| Some(*it) < status.start_offset);
                 status.is_lag_estimated = !progress.has_reached_end;
                 // A copy that may still have deleted keys is not complete.
                 status.lag_records.take_if(|lag| *lag == 0 && progress.unchecked_gap_ms.is_some());

@@ -109,7 +109,9 @@ impl LinkRuntime {
             status.warnings.push(OLDER_RECORDS_WARNING.to_owned());
         }
         let end_offsets = end_offsets(&status.partitions);
-        status.partitions.retain(|it| !is_confirmed(it) || it.stopped.is_some());
+        status.partitions.retain(|it| {
+            !is_confirmed(it) || it.stopped.is_some() || it.earlier_source_start_offset.is_some()
+        });
         status.partitions.iter_mut().for_each(|it| it.lag_records = it.lag_records.filter(|lag| *lag > 0));
         status.warnings.retain(|it| !it.starts_with(data::UNCHECKED_WARNING));
         status.warnings.extend(data::failover_warnings(&self.context.controller, link).await);

@@ -39,6 +39,11 @@ fn waits_for_upgrade(status: &LinkStatus) -> bool {
         && status.partitions.iter().all(|it| it.source_end_offset == Some(it.end_offset))
 }
 
+/// Whether the link has caught up, but names a copy that starts later than the source.
+fn lacks_earlier_records(status: &LinkStatus) -> bool {
+    claims_no_lag(status) && status.partitions.iter().any(|it| it.earlier_source_start_offset.is_some())
+}
+
 fn claims_no_lag(status: &LinkStatus) -> bool {
     let has_tree =
         |it: &controller::link::TreeStatus| it.is_complete && it.lag_records == Some(0) && it.lag_ms < 1_000;
@@ -86,6 +91,10 @@ impl Simulation {
             let is_waiting = status.as_ref().is_some_and(waits_for_operator);
             self.link.has_accident = is_waiting;
             match status {
+                Some(status) if !self.link.is_of_one_history && lacks_earlier_records(&status) => {
+                    self.link.has_accident = true;
+                    return Ok("the link waits for a release".to_owned());
+                }
                 Some(status) if claims_no_lag(&status) => break status,
                 _ if is_waiting => return Ok("the link waits for the operator".to_owned()),
                 Some(status) if is_outdated && waits_for_upgrade(&status) => {
