@@ -64,6 +64,16 @@ def test_transactions_end_before_a_promotion_and_can_stay_open_after_it(cluster,
     assert checks(source) == before
 
 
+def test_a_fail_back_enables_the_checks_that_a_promotion_has_left_disabled(cluster):
+    old, new = cluster(), cluster()
+    before = checks(old)
+    for key in CHECKS:
+        cli(old)("config", "set", f"{key}=false")
+    warnings = old.cli.json("link", "start", "--from", new.kafka, "--no-tree", "--failback", "--yes")["warnings"]
+    assert all(key in str(warnings) for key in CHECKS), warnings
+    assert checks(old) == before
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_source_aborts_a_transaction_that_crosses_the_promotion_which_is_no_stray_write(cluster, kind):

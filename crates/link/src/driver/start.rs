@@ -237,6 +237,9 @@ impl Driver {
         if let Some(link) = existing {
             self.command(&mut Run::new(link, PromoteOptions::default()), Event::Finalize).await?;
         }
+        if options.failback {
+            warnings.extend(self.enable_own_transaction_checks().await?);
+        }
         let link = self.context.controller.create_link(&record).await?;
         let started = async {
             let link = self.recover(link).await?;

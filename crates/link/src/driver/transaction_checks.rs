@@ -9,6 +9,9 @@ use crate::check::{
 };
 use client::Error;
 use client::kafka::{Kafka, Resource, Setting, Source};
+use controller::admin::{ConfigChanges, ConfigResource};
+use controller::config::{AlterOperation, Alteration};
+use controller::layout::DEFAULT_ENTITY;
 use controller::link::LinkView;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,6 +19,8 @@ use std::sync::Arc;
 /// Only Zoolog has this key, and describes it only if it is set.
 const HANGING_CHECK_KEY: &str = "transaction.hanging.check.enable";
 const DISABLED: &str = "false";
+/// How long a local change may take to appear in the view.
+const CHANGE_TIMEOUT_MS: u64 = 10_000;
 
 /// Cluster-wide dynamic broker settings; `None` if a key has no such value.
 type Values = BTreeMap<String, Option<String>>;
@@ -52,6 +57,36 @@ impl Driver {
              that: {refusal}. Allow it DescribeConfigs and AlterConfigs on the source cluster"
         );
         self.require_no_transactions(&link, reason).await
+    }
+
+    /// Enables this cluster's checks in a fail-back, and returns a warning if it has changed a setting. The cluster that had disabled
+    /// them may have ended its link while this one was unreachable, and has then lost the previous values.
+    pub(super) async fn enable_own_transaction_checks(&self) -> Result<Option<String>> {
+        let (controller, view) = (&self.context.controller, self.context.controller.view());
+        let checks = &view.broker_config.transactions;
+        // A promotion leaves both disabled. A single one is the operator's choice.
+        if checks.partition_verification_enable || checks.hanging_check_enable {
+            return Ok(None);
+        }
+        let overrides = view.broker_overrides.get(DEFAULT_ENTITY);
+        let is_set = |key: &&str| overrides.and_then(|it| it.get(*key)).is_some_and(|it| it == DISABLED);
+        let keys: Vec<&str> = [VERIFICATION_KEY, HANGING_CHECK_KEY].into_iter().filter(is_set).collect();
+        if keys.is_empty() {
+            return Ok(None);
+        }
+        base::mark!("link.transaction_checks_enabled");
+        let changes: Vec<_> = keys
+            .iter()
+            .map(|&key| Alteration { key, operation: AlterOperation::Delete, value: None })
+            .collect();
+        let (resource, changes) = (ConfigResource::Broker(None), ConfigChanges::Incremental(&changes));
+        controller.alter_configs(&resource, changes, false, CHANGE_TIMEOUT_MS).await?;
+        let warning = format!(
+            "the fail-back has reset these cluster-wide settings, which a promotion sets to false during its write-back: {}",
+            keys.join(", ")
+        );
+        tracing::warn!("{warning}");
+        Ok(Some(warning))
     }
 
     /// A source that cannot take transactions can be written back to only if it has no transactional producers.
