@@ -233,6 +233,10 @@ impl Driver {
             let source = self.context.source(&record).kafka().with_timeout(SOURCE_TIMEOUT);
             warnings =
                 self.refuse_losses(&source, &planned, Step::FailBack, options.accept_data_loss).await?;
+            if planned.topic_filter.is_some() {
+                let cluster = source.cluster().await?;
+                warnings.extend(self.unselected_copies(&planned, &cluster));
+            }
         }
         if let Some(link) = existing {
             self.command(&mut Run::new(link, PromoteOptions::default()), Event::Finalize).await?;
@@ -251,6 +255,23 @@ impl Driver {
                 "the link was created and keeps trying to start; `zoolog link finalize` cancels it: {error}"
             )
         })?)
+    }
+
+    /// A warning about the topics that both clusters have and that a fail-back leaves out. A write-back can end in a transaction.
+    fn unselected_copies(&self, planned: &LinkView, source: &Cluster) -> Option<String> {
+        let view = self.context.controller.view();
+        let names = view.topics.values().map(|it| &*it.name).filter(|name| {
+            !is_internal_topic(name)
+                && !crate::sync::selects_name(planned, name)
+                && source.topic(name).is_ok()
+        });
+        let names = takeover::examples(names);
+        (!names.is_empty()).then(|| {
+            format!(
+                "--topics leaves out these topics of the source, so their copies here can lack records, and can show committed \
+                 transactions as aborted: {names}"
+            )
+        })
     }
 
     /// Raises the leader epochs when the source's come close, as they do after it is restored from a backup.
