@@ -441,6 +441,19 @@ impl Model {
         self.topic(incarnation).rewound_groups.extend(rewound);
     }
 
+    /// A topic that the link has not copied back is an outdated copy, which can end between a record and its marker.
+    fn note_unfinished_transactions(&mut self, outdated: &ObservedTopic) {
+        let records = outdated.partitions.iter().flat_map(|it| it.records.values());
+        for (id, _) in records.filter(|(_, visibility)| *visibility != Visibility::Visible) {
+            let Some(number) = self.writes[id].transaction else { continue };
+            if let Some(transaction) = self.history.transactions.get_mut(&number)
+                && transaction.outcome != Outcome::Aborted
+            {
+                transaction.outcome = Outcome::Torn;
+            }
+        }
+    }
+
     /// Makes an observation of the cluster that orders the writes the basis of the next comparison.
     pub(super) fn adopt(&mut self, observation: &Observation, occasion: &Occasion, now_ms: u64) {
         let is_lossy = matches!(occasion, Occasion::Failover(_) | Occasion::Loss { .. });
@@ -472,6 +485,9 @@ impl Model {
             let incarnation = self.identify(*name, observed).unwrap_or_else(|| self.next_id());
             let has_returned = self.history.current.get(name) != Some(&incarnation);
             self.history.topics.entry(incarnation).or_insert_with(|| Topic::new(*name, 0, now_ms));
+            if has_returned && matches!(occasion, Occasion::Switch) {
+                self.note_unfinished_transactions(observed);
+            }
             self.topic_ids.insert(observed.id, incarnation);
             current.insert(*name, incarnation);
             if matches!(occasion, Occasion::Failover(_)) {
