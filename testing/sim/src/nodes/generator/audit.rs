@@ -1,5 +1,5 @@
 //! Ends the faults of a cluster, requires that it recovers, reacts to its problems as the manual says, and has it judged.
-use super::client::{Target, entries};
+use super::client::{Target, stored_entries};
 use super::judge::Occasion;
 use super::model::{Check, Finding, WriteId};
 use super::observation::Observation;
@@ -355,7 +355,7 @@ impl Simulation {
         let mut partitions = BTreeMap::<_, BTreeMap<_, _>>::new();
         for (path, bytes) in medium.list(Path::new("/")) {
             let Some(index) = partition_of(&path) else { continue };
-            let records = entries(Bytes::copy_from_slice(bytes)).into_iter();
+            let records = stored_entries(Bytes::copy_from_slice(bytes)).into_iter();
             partitions.entry(index).or_default().extend(records.filter_map(|it| Some((it.offset, it.id()?))));
         }
         partitions

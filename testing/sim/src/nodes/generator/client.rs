@@ -315,6 +315,19 @@ pub(super) fn entries(bytes: Bytes) -> Vec<Entry> {
     CheckedBatches::new(bytes).map_while(Result::ok).map(entry).collect()
 }
 
+/// All intact batches of a segment. A node neither reads nor repairs a corrupt batch below its log start offset, and appends after it.
+pub(super) fn stored_entries(segment: Bytes) -> Vec<Entry> {
+    let (mut found, mut position) = (Vec::new(), 0);
+    while position < segment.len() {
+        let rest = segment.slice(position..);
+        let intact = CheckedBatches::new(rest.clone()).map_while(Result::ok);
+        let size: usize = intact.map(|batch| batch.size()).sum();
+        found.extend(entries(rest.slice(..size)));
+        position += size.max(1);
+    }
+    found
+}
+
 impl Entry {
     pub(super) fn id(&self) -> Option<WriteId> {
         if let Content::Record { id, .. } = self.content { Some(id) } else { None }
