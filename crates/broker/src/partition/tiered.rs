@@ -336,31 +336,39 @@ impl Partition {
 
     /// Raises the high watermark over the local records that the uploads prove to be committed. A follower needs that to
     /// upload them, and learns no high watermark from `OFFSET_MOVED_TO_TIERED_STORAGE`.
-    fn advance_over_uploaded(&self, remote: &RemoteLog) {
+    pub(crate) fn advance_over_uploaded(&self, remote: &RemoteLog) {
         let end = remote.end_offset().min(self.log.log_end_offset());
         let last = end - 1;
-        // If the last record is in a gap, a later upload from the same leader epoch includes it in its history.
+        // If the last record is in a gap, the current leader or a later upload from its leader epoch can confirm it.
         let after_gap = || Some(remote.segments_after(last).first()?.epochs.first()?.0);
-        let uploaded_epoch = remote.epoch_at(last).or_else(after_gap);
-        if !self.is_corrupt() && uploaded_epoch.is_some() && uploaded_epoch == self.log.epoch_at(last) {
+        let leader_epoch = self.leadership.read().role.leader_epoch;
+        let is_committed = |own: i32| match remote.epoch_at(last) {
+            Some(uploaded) => uploaded == own,
+            None => own == leader_epoch || after_gap() == Some(own),
+        };
+        if !self.is_corrupt() && self.log.epoch_at(last).is_some_and(is_committed) {
             self.log.advance_high_watermark(end);
         }
     }
 
-    /// Whether a restart would discard records that this follower may have to upload into a gap.
-    fn may_have_to_upload(&self, tier: &Tier, remote: &RemoteLog) -> bool {
-        let is_needed = |gap: Range<i64>| {
-            self.log.log_start_offset() < gap.end
-                && gap.end <= self.log.last_stable_offset().min(self.log.high_watermark())
-                && self.continues(remote, gap.end)
-        };
-        !tier.service.is_read_only() && remote.gaps().any(is_needed)
+    /// The part of `offsets` that this replica can upload now. It may be empty.
+    pub(crate) fn uploadable(&self, remote: &RemoteLog, offsets: Range<i64>) -> Range<i64> {
+        let start = offsets.start.max(self.log.log_start_offset());
+        let end = offsets.end.min(self.log.last_stable_offset());
+        if self.continues(remote, end) { start..end } else { start..start }
     }
 
-    /// Whether any local record is in a gap between the uploaded segments.
+    /// Whether a restart would discard records that this follower may have to upload into a gap.
+    fn may_have_to_upload(&self, tier: &Tier, remote: &RemoteLog) -> bool {
+        !tier.service.is_read_only() && remote.gaps().any(|gap| !self.uploadable(remote, gap).is_empty())
+    }
+
+    /// Whether any local record is in a gap between the uploaded segments, or in a former gap that consumers skip.
     fn has_records_in_gap(&self, remote: &RemoteLog) -> bool {
         let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
-        remote.gaps().any(|gap| gap.start.max(start) < gap.end.min(end))
+        let skipped = remote.segments.iter().filter(|it| it.bytes == 0 && it.compacted == 0);
+        let mut gaps = remote.gaps().chain(skipped.map(|it| it.id.base_offset..it.id.end_offset));
+        gaps.any(|gap| gap.start.max(start) < gap.end.min(end))
     }
 
     /// At a new leader epoch: a leader whose log does not continue the uploaded records serves nothing until it has restarted.

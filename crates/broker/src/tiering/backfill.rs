@@ -36,7 +36,7 @@ pub(super) enum GapState {
 /// The replica that has the first records of a gap.
 enum Holder {
     Follower(i32),
-    /// This replica has not reported its log, or is down.
+    /// This replica has not reported its log, is down, or is still fetching the rest of the gap.
     Unknown(i32),
     /// No follower has any record of the gap below this offset.
     NoneBelow(i64),
@@ -66,15 +66,19 @@ fn holder(partition: &Partition, tier: &Tier, gap: &Range<i64>) -> Holder {
     let state = view.partition(partition.topic(), partition.index());
     let is_given_up =
         |id: &i32| !view.brokers.contains_key(id) && state.is_some_and(|it| it.removing.contains(id));
+    let local_start = partition.log().log_start_offset();
     for (id, offsets) in partition.follower_offsets().into_iter().filter(|(id, _)| !is_given_up(id)) {
         let start = offsets.start.max(declined.get(&id).copied().unwrap_or(0));
+        let has_records = offsets.end >= gap.end || start.max(gap.start) < offsets.end.min(local_start);
+        // A follower whose log ends within the gap declines what is not stable, so it is asked only if it can fetch no more.
+        let is_catching_up = (local_start..gap.end).contains(&offsets.end);
         if offsets.start < 0 {
             unknown = Some(id);
-        } else if offsets.end >= gap.end && start > gap.start {
+        } else if has_records && start > gap.start {
             first_held = first_held.min(start);
-        } else if offsets.end >= gap.end && view.brokers.contains_key(&id) {
+        } else if has_records && !is_catching_up && view.brokers.contains_key(&id) {
             return Holder::Follower(id);
-        } else if offsets.end >= gap.end {
+        } else if has_records {
             unknown = Some(id);
         }
     }
@@ -264,10 +268,13 @@ impl Tiering {
         };
         let fence =
             LeaderFence { partition: partition.id(), leader_epoch: upstream.leader_epoch, is_follower: true };
-        let declined_below = match partition.log().log_start_offset() {
-            _ if !partition.continues(&remote, gap.end) => gap.end,
+        partition.advance_over_uploaded(&remote);
+        let own = partition.uploadable(&remote, gap.clone());
+        let declined_below = match own.start {
+            _ if own.is_empty() && !partition.continues(&remote, gap.end) => gap.end,
             start if start > gap.start => start,
-            _ => return self.upload_gap(partitions, partition, tier, fence, gap).await,
+            _ if own.is_empty() => return Ok(None),
+            _ => return self.upload_gap(partitions, partition, tier, fence, own).await,
         };
         let declined = Backfill { node, end: gap.end, declined_below: Some(declined_below) };
         self.controller.set_backfill(fence, remote.state, Some(declined)).await.map(|()| None)
