@@ -5,8 +5,10 @@
 use super::Tier;
 use super::loading::RETRY_BACKOFF;
 use crate::partition::{Partition, Restart};
+use controller::ClusterLevel;
 use controller::tiering::TieringError;
 use log::ProducerSnapshot;
+use remote::SegmentId;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -39,6 +41,17 @@ impl Tier {
         }
     }
 
+    /// Whether this follower keeps its log, so that it can upload its records of these segments if the operator gives them up.
+    fn awaits_take_over(&self, partition: &Partition, missing: &[SegmentId]) -> bool {
+        let remote = self.log.load_full();
+        let can_take_over = !self.service.is_read_only() && partition.view().level >= ClusterLevel::TIMELINES;
+        can_take_over
+            && !partition.is_leader()
+            && missing
+                .iter()
+                .any(|id| !partition.uploadable(&remote, id.base_offset..id.end_offset).is_empty())
+    }
+
     async fn try_bootstrap(
         &self,
         partition: Arc<Partition>,
@@ -48,7 +61,7 @@ impl Tier {
         let local = partition.log().log_start_offset()..partition.log().log_end_offset();
         if let Some(segment) = self.service.first_unconfirmed(&self.log.load_full(), local).await? {
             let missing = self.service.repair_missing(&partition, self).await?;
-            if !missing.contains(&segment) {
+            if !missing.contains(&segment) || self.awaits_take_over(&partition, &missing) {
                 return Err(TieringError::Outdated);
             }
             base::mark!("broker.restart_keeps_records_of_missing_objects");

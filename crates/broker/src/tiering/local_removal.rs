@@ -118,7 +118,9 @@ impl Tiering {
         // A leader cannot upload before its restart, which sets the records aside.
         let ownership = ownership.filter(|_| !partition.is_waiting_to_lead());
         // A follower that has to restart receives no more markers, so it can never upload an open transaction.
-        let uploadable_end = match tier.is_bootstrapping.load(Ordering::Acquire) {
+        // That also holds between its attempts, while the missing objects are reported.
+        let is_reported = tier.missing.lock().is_some();
+        let uploadable_end = match is_reported || tier.is_bootstrapping.load(Ordering::Acquire) {
             true => partition.log().last_stable_offset(),
             false => i64::MAX,
         };
