@@ -162,7 +162,7 @@ async fn a_corrupt_log_start_checkpoint_deletes_nothing() {
 /// Stops a node so that its next start scans the log, as after a crash.
 async fn stop_uncleanly(cluster: &TestCluster, id: i32) {
     cluster.stop_node(id).await;
-    std::fs::remove_file(cluster.path(id).join(".kafka_cleanshutdown")).unwrap();
+    std::fs::remove_file(cluster.path(id).join("recovery-point-offset-checkpoint")).unwrap();
 }
 
 #[tokio::test(start_paused = true)]
