@@ -114,6 +114,7 @@ def test_a_planned_switch_fences_the_source_in_both_directions(cluster):
     warnings = old.cli.json(*back, "--failback", "--topics", "orders|deleted", "--yes")["warnings"]
     assert any("fence" in it and it.endswith(": excluded") for it in warnings), warnings
     assert any("can lack records" in it and it.endswith(": excluded") for it in warnings), warnings
+    assert any("lose their offsets" in it and it.endswith(": deleted") for it in warnings), warnings
     assert "MESSAGE_TOO_LARGE" in old.cli.fails(1, "write", "excluded", "stray")
     old.cli("write", "deleted", "accepted")
     old.cli(*PROMOTE, "--no-write-back")

@@ -28,8 +28,12 @@ impl LinkRuntime {
         findings
     }
 
-    /// The record of a new link.
-    async fn plan(&self, options: &StartOptions, findings: &mut Vec<Finding>) -> Result<LinkRecord> {
+    /// The record of a new link, and the source's metadata.
+    async fn plan(
+        &self,
+        options: &StartOptions,
+        findings: &mut Vec<Finding>,
+    ) -> Result<(LinkRecord, Cluster)> {
         client::parse_servers(&options.source, PORT_DEFAULT)?;
         check_throttle(options.throttle_bytes_per_second)?;
         let mut record = LinkRecord {
@@ -80,7 +84,7 @@ impl LinkRuntime {
             );
         }
         record.leader_epoch_floor = self.epoch_floor_above(highest_epoch(&source).await?)?;
-        Ok(record)
+        Ok((record, cluster))
     }
 
     /// Refuses to mix the source's records with those of a local topic.
@@ -221,7 +225,7 @@ impl Driver {
             .into());
         }
         let mut findings = Vec::new();
-        let record = self.runtime.plan(options, &mut findings).await?;
+        let (record, cluster) = self.runtime.plan(options, &mut findings).await?;
         findings.retain(|finding| finding.severity == Severity::Error);
         if !findings.is_empty() {
             return Err(findings.into_iter().map(|it| it.message).collect::<Vec<_>>().join("; ").into());
@@ -234,9 +238,9 @@ impl Driver {
             warnings =
                 self.refuse_losses(&source, &planned, Step::FailBack, options.accept_data_loss).await?;
             if planned.topic_filter.is_some() {
-                let cluster = source.cluster().await?;
                 warnings.extend(self.unselected_copies(&planned, &cluster));
             }
+            warnings.extend(self.own_topics(&planned, &cluster));
         }
         if let Some(link) = existing {
             self.command(&mut Run::new(link, PromoteOptions::default()), Event::Finalize).await?;
@@ -271,6 +275,22 @@ impl Driver {
                 "--topics leaves out these topics of the source, so their copies here can lack records, and can show committed \
                  transactions as aborted: {names}"
             )
+        })
+    }
+
+    /// A warning about the topics that only this cluster has in a fail-back. The copy of the source's offsets replaces theirs.
+    fn own_topics(&self, planned: &LinkView, source: &Cluster) -> Option<String> {
+        let view = self.context.controller.view();
+        let names = view.topics.values().map(|it| &*it.name).filter(|name| {
+            !is_internal_topic(name) && *name != registry::TOPIC && source.topic(name).is_err()
+        });
+        let names = takeover::examples(names);
+        let offsets = match planned.copies_coordinators {
+            true => ", and groups that --local-groups does not name can lose their offsets in them",
+            false => "",
+        };
+        (!names.is_empty()).then(|| {
+            format!("the source lacks these topics, so they remain here but are not copies{offsets}: {names}")
         })
     }
 
