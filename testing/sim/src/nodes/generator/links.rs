@@ -310,7 +310,7 @@ impl Simulation {
             self.note_settings(cluster, &record);
         }
         if record.state.is_mirror() && !was_mirror {
-            self.note_initial_topics();
+            self.note_own_topics(cluster);
         }
         if record.state.is_mirror() == was_mirror || (!was_mirror && cluster != self.active) {
             return Ok(());
@@ -374,7 +374,14 @@ impl Simulation {
         Ok(())
     }
 
-    fn note_initial_topics(&mut self) {
+    fn note_own_topics(&mut self, cluster: usize) {
+        let may_have = |name: &TopicName| {
+            self.hosts.nodes_of(cluster).any(|node| {
+                let controller = self.serving(node).and_then(|it| it.controller());
+                controller.is_none_or(|it| it.view().topic(name.as_str()).is_some())
+            })
+        };
+        self.link.own_topics = TopicName::ALL.into_iter().filter(may_have).collect();
         let model = &mut *self.model.borrow_mut();
         for (incarnation, topic) in &mut model.history.topics {
             if model.history.current.get(&topic.name) != Some(incarnation) {
@@ -384,7 +391,7 @@ impl Simulation {
                     partition.groups.values_mut().for_each(|position| position.since_ms = None);
                 }
             } else if !topic.may_be_absent && model.unlinked != Some(topic.name) {
-                self.link.initial_topics.push(topic.name);
+                self.link.own_topics.retain(|name| *name != topic.name);
             }
         }
     }
@@ -395,7 +402,7 @@ impl Simulation {
         let cluster = 1 - self.active;
         if self.standby().is_none()
             || !self.clusters[cluster].was_active
-            || self.link.initial_topics.contains(&name)
+            || !self.link.own_topics.contains(&name)
         {
             return Ok(false);
         }

@@ -96,8 +96,8 @@ pub(super) struct KnownLink {
     /// See [`super::judge::Failover`].
     pub(super) is_of_one_history: bool,
     pub(super) offsets_copied_ms: u64,
-    /// The selected topics that the source certainly had when the link began.
-    pub(super) initial_topics: Vec<TopicName>,
+    /// The topics that the standby may have had when the link began, and that the source may have lacked or the link did not select.
+    pub(super) own_topics: Vec<TopicName>,
 }
 
 pub(super) struct Simulation {
