@@ -20,8 +20,8 @@ pub(super) struct Failover {
     pub(super) offsets_copied_ms: u64,
     /// Whether the standby's cluster level is too low to tell to which topic of one name a copied commit belongs.
     pub(super) lacks_topic_check: bool,
-    /// Whether the operator has sent a release or another `--topics`.
-    pub(super) may_lack_old_topics: bool,
+    /// The topics that the operator has released or added to `--topics`. Their first copy can begin long after their first record.
+    pub(super) late_topics: BTreeSet<TopicName>,
 }
 
 /// What has happened since the last comparison.
@@ -245,8 +245,8 @@ impl Model {
                             && !(name == TopicName::Compacted && may_be_compacted(*id))
                     };
                     // The standby cannot name a partition of which it has never heard.
-                    let is_any_age_reported =
-                        failover.may_lack_old_topics && failover.report.incomplete_since_ms == Some(0);
+                    let is_any_age_reported = failover.late_topics.contains(&name)
+                        && failover.report.incomplete_since_ms == Some(0);
                     let is_reported = failover.names_partition(name.as_str(), index)
                         || (found.is_none() && is_any_age_reported)
                         || (observed.is_none()

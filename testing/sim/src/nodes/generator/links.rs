@@ -176,13 +176,12 @@ impl Simulation {
         if matches!(action, LinkStart { .. } | LinkPromote { .. } | LinkFailover { .. }) {
             self.sessions.iter_mut().for_each(|session| session.since_ms = None);
         }
-        self.link.may_lack_old_topics |= matches!(
-            action,
-            LinkRelease { .. }
-                | LinkUpdate { except: Some(_), .. }
-                | LinkUpdate { all_topics: Some(true), .. }
-        );
         let (known, mut model) = (&mut self.clusters[cluster], self.model.borrow_mut());
+        self.link.late_topics.extend(match action {
+            LinkRelease { topic } => Some(topic),
+            LinkUpdate { except: Some(_), .. } | LinkUpdate { all_topics: Some(true), .. } => model.unlinked,
+            _ => None,
+        });
         if matches!(action, LinkStart { .. } | LinkRelease { .. }) {
             let local = &mut model.local_groups[cluster];
             local.committed_at_release.extend(local.committed.values().map(|(_, id)| *id));
@@ -325,7 +324,7 @@ impl Simulation {
             model.history.current.retain(|name, _| Some(*name) != unlinked);
         }
         self.link.is_of_one_history &= accepted_loss.is_none();
-        let KnownLink { is_of_one_history, offsets_copied_ms, may_lack_old_topics, .. } = self.link;
+        let KnownLink { is_of_one_history, offsets_copied_ms, .. } = self.link;
         let has_failed_over = record.state == LinkState::FailedOver;
         self.has_abandoned_transactions &= !has_failed_over;
         // With polled offsets, a former source keeps its coordinators. In a topic that the fail-back has left out, the transactions
@@ -338,7 +337,7 @@ impl Simulation {
                 began_ms,
                 is_of_one_history,
                 offsets_copied_ms,
-                may_lack_old_topics,
+                late_topics: self.link.late_topics.clone(),
                 lacks_topic_check: self.setup.level.is_some()
                     && record.copies_coordinators
                     && record.topic_check.is_none(),

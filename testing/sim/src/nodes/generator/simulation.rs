@@ -91,9 +91,8 @@ pub(super) struct KnownLink {
     pub(super) delete_delay_ms: u64,
     /// Whether an application has deleted a topic or records since the link began, or the status has named an obstacle.
     pub(super) has_accident: bool,
-    /// Whether the operator has sent a release or another `--topics`, after which an old topic may not be copied yet.
-    pub(super) may_lack_old_topics: bool,
     /// See [`super::judge::Failover`].
+    pub(super) late_topics: BTreeSet<TopicName>,
     pub(super) is_of_one_history: bool,
     pub(super) offsets_copied_ms: u64,
     /// The topics that the standby may have had when the link began, and that the source may have lacked or the link did not select.
