@@ -341,7 +341,9 @@ impl Model {
                 let present = records.map(|(id, visibility)| (*id, Some(*visibility)));
                 let missing = self.missing(topic, partition, observed, now_ms);
                 for (id, part) in present.chain(missing.into_iter().map(|(_, id)| (id, None))) {
-                    if let Some(transaction) = self.writes[&id].transaction {
+                    if let Some(transaction) = self.writes[&id].transaction
+                        && !self.unfinished_records.contains(&id)
+                    {
                         parts.entry(transaction).or_default().push(part);
                     }
                 }
@@ -442,14 +444,11 @@ impl Model {
     }
 
     /// A topic that the link has not copied back is an outdated copy, which can end between a record and its marker.
-    fn note_unfinished_transactions(&mut self, outdated: &ObservedTopic) {
+    fn note_unfinished_records(&mut self, outdated: &ObservedTopic) {
         let records = outdated.partitions.iter().flat_map(|it| it.records.values());
         for (id, _) in records.filter(|(_, visibility)| *visibility != Visibility::Visible) {
-            let Some(number) = self.writes[id].transaction else { continue };
-            if let Some(transaction) = self.history.transactions.get_mut(&number)
-                && transaction.outcome != Outcome::Aborted
-            {
-                transaction.outcome = Outcome::Torn;
+            if self.outcome_of(*id).is_some_and(|outcome| outcome != Outcome::Aborted) {
+                self.unfinished_records.insert(*id);
             }
         }
     }
@@ -486,7 +485,7 @@ impl Model {
             let has_returned = self.history.current.get(name) != Some(&incarnation);
             self.history.topics.entry(incarnation).or_insert_with(|| Topic::new(*name, 0, now_ms));
             if has_returned && matches!(occasion, Occasion::Switch) {
-                self.note_unfinished_transactions(observed);
+                self.note_unfinished_records(observed);
             }
             self.topic_ids.insert(observed.id, incarnation);
             current.insert(*name, incarnation);

@@ -212,6 +212,8 @@ pub(super) struct Model {
     pub(super) topic_ids: BTreeMap<Uuid, Incarnation>,
     /// The highest offset of a DeleteRecords in each partition, at either cluster. A failover or a restore does not lower it.
     pub(super) highest_deletions: BTreeMap<(Incarnation, usize), i64>,
+    /// The records that an outdated copy has without their commit marker. The other records of their transactions are not affected.
+    pub(super) unfinished_records: BTreeSet<WriteId>,
     /// The records whose every copy a fault has destroyed.
     pub(super) destroyed: BTreeSet<WriteId>,
     /// The records that have lost their object, and that only some disks have.
@@ -300,7 +302,8 @@ impl Model {
     }
 
     pub(super) fn outcome_of(&self, id: WriteId) -> Option<Outcome> {
-        Some(self.history.transactions.get(&self.writes[&id].transaction?)?.outcome)
+        let transaction = self.history.transactions.get(&self.writes[&id].transaction?)?;
+        Some(if self.unfinished_records.contains(&id) { Outcome::Torn } else { transaction.outcome })
     }
 
     /// The later records with the key of the one at `offset`.
