@@ -182,10 +182,14 @@ impl Simulation {
             LinkUpdate { except: Some(_), .. } | LinkUpdate { all_topics: Some(true), .. } => model.unlinked,
             _ => None,
         });
-        if matches!(action, LinkStart { .. } | LinkRelease { .. }) {
-            let local = &mut model.local_groups[cluster];
-            local.committed_at_release.extend(local.committed.values().map(|(_, id)| *id));
-        }
+        let is_released = |name: TopicName| match action {
+            LinkStart { .. } => !known.link.is_some_and(LinkState::is_mirror),
+            LinkRelease { topic } => topic == name,
+            _ => false,
+        };
+        let local = &mut model.local_groups[cluster];
+        let released = local.committed.iter().filter(|((name, _), _)| is_released(*name));
+        local.committed_at_release.extend(released.map(|(_, (_, id))| *id));
         match action {
             LinkStart { .. } => {
                 known.may_report_losses |= known.was_active;

@@ -165,7 +165,7 @@ pub(super) struct LocalGroup {
     pub(super) passed: BTreeSet<WriteId>,
     /// The last record that it has committed in each partition, with its offset.
     pub(super) committed: BTreeMap<(TopicName, usize), (i64, WriteId)>,
-    /// The records that were in `committed` at a fail-back or a release.
+    /// The records that were in `committed` at a fail-back, or at a release of their topic.
     pub(super) committed_at_release: BTreeSet<WriteId>,
     /// Whether one of its commits may still arrive.
     pub(super) has_delayed_commit: bool,
