@@ -118,6 +118,7 @@ impl Simulation {
                 self.link.is_of_one_history = true;
                 self.link.offsets_copied_ms = if status.link.copies_coordinators { as_of_ms } else { 0 };
                 self.check_set_aside(cluster);
+                self.check_local_group(cluster, true)?;
             }
         }
         Ok(NO_LAG.to_owned())

@@ -25,10 +25,35 @@ impl Simulation {
         self.setup.two_clusters && (cluster == self.active || is_named)
     }
 
-    /// Reads a cluster, and checks the offsets of its local group. A held topic cannot be read while the link forwards.
-    fn observe_local_group(&mut self, cluster: usize) -> Result<Option<Observation>, Ended> {
-        let (group, mut client) = (Group::LOCAL[cluster], self.client(cluster, ATTEMPT_MS));
-        let Ok(observation) = self.complete(client.observe(&[group]))? else { return Ok(None) };
+    /// Reads a cluster and the offsets of its local group. A standby whose copy is incomplete may refuse that: during a fail-back, and
+    /// for a held topic while the link forwards.
+    fn read_local_group(&mut self, cluster: usize, is_complete: bool) -> Result<Option<Observation>, Ended> {
+        // The loss of an object stops consumers until the operator reacts.
+        let must_succeed = is_complete && !self.clusters[cluster].may_need_take_over;
+        let (groups, end_ms) = ([Group::LOCAL[cluster]], self.hosts.now_ms + PROGRESS_MS);
+        loop {
+            let mut client = self.client(cluster, ATTEMPT_MS);
+            let observed = self.complete(client.observe(&groups))?;
+            match observed {
+                Ok(observation) => return Ok(Some(observation)),
+                Err(_) if !must_succeed => return Ok(None),
+                Err(error) if self.hosts.now_ms > end_ms => {
+                    let text = format!("without any fault at {}, {error}", CLUSTER_NAMES[cluster]);
+                    return Err(self.fail(Check::NoProgress, text));
+                }
+                Err(_) => self.wait(500)?,
+            }
+        }
+    }
+
+    /// Checks the offsets of a cluster's local group, and returns what it has read.
+    fn observe_local_group(
+        &mut self,
+        cluster: usize,
+        is_complete: bool,
+    ) -> Result<Option<Observation>, Ended> {
+        let Some(observation) = self.read_local_group(cluster, is_complete)? else { return Ok(None) };
+        let group = Group::LOCAL[cluster];
         let mut findings = Vec::new();
         let model = self.model.borrow();
         let known = &model.local_groups[cluster];
@@ -63,11 +88,15 @@ impl Simulation {
     }
 
     pub(super) fn check_local_groups(&mut self) -> Result<(), Ended> {
-        for cluster in 0..self.cluster_count() {
-            let is_used = !self.model.borrow().local_groups[cluster].passed.is_empty();
-            if is_used && self.serves_local_group(cluster) && self.is_calm(cluster) {
-                self.observe_local_group(cluster)?;
-            }
+        (0..self.cluster_count())
+            .try_for_each(|cluster| self.check_local_group(cluster, cluster == self.active))
+    }
+
+    /// `is_complete` says whether the cluster orders the writes or its link has no lag.
+    pub(super) fn check_local_group(&mut self, cluster: usize, is_complete: bool) -> Result<(), Ended> {
+        let is_used = !self.model.borrow().local_groups[cluster].passed.is_empty();
+        if is_used && self.serves_local_group(cluster) && self.is_calm(cluster) {
+            self.observe_local_group(cluster, is_complete)?;
         }
         Ok(())
     }
@@ -77,7 +106,7 @@ impl Simulation {
         if !self.serves_local_group(cluster) || !self.is_calm(cluster) {
             return skipped();
         }
-        let observation = self.observe_local_group(cluster)?;
+        let observation = self.observe_local_group(cluster, cluster == self.active)?;
         let Some(observation) = observation.filter(|it| it.contains_key(&name)) else { return skipped() };
         // The standby can delete or replace its copy at any moment.
         let mut client = self.client(cluster, if cluster == self.active { PROGRESS_MS } else { ATTEMPT_MS });
