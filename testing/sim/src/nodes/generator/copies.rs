@@ -12,11 +12,13 @@ impl Model {
         current.filter(|(name, _)| self.unlinked != Some(*name)).collect()
     }
 
-    /// Judges a cluster whose link claims to have everything that was acknowledged before `as_of_ms`.
+    /// Judges a cluster whose link claims to have everything that was acknowledged before `as_of_ms`, except in the `incomplete`
+    /// partitions.
     pub(super) fn judge_complete_copy(
         &self,
         copy: &Observation,
         is_standby: bool,
+        incomplete: &[(&str, usize)],
         as_of_ms: u64,
         now_ms: u64,
     ) -> Vec<Finding> {
@@ -32,6 +34,9 @@ impl Model {
                 findings.extend(judge_settings(topic, found, is_standby));
             }
             for (index, partition) in topic.partitions.iter().enumerate() {
+                if incomplete.contains(&(name.as_str(), index)) {
+                    continue;
+                }
                 let mut missing =
                     self.missing(topic, partition, found.and_then(|it| it.partitions.get(index)), now_ms);
                 missing

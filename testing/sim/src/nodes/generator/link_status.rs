@@ -39,9 +39,10 @@ fn waits_for_upgrade(status: &LinkStatus) -> bool {
         && status.partitions.iter().all(|it| it.source_end_offset == Some(it.end_offset))
 }
 
-/// Whether the link has caught up, but names a copy that starts later than the source.
-fn lacks_earlier_records(status: &LinkStatus) -> bool {
-    claims_no_lag(status) && status.partitions.iter().any(|it| it.earlier_source_start_offset.is_some())
+/// The partitions whose copy starts later than the source, according to the status.
+fn later_starts(status: &LinkStatus) -> Vec<(&str, usize)> {
+    let later = status.partitions.iter().filter(|it| it.earlier_source_start_offset.is_some());
+    later.map(|it| (it.topic.as_str(), it.partition as usize)).collect()
 }
 
 fn claims_no_lag(status: &LinkStatus) -> bool {
@@ -91,10 +92,6 @@ impl Simulation {
             let is_waiting = status.as_ref().is_some_and(waits_for_operator);
             self.link.has_accident = is_waiting;
             match status {
-                Some(status) if !self.link.is_of_one_history && lacks_earlier_records(&status) => {
-                    self.link.has_accident = true;
-                    return Ok("the link waits for a release".to_owned());
-                }
                 Some(status) if claims_no_lag(&status) => break status,
                 _ if is_waiting => return Ok("the link waits for the operator".to_owned()),
                 Some(status) if is_outdated && waits_for_upgrade(&status) => {
@@ -111,28 +108,40 @@ impl Simulation {
                 _ => self.wait(1_000)?,
             }
         };
+        let incomplete = if self.link.is_of_one_history { Vec::new() } else { later_starts(&status) };
+        self.link.has_accident |= !incomplete.is_empty();
         // A request for the source's topics takes longer to time out than the status takes to age.
         if self.is_all_calm() {
-            self.check_complete_copy(as_of_ms, true)?;
-            if status.link.state.is_mirror() {
+            self.check_complete_copy(as_of_ms, true, &incomplete)?;
+            if status.link.state.is_mirror() && incomplete.is_empty() {
                 self.link.is_of_one_history = true;
                 self.link.offsets_copied_ms = if status.link.copies_coordinators { as_of_ms } else { 0 };
                 self.check_set_aside(cluster);
                 self.check_local_group(cluster, true)?;
             }
         }
-        Ok(NO_LAG.to_owned())
+        Ok(if incomplete.is_empty() { NO_LAG } else { "the link waits for a release" }.to_owned())
     }
 
-    /// The passive cluster has everything that was acknowledged before this time.
-    fn check_complete_copy(&mut self, as_of_ms: u64, compares_markers: bool) -> Result<(), Ended> {
+    /// The passive cluster has everything that was acknowledged before this time, except in the `incomplete` partitions.
+    fn check_complete_copy(
+        &mut self,
+        as_of_ms: u64,
+        compares_markers: bool,
+        incomplete: &[(&str, usize)],
+    ) -> Result<(), Ended> {
         let (passive, is_standby) = (1 - self.active, self.standby() == Some(LinkState::Following));
         let mut client = self.client(passive, TIMEOUT_MS / 10);
         let copy = self.complete(client.observe_with_settings(&[]))?;
         let copy = copy
             .map_err(|error| self.fail(Check::StatusUntrue, format!("the copy is complete, but {error}")))?;
-        let mut findings: Vec<Finding> =
-            self.model.borrow().judge_complete_copy(&copy, is_standby, as_of_ms, self.hosts.now_ms);
+        let mut findings: Vec<Finding> = self.model.borrow().judge_complete_copy(
+            &copy,
+            is_standby,
+            incomplete,
+            as_of_ms,
+            self.hosts.now_ms,
+        );
         if compares_markers {
             let mut client = self.client(self.active, TIMEOUT_MS / 10);
             let original = self.complete(client.observe(&[]))?;
@@ -206,7 +215,7 @@ impl Simulation {
                 return Ok(outcome);
             }
             if first.is_ok_and(|it| it.difference_count == 0) {
-                simulation.check_complete_copy(began_ms, full)?;
+                simulation.check_complete_copy(began_ms, full, &[])?;
             } else if simulation.await_copy(cluster)? == NO_LAG && !simulation.link.is_throttled {
                 let difference = simulation.verify(cluster, full)?.map_or_else(Some, |report| {
                     let mut differences = report.differences.into_iter();
