@@ -339,7 +339,7 @@ impl Partition {
     pub(crate) fn advance_over_uploaded(&self, remote: &RemoteLog) {
         let end = remote.end_offset().min(self.log.log_end_offset());
         let last = end - 1;
-        // If the last record is in a gap, the current leader or a later upload from its leader epoch can confirm it.
+        // If the tree has no epoch for the last record, the current leader or a later upload from its epoch can confirm it.
         let after_gap = || Some(remote.segments_after(last).first()?.epochs.first()?.0);
         let leader_epoch = self.leadership.read().role.leader_epoch;
         let is_committed = |own: i32| match remote.epoch_at(last) {

@@ -114,7 +114,7 @@ impl Controller {
                     || next.offsets.map(|it| it.end) >= log.state.offsets.map(|it| it.end),
                 "a commit lowers the uploaded end offset"
             );
-            writes.push(znodes::write(path.clone(), &next, version));
+            writes.push(znodes::write(path.clone(), &log.payload(next, &[]), version));
             writes.extend(also.clone());
             match coordinator.multi(writes).await {
                 Ok(_) => return Ok(next),

@@ -71,7 +71,8 @@ pub(crate) async fn discard_remaining(
 }
 
 impl Controller {
-    /// Removes the znodes of readable segments whose objects are lost. This leaves gaps, which the leader closes.
+    /// Removes the znodes of readable segments whose objects are lost. This leaves gaps, which the leader closes. The
+    /// partition's znode keeps their leader epochs until then.
     pub async fn drop_remote_segments(
         &self,
         partition: PartitionId,
@@ -79,10 +80,12 @@ impl Controller {
     ) -> Result<(), TieringError> {
         let (coordinator, path) = (self.coordinator()?, znodes::partition_path(partition));
         for segments in segments.chunks(WRITES_MAX) {
-            let found = znodes::read::<PartitionZnode>(&*coordinator, &path).await?;
-            let (state, version) = found.ok_or(TieringError::Outdated)?;
+            // Every change of the segments also writes this znode, so its version covers what is read after it.
+            let version = coordinator.get(&path).await?.map(|(_, stat)| stat.version);
+            let log = self.view().remote.log(partition).reload(&*coordinator).await?;
+            let log = log.filter(|_| version.is_some()).ok_or(TieringError::Outdated)?;
             let deletions = segments.iter().map(|id| delete(znodes::segment_path(partition, *id)));
-            let rewrite = znodes::write(path.clone(), &state, Some(version));
+            let rewrite = znodes::write(path.clone(), &log.payload(log.state, segments), version);
             coordinator.multi(deletions.chain([rewrite]).collect()).await?;
         }
         Ok(())

@@ -2,7 +2,9 @@
 //!
 //! A change reads only the new znodes of its own partition, and causes no work for the controller.
 use super::TieringError;
-use super::znodes::{self, PartitionZnode, RemoteOffsets, SegmentZnode, TopicZnode};
+use super::znodes::{
+    self, EpochRange, PartitionPayload, PartitionZnode, RemoteOffsets, SegmentZnode, TopicZnode,
+};
 use crate::shared_map::SharedMap;
 use ensemble::{Coordinator, CoordinatorError};
 use log::EpochStart;
@@ -12,6 +14,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 use uuid::Uuid;
+
+/// How many leader epochs of gaps a partition's znode keeps. The oldest are left out.
+const GAP_EPOCHS_MAX: usize = 1_000;
 
 /// The remote part of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,12 +28,20 @@ pub struct RemoteLog {
     pub segments: Vec<Arc<RemoteSegment>>,
     /// The segments whose objects are to be deleted, ordered by ID.
     pub expired: Vec<Arc<RemoteSegment>>,
+    /// Shows whether a replica's records in a gap are those that were uploaded.
+    gap_epochs: Vec<EpochRange>,
 }
 
 impl RemoteLog {
     /// A partition without znodes.
     pub fn empty(partition: PartitionId) -> RemoteLog {
-        RemoteLog { partition, state: PartitionZnode::default(), segments: Vec::new(), expired: Vec::new() }
+        RemoteLog {
+            partition,
+            state: PartitionZnode::default(),
+            segments: Vec::new(),
+            expired: Vec::new(),
+            gap_epochs: Vec::new(),
+        }
     }
 
     /// The offset below which all records are uploaded or deleted.
@@ -67,18 +80,51 @@ impl RemoteLog {
         find(&self.segments, id).or(find(&self.expired, id)).is_some()
     }
 
-    /// The leader epoch of an uploaded record.
+    /// The leader epoch of an uploaded record, also if its lost object has left a gap.
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
-        let epochs = &self.segments_after(offset).first()?.epochs;
-        epochs.iter().rfind(|(_, start_offset)| *start_offset <= offset).map(|(epoch, _)| *epoch)
+        let in_segment = self.segments_after(offset).first().and_then(|segment| {
+            segment.epochs.iter().rfind(|(_, start_offset)| *start_offset <= offset).map(|(epoch, _)| *epoch)
+        });
+        in_segment.or_else(|| {
+            self.gap_epochs.iter().find(|it| (it.start..it.end).contains(&offset)).map(|it| it.epoch)
+        })
     }
 
-    /// The leader epochs of all segments, with repetitions.
+    /// The leader epochs of all segments and of such gaps, oldest first and with repetitions.
     pub fn epochs(&self) -> impl Iterator<Item = EpochStart> {
-        self.segments
-            .iter()
-            .flat_map(|segment| &segment.epochs)
-            .map(|&(epoch, start_offset)| EpochStart { epoch, start_offset })
+        let in_segments = self.segments.iter().flat_map(|segment| segment.epochs.iter().copied());
+        let mut epochs: Vec<(i32, i64)> =
+            self.gap_epochs.iter().map(|it| (it.epoch, it.start)).chain(in_segments).collect();
+        epochs.sort_by_key(|(_, start_offset)| *start_offset);
+        epochs.into_iter().map(|(epoch, start_offset)| EpochStart { epoch, start_offset })
+    }
+
+    /// The payload that changes this partition's state to `state`, in a transaction that removes the znodes of `dropped`.
+    pub(super) fn payload(&self, state: PartitionZnode, dropped: &[SegmentId]) -> PartitionPayload {
+        let mut gap_epochs = self.gap_epochs.clone();
+        gap_epochs.retain(|it| {
+            state.generation == self.state.generation
+                && self.gaps().any(|gap| gap.start < it.end && it.start < gap.end)
+        });
+        for segment in dropped.iter().filter_map(|id| find(&self.segments, *id)) {
+            let ends = segment.epochs.iter().skip(1).map(|(_, start)| *start).chain([segment.id.end_offset]);
+            gap_epochs.extend(segment.epochs.iter().zip(ends).map(|(&(epoch, start), end)| EpochRange {
+                epoch,
+                start,
+                end,
+            }));
+        }
+        gap_epochs.sort_by_key(|it| it.start);
+        gap_epochs.dedup_by(|next, previous| {
+            let is_continued = next.epoch == previous.epoch && next.start <= previous.end;
+            if is_continued {
+                previous.end = previous.end.max(next.end);
+            }
+            is_continued
+        });
+        let excess = gap_epochs.len().saturating_sub(GAP_EPOCHS_MAX);
+        gap_epochs.drain(..excess);
+        PartitionPayload { state, gap_epochs }
     }
 
     /// Whether an upload is provably redundant: tiering was disabled since, or each of its offsets was deleted or is
@@ -111,10 +157,11 @@ impl RemoteLog {
         coordinator: &dyn Coordinator,
     ) -> Result<Option<RemoteLog>, TieringError> {
         let path = znodes::partition_path(self.partition);
-        let Some((state, _)) = znodes::read::<PartitionZnode>(coordinator, &path).await? else {
+        let Some((payload, _)) = znodes::read::<PartitionPayload>(coordinator, &path).await? else {
             return Ok(None);
         };
-        let mut log = RemoteLog { state, ..RemoteLog::empty(self.partition) };
+        let PartitionPayload { state, gap_epochs } = payload;
+        let mut log = RemoteLog { state, gap_epochs, ..RemoteLog::empty(self.partition) };
         let names = coordinator.children(&path).await?.unwrap_or_default();
         for id in names.iter().filter_map(|name| SegmentId::parse(name)).collect::<BTreeSet<_>>() {
             let (generation, segment) = match find(&self.segments, id) {
@@ -225,6 +272,40 @@ impl RemoteView {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::layout::{decode, encode};
+
+    #[test]
+    fn the_epochs_of_dropped_segments_are_kept_until_their_gap_is_closed() {
+        let segment = |base_offset, end_offset, epochs: &[(i32, i64)]| {
+            Arc::new(RemoteSegment {
+                id: SegmentId { base_offset, end_offset, leader_epoch: 4, nonce: 0 },
+                bytes: 1,
+                max_timestamp: 0,
+                retention_timestamp: 0,
+                epochs: epochs.to_vec(),
+                compacted: 0,
+            })
+        };
+        let mut complete = RemoteLog::empty(PartitionId { topic_id: Uuid::nil(), index: 0 });
+        complete.state.offsets = Some(RemoteOffsets { first: 0, start: 0, end: 40 });
+        complete.segments = vec![
+            segment(0, 10, &[(0, 0)]),
+            segment(10, 20, &[(0, 10), (2, 15)]),
+            segment(20, 30, &[(2, 20)]),
+            segment(30, 40, &[(4, 30)]),
+        ];
+        let (state, mut log) = (complete.state, complete.clone());
+        let dropped: Vec<SegmentId> = log.segments.drain(1..3).map(|it| it.id).collect();
+        let bytes = encode(&complete.payload(state, &dropped));
+        assert_eq!(decode::<PartitionZnode>("partition", "/", &bytes).unwrap(), state);
+        log.gap_epochs = decode::<PartitionPayload>("partition", "/", &bytes).unwrap().gap_epochs;
+        assert!((0..=40).all(|offset| log.epoch_at(offset) == complete.epoch_at(offset)));
+        assert!(log.epochs().map(|it| (it.epoch, it.start_offset)).eq([(0, 0), (0, 10), (2, 15), (4, 30)]));
+        assert_eq!(log.payload(state, &[]).gap_epochs, log.gap_epochs);
+        assert!(log.payload(state.discarded().unwrap(), &[]).gap_epochs.is_empty());
+        log.segments = complete.segments;
+        assert_eq!(encode(&log.payload(state, &[])), encode(&state));
+    }
 
     #[test]
     fn only_uploads_that_are_covered_or_deleted_are_superseded() {

@@ -111,6 +111,24 @@ impl PartitionZnode {
     }
 }
 
+/// The whole payload of a partition's znode. A write of only the [`PartitionZnode`], as by version 0.3.0, removes the epochs.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct PartitionPayload {
+    #[serde(flatten)]
+    pub(super) state: PartitionZnode,
+    /// The leader epochs of the segments whose znodes were removed, oldest first, while their offsets are in a gap.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) gap_epochs: Vec<EpochRange>,
+}
+
+/// Committed offsets of one leader epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct EpochRange {
+    pub(super) epoch: i32,
+    pub(super) start: i64,
+    pub(super) end: i64,
+}
+
 /// A request to upload the records of a partition's first gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backfill {

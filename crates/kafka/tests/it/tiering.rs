@@ -648,6 +648,29 @@ async fn a_leader_that_lost_uploaded_records_sets_aside_those_in_a_gap() {
 }
 
 #[tokio::test]
+async fn a_leader_knows_where_an_epoch_ends_within_a_gap() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 1).await;
+    let node = node.restart(&bucket.settings()).await;
+    until(async || list_offset(&node, -1).await == Ok(2)).await;
+    segments(&node, 1).await;
+    let log = offload(&node).await;
+    // A read-only leader does not close the gap.
+    let settings = [bucket.settings(), vec![("remote.log.storage.read.only", "true")]].concat();
+    let node = node.restart(&settings).await;
+    until(async || list_offset(&node, -1).await == Ok(4)).await;
+    fs::remove_file(bucket.path(&log.partition.log_key(log.segments[1].id))).unwrap();
+    node.controller.drop_remote_segments(log.partition, &[log.segments[1].id]).await.unwrap();
+    let node = node.restart(&settings).await;
+    until(async || list_offset(&node, -1).await == Ok(4)).await;
+    assert!(remote(&node).unwrap().gaps().eq(std::iter::once(2..4)));
+    // A follower that has later records of the first epoch must truncate them, and not upload them.
+    assert_eq!(partition(&node).epoch_end(0, -1).unwrap().end_offset, 2);
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn the_only_replica_replaces_a_corrupt_segment_with_the_uploaded_one() {
     let bucket = Bucket::new();
     let node = bucket.node().await;
