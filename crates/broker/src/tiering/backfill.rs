@@ -85,6 +85,11 @@ fn holder(partition: &Partition, tier: &Tier, gap: &Range<i64>) -> Holder {
     unknown.map_or(Holder::NoneBelow(first_held), Holder::Unknown)
 }
 
+/// Whether a follower has records in `lost`, and must restart its log because that ends before the leader's starts.
+fn restarts_with_records(follower: &Range<i64>, lost: &Range<i64>, local_start: i64) -> bool {
+    follower.end < local_start && follower.start.max(lost.start) < follower.end.min(lost.end)
+}
+
 /// Extends a run back towards `offset` by the uploads of the earlier histories that it continues. It stops where the uploads of
 /// several histories fit, because only one of them need have the right records.
 fn with_earlier_histories(mut run: Vec<SegmentId>, uploads: &[SegmentId], offset: i64) -> Vec<SegmentId> {
@@ -342,21 +347,34 @@ impl Tiering {
         if first_gap(partition, &remote).is_none_or(|gap| gap.start != lost.start) {
             return Err(TieringError::Outdated);
         }
+        // A follower deletes its records below the log start offset, but sets aside those in an empty segment.
+        let local_start = partition.log().log_start_offset();
+        let is_held =
+            partition.follower_offsets().iter().any(|(_, it)| restarts_with_records(it, &lost, local_start));
         match remote.segments.iter().rfind(|it| it.id.end_offset <= lost.start) {
-            None => {
+            None if !is_held => {
                 let written = self.controller.raise_remote_start(fence, lost.clone()).await?;
                 until_applied(partitions, fence, written).await?;
             }
-            Some(previous) => {
+            previous => {
+                let retention_timestamp = match previous.or(remote.segments.first()) {
+                    Some(neighbour) => neighbour.retention_timestamp,
+                    None => {
+                        let local =
+                            self.with_log(partition, move |log| log.segments_after(local_start)).await?;
+                        local.first().map_or_else(|| self.world.clock.wall_ms(), |it| it.retention_timestamp)
+                    }
+                };
                 let segment = RemoteSegment {
                     id,
                     bytes: 0,
                     max_timestamp: -1,
-                    retention_timestamp: previous.retention_timestamp,
+                    retention_timestamp,
                     epochs: Vec::new(),
                     compacted: 0,
                 };
-                let producers = self.producers_after_loss(partition, previous.id, lost.end).await?;
+                let producers =
+                    self.producers_after_loss(partition, previous.map(|it| it.id), lost.end).await?;
                 let (topic, index) = (partition.topic().to_string(), SegmentIndex::default());
                 let metadata = SegmentMetadata { topic, segment, index, producers };
                 self.owned_store().await?.put(&fence.partition.log_key(id), Bytes::new()).await?;
@@ -374,12 +392,13 @@ impl Tiering {
     async fn producers_after_loss(
         &self,
         partition: &Partition,
-        previous: SegmentId,
+        previous: Option<SegmentId>,
         offset: i64,
     ) -> Result<ProducerSnapshot, TieringError> {
         if offset == partition.log().log_start_offset() {
             return self.with_log(partition, move |log| log.producers_at(offset)).await;
         }
+        let Some(previous) = previous else { return Ok(ProducerSnapshot::default()) };
         let mut producers = match self.store.metadata(partition.id(), previous).await {
             Err(error @ RemoteError::Unavailable(_)) => return Err(error.into()),
             result => result.map(|metadata| metadata.producers).unwrap_or_default(),
@@ -459,6 +478,15 @@ mod tests {
         assert_eq!(extended(id(0, 6, 8), 0), own);
         assert_eq!(extended(id(0, 6, 8), 3), own[1..]);
         assert_eq!(extended(id(2, 6, 9), 0), own[3..]);
+    }
+
+    #[test]
+    fn only_a_follower_behind_the_local_log_restarts_with_lost_records() {
+        for (follower, expected) in
+            [(0..12, true), (15..25, true), (0..10, false), (20..25, false), (10..30, false)]
+        {
+            assert_eq!(restarts_with_records(&follower, &(10..20), 30), expected, "{follower:?}");
+        }
     }
 
     #[test]
