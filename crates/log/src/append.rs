@@ -96,7 +96,14 @@ impl Log {
             return Err(LogError::UnexpectedOffset { offset, end: start });
         }
         let Some(first) = batches.first_mut() else { return Ok(self.info(&[], NO_TIMESTAMP, false)) };
-        if let Some(original) = writer.producers.check(first.header(), start, &claim)? {
+        let mut checked = writer.producers.check(first.header(), start, &claim);
+        if matches!(checked, Err(LogError::OutOfOrderSequence { .. }))
+            && writer.producers.needs_earlier_batches(first.header())
+        {
+            self.read_earlier_batches(&mut writer.producers, first.header().producer_id)?;
+            checked = writer.producers.check(first.header(), start, &claim);
+        }
+        if let Some(original) = checked? {
             if first.header().is_transactional() {
                 drop(writer);
                 self.check_repetition(first, original.first_offset(), leader_epoch)?;

@@ -20,6 +20,7 @@ mod comparison;
 pub mod compression;
 pub mod config;
 pub mod dir;
+mod earlier_batches;
 mod epoch_check;
 mod epoch_recovery;
 pub mod epochs;

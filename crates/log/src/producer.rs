@@ -9,7 +9,7 @@ use crate::error::LogError;
 use crate::guard::{Candidate, Guard, Guards};
 use crate::header::{BatchHeader, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, increment_sequence};
 use crate::marker::{Marker, MarkerOutcome};
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 
 /// The number of batches per producer that are kept to detect duplicates.
 pub const BATCHES_KEPT: usize = 5;
@@ -47,6 +47,15 @@ pub struct BatchMetadata {
 }
 
 impl BatchMetadata {
+    fn of(header: &BatchHeader) -> BatchMetadata {
+        BatchMetadata {
+            last_sequence: header.last_sequence(),
+            last_offset: header.last_offset(),
+            offset_delta: header.last_offset_delta,
+            timestamp: header.max_timestamp,
+        }
+    }
+
     /// Sequence of the first record.
     pub fn first_sequence(&self) -> i32 {
         increment_sequence(self.last_sequence, -self.offset_delta)
@@ -156,6 +165,8 @@ pub(crate) struct Producers {
     decided: VecDeque<(i64, i64)>,
     /// Guards are the only state that is not derived from the log: a new leader verifies the first batch again.
     guards: Guards,
+    /// The producers from a snapshot whose earlier batches have not been searched for.
+    restored: HashSet<i64>,
 }
 
 impl Producers {
@@ -247,12 +258,7 @@ impl Producers {
         if entry.batches.len() == BATCHES_KEPT {
             entry.batches.pop_front();
         }
-        entry.batches.push_back(BatchMetadata {
-            last_sequence: header.last_sequence(),
-            last_offset: header.last_offset(),
-            offset_delta: header.last_offset_delta,
-            timestamp: header.max_timestamp,
-        });
+        entry.batches.push_back(BatchMetadata::of(header));
         entry.last_timestamp = header.max_timestamp;
         if header.is_transactional() {
             self.guards.note(header);
@@ -260,6 +266,33 @@ impl Producers {
                 entry.transaction_first_offset = Some(header.base_offset);
                 self.begin_transaction(header.base_offset);
             }
+        }
+    }
+
+    /// Whether a batch may be a retry of one that a snapshot has omitted. It is true at most once for each producer.
+    pub(crate) fn needs_earlier_batches(&mut self, header: &BatchHeader) -> bool {
+        let entry = self.entries.get(&header.producer_id).filter(|it| it.epoch == header.producer_epoch);
+        let oldest = entry.and_then(|it| it.batches.front());
+        oldest.is_some_and(|it| header.base_sequence < it.first_sequence())
+            && self.restored.remove(&header.producer_id)
+    }
+
+    /// The first offset of a producer's oldest kept batch, if there is room for an earlier one of its epoch.
+    pub(crate) fn incomplete_before(&self, producer_id: i64) -> Option<i64> {
+        let batches = &self.entries.get(&producer_id)?.batches;
+        let oldest = batches.front().filter(|it| batches.len() < BATCHES_KEPT && it.first_sequence() > 0)?;
+        Some(oldest.first_offset())
+    }
+
+    /// Keeps a batch of the log if it directly precedes its producer's oldest kept batch.
+    pub(crate) fn add_earlier_batch(&mut self, header: &BatchHeader) {
+        let next = increment_sequence(header.last_sequence(), 1);
+        if let Some(entry) = self.entries.get_mut(&header.producer_id)
+            && entry.epoch == header.producer_epoch
+            && entry.batches.len() < BATCHES_KEPT
+            && entry.batches.front().is_some_and(|oldest| oldest.first_sequence() == next)
+        {
+            entry.batches.push_front(BatchMetadata::of(header));
         }
     }
 
@@ -315,6 +348,7 @@ impl Producers {
     /// Expires producers that have been idle for `expiration_ms`.
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.entries.retain(|_, entry| !entry.is_expired(now_ms, expiration_ms));
+        self.restored.retain(|id| self.entries.contains_key(id));
     }
 
     /// Clears all state.
@@ -333,6 +367,7 @@ impl Producers {
             self.begin_transaction(first);
         }
         self.entries.insert(producer_id, entry);
+        self.restored.insert(producer_id);
     }
 }
 

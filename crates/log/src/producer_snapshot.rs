@@ -1,7 +1,7 @@
 //! The `.snapshot` files of a partition: its producers as of an offset, in Kafka's format (ProducerSnapshot version 1).
 //!
 //! Layout: version (2 bytes), CRC-32C (4) of everything after it, count (4), then fixed entries of 46 bytes. Only the last batch
-//! of each producer is stored. A file with a wrong CRC is ignored, because the state can be rebuilt from the log.
+//! of each producer is stored; `earlier_batches` finds the others. A file with a wrong CRC is ignored, because the state can be rebuilt from the log.
 use crate::header::NO_SEQUENCE;
 use crate::producer::{BatchMetadata, ProducerEntry};
 use std::collections::HashMap;

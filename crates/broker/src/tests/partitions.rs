@@ -143,8 +143,9 @@ async fn kafka_2_15_repeated_batches_are_recognized_after_a_restart() {
     }
     for clean in [true, false] {
         node = restart(&setup, node, clean).await;
-        // Kafka's producer snapshots contain a producer's last batch, so that one is known regardless of what is replayed.
-        assert_eq!(node.produce(sequenced(5)).await.base_offset, 5);
+        for sequence in 1..6 {
+            assert_eq!(node.produce(sequenced(sequence)).await.base_offset, i64::from(sequence));
+        }
         let forgotten = node.produce(sequenced(0)).await;
         assert_eq!(forgotten.error, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, "45, never 46");
     }

@@ -107,6 +107,40 @@ fn snapshots_carry_producers_over_a_clean_restart() {
 }
 
 #[test]
+fn the_last_five_batches_are_recognized_after_a_clean_restart() {
+    // Another producer writes this many records after each batch.
+    for (segment_bytes, others) in [(1 << 20, 1), (1 << 20, 100), (200, 1)] {
+        let mut bench = Bench::new();
+        bench.config = LogConfig { segment_bytes, ..bench.config };
+        let log = bench.open();
+        let mut offsets = Vec::new();
+        for number in 0..6 {
+            offsets.push(send(&log, 0, 2 * number, 2).expect("in order").0);
+            let other = sequenced(2, 0, others * number, others as usize);
+            log.append(other, 0, AppendOrigin::Client).expect("in order");
+        }
+        let end = log.log_end_offset();
+        log.close().expect("close");
+        let log = bench.open_with(true, 0);
+        for (number, offset) in (0..).zip(offsets).skip(1) {
+            assert_eq!(send(&log, 0, 2 * number, 2).expect("repeated"), (offset, true));
+        }
+        assert!(out_of_order(send(&log, 0, 0, 2)), "only five batches are kept");
+        assert!(out_of_order(send(&log, 0, 3, 2)), "overlaps, but repeats no batch");
+        assert_eq!(send(&log, 0, 12, 1).expect("next"), (end, false));
+    }
+}
+
+#[test]
+fn an_earlier_batch_that_is_not_in_the_log_is_out_of_order_after_a_restart() {
+    let bench = Bench::new();
+    let log = bench.open();
+    send(&log, 0, 1, 1).expect("an unknown producer may start anywhere");
+    log.close().expect("close");
+    assert!(out_of_order(send(&bench.open_with(true, 0), 0, 0, 1)));
+}
+
+#[test]
 fn a_torn_snapshot_is_replaced_by_a_replay() {
     let bench = Bench::new();
     let log = bench.open();
