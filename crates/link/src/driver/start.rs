@@ -67,7 +67,7 @@ impl LinkRuntime {
             .into());
         }
         *findings = crate::check::inspect(&self.context, &pool, &mut record, options.poll_offsets).await?;
-        check_source_link(&source, &own_id).await?;
+        let source_floor = check_source_link(&source, &own_id).await?;
         self.check_local_topics(&record, &cluster).await?;
         record.follows_tree = !options.no_tree && self.tree.probe(&source).await?;
         if record.follows_tree {
@@ -83,7 +83,10 @@ impl LinkRuntime {
                     .into(),
             );
         }
-        record.leader_epoch_floor = self.epoch_floor_above(highest_epoch(&source).await?)?;
+        // If an earlier link had no topics, only its record has its epochs.
+        let own_floor = self.context.controller.view().link.as_ref().map_or(0, |it| it.leader_epoch_floor);
+        let highest = highest_epoch(&source, source_floor).await?;
+        record.leader_epoch_floor = self.epoch_floor_above(highest.max(own_floor))?;
         Ok((record, cluster))
     }
 
@@ -169,14 +172,15 @@ impl LinkRuntime {
     }
 }
 
-async fn highest_epoch(source: &Kafka) -> Result<i32> {
+/// The highest leader epoch of the source's partitions, and at least `floor`.
+async fn highest_epoch(source: &Kafka, floor: i32) -> Result<i32> {
     let metadata = source.call_any(&MetadataRequest { topics: None, ..Default::default() }).await?;
     match metadata
         .topics
         .iter()
         .flat_map(|topic| &topic.partitions)
         .map(|it| it.leader_epoch)
-        .fold(0, i32::max)
+        .fold(floor, i32::max)
     {
         // A faulty source must not use up the epochs that a failover needs.
         epoch if epoch > i32::MAX - 16 * EPOCH_GAP => {
@@ -186,12 +190,12 @@ async fn highest_epoch(source: &Kafka) -> Result<i32> {
     }
 }
 
-/// Refuses chains and cycles of links.
-async fn check_source_link(source: &Kafka, own_id: &str) -> Result<()> {
+/// Refuses chains and cycles of links. Returns the lowest leader epoch of the source's own link, or 0 without one.
+async fn check_source_link(source: &Kafka, own_id: &str) -> Result<i32> {
     // Apache Kafka does not know the request.
     let status = source.link_status().await.ok();
     let Some(link) = status.and_then(|it| serde_json::from_value::<LinkRecord>(it).ok()) else {
-        return Ok(());
+        return Ok(0);
     };
     if !link.state.accepts_writes() {
         return Err(
@@ -203,7 +207,7 @@ async fn check_source_link(source: &Kafka, own_id: &str) -> Result<()> {
             "the source still has a link from this cluster; run `zoolog link finalize` there first".into()
         );
     }
-    Ok(())
+    Ok(link.leader_epoch_floor)
 }
 
 impl Driver {
@@ -296,7 +300,7 @@ impl Driver {
 
     /// Raises the leader epochs when the source's come close, as they do after it is restored from a backup.
     pub(super) async fn keep_epochs_ahead(&mut self, link: &LinkView) -> Result<()> {
-        let highest = highest_epoch(&self.source(link)).await?;
+        let highest = highest_epoch(&self.source(link), 0).await?;
         if highest.saturating_add(EPOCH_GAP / 2) > link.leader_epoch_floor {
             let floor = self.runtime.epoch_floor_above(highest)?;
             self.change(link, |it| it.leader_epoch_floor = floor).await?;
