@@ -79,7 +79,8 @@ fn check_unreferenced(state: &State, version: &Version, counts: impl Fn(&Version
 }
 
 impl Catalog<'_> {
-    pub(crate) fn change(&self, request: &Request) -> Result<Change> {
+    /// A context without IDs starts above `id_floor`.
+    pub(crate) fn change(&self, request: &Request, id_floor: i32) -> Result<Change> {
         let (mut change, subject) = (Change::default(), &request.subject);
         if !matches!(
             request.operation,
@@ -88,7 +89,7 @@ impl Catalog<'_> {
             self.check_writable(subject)?;
         }
         change.response = match request.operation {
-            Operation::Register => self.register(request, &mut change)?,
+            Operation::Register => self.register(request, id_floor, &mut change)?,
             Operation::DeleteSubject => self.delete_subject(request, &mut change)?,
             Operation::DeleteVersion => self.delete_version(request, &mut change)?,
             Operation::Put(setting) => self.put(setting, request, &mut change)?,
@@ -113,7 +114,7 @@ impl Catalog<'_> {
         Ok(())
     }
 
-    fn register(&self, request: &Request, change: &mut Change) -> Result<String> {
+    fn register(&self, request: &Request, id_floor: i32, change: &mut Change) -> Result<String> {
         let (mut candidate, subject) = (self.candidate(request, None)?, &request.subject);
         let all = self.versions(subject, true).unwrap_or_default();
         let (deleted, live): (Vec<_>, Vec<_>) = all.iter().cloned().partition(|it| it.is_deleted());
@@ -158,7 +159,7 @@ impl Catalog<'_> {
             self.parse(&new)?;
         }
         new.number = if new.number == 0 { next } else { new.number };
-        store(&self.state.read(), &mut new, &deleted, change)?;
+        store(&self.state.read(), &mut new, &deleted, id_floor, change)?;
         self.show(request, &new)
     }
 
@@ -367,7 +368,7 @@ fn successor(number: i32, what: &str) -> Result<i32> {
 }
 
 /// Checks the ID of an imported version, or chooses one.
-fn assign_id(state: &State, new: &Version) -> Result<i32> {
+fn assign_id(state: &State, new: &Version, id_floor: i32) -> Result<i32> {
     let (context, id) = (new.context(), new.id);
     let holder = |id| state.identified(context, id).next();
     let is_free = holder(SchemaId::Guid(new.guid)).is_none_or(|it| it.has_same_schema(new));
@@ -381,12 +382,19 @@ fn assign_id(state: &State, new: &Version) -> Result<i32> {
     }
     let mut equal = state.identified(context, SchemaId::Guid(new.guid)).map(|it| it.id);
     let known = equal.find(|id| holder(SchemaId::Id(*id)).is_some_and(|it| it.has_same_schema(new)));
-    known.map_or_else(|| successor(state.contexts.get(context).copied().unwrap_or(0), "schema IDs"), Ok)
+    let highest = state.contexts.get(context).copied().filter(|it| *it > 0).unwrap_or(id_floor);
+    known.map_or_else(|| successor(highest, "schema IDs"), Ok)
 }
 
 /// Adds the records of a new version. `deleted` are the soft-deleted versions of its subject.
-fn store(state: &State, new: &mut Version, deleted: &[Arc<Version>], change: &mut Change) -> Result<()> {
-    new.id = assign_id(state, new)?;
+fn store(
+    state: &State,
+    new: &mut Version,
+    deleted: &[Arc<Version>],
+    id_floor: i32,
+    change: &mut Change,
+) -> Result<()> {
+    new.id = assign_id(state, new, id_floor)?;
     if let Some(old) = state.version(&new.subject, new.number) {
         require!(
             old.is_deleted(),

@@ -5,6 +5,8 @@
 //!
 //! The copy can also lack the IDs that the source has skipped in its own failovers, as at the start of a fail-back. The leader
 //! epochs bound the number of those failovers, so the gap grows with the distance between an ID's epoch and the current one.
+//!
+//! A context without any ID may have IDs in the other cluster, so its first ID depends on the leader epochs too.
 use crate::follower::parse;
 use crate::leader::{FETCH_BYTES, STEP_TIMEOUT};
 use crate::records::{Key, LEVEL, Setting};
@@ -12,12 +14,31 @@ use crate::state::{Position, State, retired_subject};
 use crate::{Error, Result, TOPIC};
 use broker::{Broker, Cursor, LinkMode, RequiredRole};
 use controller::link::epoch_range;
+use controller::view::ClusterView;
 use log::{BatchBuilder, CheckedBatches};
 use serde_json::json;
 use std::collections::BTreeMap;
 
 /// The IDs that are skipped for each range of leader epochs. A link and its failover take two ranges.
 const IDS_PER_RANGE: i32 = 5_000;
+
+/// The distance between the first IDs of contexts that begin in consecutive ranges. It leaves room for later failovers.
+const FIRST_ID_STEP: i32 = 500_000;
+
+/// The ID above which a context without IDs starts. The cost is linear in the number of partitions.
+pub(crate) fn id_floor(view: &ClusterView) -> i32 {
+    // The partitions keep their epochs when the link is finalized.
+    let epochs = view.topics.values().flat_map(|topic| &topic.partitions).map(|it| it.leader_epoch);
+    id_floor_at(epochs.fold(view.link.as_ref().map_or(0, |link| link.leader_epoch_floor), i32::max))
+}
+
+fn id_floor_at(leader_epoch: i32) -> i32 {
+    match epoch_range(leader_epoch) {
+        // No failover has an epoch in these ranges.
+        0 | 1 => 0,
+        range => range * FIRST_ID_STEP,
+    }
+}
 
 /// The lowest ID that a failover with the epoch `floor` must retire if a batch of `epoch` has `id`.
 fn id_to_retire(id: i32, epoch: i32, floor: i32) -> i32 {
@@ -84,6 +105,15 @@ mod tests {
         let ids =
             log.iter().map(|(id, of_id)| id_to_retire(*id, of_id * EPOCH_GAP + 3, range * EPOCH_GAP + 7));
         ids.max().unwrap()
+    }
+
+    #[test]
+    fn a_context_without_ids_starts_above_those_of_earlier_failovers() {
+        assert_eq!([-1, 0, EPOCH_GAP + 7].map(id_floor_at), [0; 3]);
+        assert_eq!(id_floor_at(2 * EPOCH_GAP), 1_000_000);
+        assert!(retired(&[(100_001, 0)], 70) < id_floor_at(2 * EPOCH_GAP));
+        assert!(retired(&[(1_000_001, 0)], 70) < id_floor_at(4 * EPOCH_GAP));
+        assert!(id_floor_at(i32::MAX) < i32::MAX / 2);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 use crate::changes::Change;
 use crate::error::require;
 use crate::peers::lost;
-use crate::{Code, Error, Registry, Request, Result, TOPIC};
+use crate::{Code, Error, Registry, Request, Result, TOPIC, failover};
 use broker::{Cursor, Partition, RequiredRole, Source, TopicKey};
 use controller::ClusterLevel;
 use controller::admin::{AdminError, NewTopic};
@@ -120,8 +120,9 @@ impl Registry {
             return Err(Error::unavailable("its leader has not read all of it"));
         }
         let (is_deletion, body_bytes) = (request.method == "DELETE", request.body.len());
+        let id_floor = failover::id_floor(&self.cluster.controller.view());
         let change = self
-            .with_catalog(true, body_bytes, STEP_TIMEOUT, move |catalog| catalog.change(&request))
+            .with_catalog(true, body_bytes, STEP_TIMEOUT, move |catalog| catalog.change(&request, id_floor))
             .await?;
         if change.records.is_empty() {
             return Ok(change.response);

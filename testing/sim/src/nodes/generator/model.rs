@@ -235,6 +235,10 @@ pub(super) struct Model {
     /// The values that the compare-and-set has written since the last switch or restore.
     pub(super) config_values: Vec<Znode>,
     pub(super) numbers: BTreeMap<Number, BTreeSet<i64>>,
+    /// The schema IDs of registries that a failover has lost completely. Later IDs can be lower, but must differ.
+    pub(super) lost_schema_ids: BTreeSet<i64>,
+    /// Whether a restore or an accepted loss has allowed the two clusters to have different schemas with one ID.
+    pub(super) may_repeat_schema_ids: bool,
     /// How far a node's clock can be from the true time, unless a step has set it.
     pub(super) clock_error_ms: u64,
     pub(super) findings: Vec<Finding>,

@@ -63,6 +63,9 @@ impl Simulation {
                     (response["id"].as_i64().expect("it has an ID"), self.model.borrow_mut());
                 let above = model.highest(Number::SchemaId);
                 model.issue(Number::SchemaId, id, above);
+                if !model.may_repeat_schema_ids && model.lost_schema_ids.contains(&id) {
+                    model.report(Check::NumberReused, format!("the lost schema ID {id} was issued again"));
+                }
                 model.history.schemas.insert(id, (number, sent_ms));
                 done(cluster)
             }
@@ -82,6 +85,8 @@ impl Simulation {
     pub(super) fn check_schemas(&mut self, occasion: &Occasion) -> Result<(), Ended> {
         let (schemas, nodes) =
             (self.model.borrow().history.schemas.clone(), self.hosts.nodes_of(self.active));
+        let may_differ = self.model.borrow().may_repeat_schema_ids
+            && matches!(occasion, Occasion::Failover(it) if !it.is_of_one_history);
         for ((id, (number, sent_ms)), node) in schemas.into_iter().zip(nodes.cycle()) {
             let request = Request::new("GET", &format!("/schemas/ids/{id}"), Default::default());
             let may_be_lost = match occasion {
@@ -92,10 +97,8 @@ impl Simulation {
             };
             match self.call_registry(node, request, 2 * PROGRESS_MS)? {
                 Ok(found) if found.to_string().contains(&format!("schema_{number}_")) => continue,
-                // The cluster still has the history in which a failover to a standby without the registry has lost this ID.
-                Ok(_)
-                    if may_be_lost && matches!(occasion, Occasion::Failover(it) if !it.is_of_one_history) => {
-                }
+                // The standby still has the schema that had this ID before a restore or an accepted loss.
+                Ok(_) if may_be_lost && may_differ => {}
                 Ok(found) => {
                     self.report(Check::NumberReused, format!("schema ID {id} is {found}, and was {number}"))
                 }
@@ -106,10 +109,11 @@ impl Simulation {
             }
             self.model.borrow_mut().history.schemas.remove(&id);
         }
-        // As the manual says, a registry that was never copied starts at 1.
-        let mut model = self.model.borrow_mut();
-        if model.history.schemas.is_empty() || matches!(occasion, Occasion::Loss { .. }) {
-            model.numbers.remove(&Number::SchemaId);
+        let (mut model, is_loss) = (self.model.borrow_mut(), matches!(occasion, Occasion::Loss { .. }));
+        model.may_repeat_schema_ids |= is_loss;
+        if model.history.schemas.is_empty() || is_loss {
+            let lost = model.numbers.remove(&Number::SchemaId).unwrap_or_default();
+            model.lost_schema_ids.extend(lost);
         }
         Ok(())
     }
