@@ -9,7 +9,7 @@ use controller::ClusterLevel;
 use controller::link::{
     ExportedGroups, GroupsRequest, LinkRecord, LinkState, LinkView, MovedOffset, NodeRequest,
 };
-use controller::view::{LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC, is_internal_topic};
+use controller::view::{LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, is_internal_topic};
 use coordinators::groups::Groups;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +19,9 @@ use tokio::time::Instant;
 /// How long a move is retried while coordinators load or change.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// The partitions that a node serves: those of the topic with the committed offsets, and those of `__share_group_state`.
+type Served = [Vec<i32>; 2];
 
 /// Checks the expression for local groups in a new or changed record.
 pub(crate) fn check(context: &LinkContext, record: &LinkRecord) -> Result<(), String> {
@@ -112,7 +115,8 @@ pub(crate) async fn import(
 }
 
 /// Lowers the offsets that this cluster's own groups have in a partition, before its records from `offset` on are replaced. The
-/// groups would otherwise skip the new ones. If offsets are polled, that applies to all groups.
+/// groups would otherwise skip the new ones. If offsets are polled, that applies to all groups. It always applies to share
+/// groups, because polling replaces only the start offsets that the source has.
 pub(crate) async fn lower(
     context: &LinkContext,
     link: &LinkView,
@@ -121,15 +125,17 @@ pub(crate) async fn lower(
     offset: i64,
 ) -> Result<(), String> {
     let view = context.controller.view();
-    let state = view.topic(if link.copies_coordinators { LOCAL_GROUPS_TOPIC } else { OFFSETS_TOPIC });
-    let count = state.map_or(0, |it| it.partitions.len());
-    if count == 0 || is_internal_topic(topic) || view.level < ClusterLevel::VERIFIED_LINKS {
+    let offsets_topic = if link.copies_coordinators { LOCAL_GROUPS_TOPIC } else { OFFSETS_TOPIC };
+    let counts =
+        [offsets_topic, SHARE_STATE_TOPIC].map(|name| view.topic(name).map_or(0, |it| it.partitions.len()));
+    if counts == [0, 0] || is_internal_topic(topic) || view.level < ClusterLevel::VERIFIED_LINKS {
         return Ok(());
     }
     let failed = |reason: String| format!("cannot lower the offsets of this cluster's groups: {reason}");
     let request = NodeRequest::Groups(GroupsRequest::Lower { topic: topic.to_owned(), partition, offset });
-    let served = context.call_nodes::<Vec<i32>>(link, request).await.map_err(failed)?;
-    match BTreeSet::from_iter(served.into_values().flatten()).len() < count {
+    let served = context.call_nodes::<Served>(link, request).await.map_err(failed)?;
+    let served_count = |index: usize| BTreeSet::from_iter(served.values().flat_map(|it| &it[index])).len();
+    match served_count(0) < counts[0] || served_count(1) < counts[1] {
         true => Err(failed("a partition with their offsets has no leader".to_owned())),
         false => Ok(()),
     }
@@ -142,12 +148,15 @@ pub(crate) async fn lower_here(
     topic: &str,
     partition: i32,
     offset: i64,
-) -> Result<Vec<i32>, String> {
+) -> Result<Served, String> {
     if !link.mirrors(topic) {
         return Err(format!("the topic {topic} is not being copied"));
     }
     let groups = coordinator(context, link.copies_coordinators);
-    groups.lower_offsets(topic, partition, offset).await.map_err(|error| error.to_string())
+    let committed =
+        groups.lower_offsets(topic, partition, offset).await.map_err(|error| error.to_string())?;
+    let shared = context.coordinators.groups().lower_share_offsets(topic, partition, offset).await;
+    Ok([committed, shared.map_err(|error| error.to_string())?])
 }
 
 fn coordinator(context: &LinkContext, is_local: bool) -> &Arc<Groups> {

@@ -177,7 +177,7 @@ impl Groups {
     }
 
     /// Lets share groups read from the beginning those partitions for which no start offset was polled. They would otherwise
-    /// begin at the end.
+    /// begin at the end. Also lowers the start offsets that a fail-back has left beyond the end of the copy.
     async fn start_share_groups(
         &self,
         partition: &Arc<Partition>,
@@ -204,7 +204,11 @@ impl Groups {
             partitions.retain(|id| linked(id).is_some());
             let mut starts = BTreeMap::new();
             for (id, offset) in self.share_store.offsets(&group, partitions).await {
-                if let (..0, Some(topic)) = (offset.map_err(failed)?.start, linked(&id)) {
+                let offset = offset.map_err(failed)?;
+                if offset.lag == 0 {
+                    // `copy_share_offsets` lowers it to the high watermark.
+                    starts.insert(id, offset.start);
+                } else if let (..0, Some(topic)) = (offset.start, linked(&id)) {
                     let to = copies.start_offset(&topic, id.1);
                     starts.insert(id, to);
                     report.group_offsets.push(GroupOffset {

@@ -76,6 +76,17 @@ impl Groups {
         Ok(served)
     }
 
+    /// Like [`Groups::lower_offsets`], for the start offsets and delivery states of all share groups.
+    pub async fn lower_share_offsets(
+        &self,
+        topic: &str,
+        partition: i32,
+        offset: i64,
+    ) -> Result<Vec<i32>, ErrorCode> {
+        let id = self.partitions.view().topic(topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?.id;
+        self.share_store.lower((id, partition), offset).await
+    }
+
     /// Replaces all offsets of those groups that this node coordinates, and returns their IDs once that is committed.
     pub async fn import_local(
         &self,

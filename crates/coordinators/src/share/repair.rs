@@ -1,4 +1,4 @@
-//! Repairs of share state that disagrees with another log after a power loss.
+//! Repairs of share state that disagrees with another log after a power loss, or because a cluster link replaces records.
 //!
 //! A partition may have lost records that a group had already received, so that new records get offsets which the state lists as done. The
 //! partition's next leader then moves the state back. And the state itself may be gone while the group lists it as initialized.
@@ -9,7 +9,7 @@ use super::PartitionId;
 use super::persister::Persister;
 use super::progress::NO_START;
 use super::records::ShareKey;
-use super::state::{ANY_EPOCH, StateOperation, StateResult};
+use super::state::{ANY_EPOCH, STATE_TOPIC, StateOperation, StateResult};
 use broker::Partition;
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
@@ -59,6 +59,34 @@ impl Persister {
             "the partition lost records that a share group had received; rewinding the group so that it does not skip new records"
         );
         Ok(())
+    }
+
+    /// Makes the states that this node coordinates forget the records of a partition from `offset` on. Returns the partitions of
+    /// the state topic that this node serves.
+    pub(crate) async fn lower(&self, partition: PartitionId, offset: i64) -> Result<Vec<i32>, ErrorCode> {
+        let count = self.partitions.view().topic(STATE_TOPIC).map_or(0, |it| it.partitions.len());
+        let served = (0..).take(count).filter(|index| self.shards.shard(*index).is_ok()).collect();
+        let mut found = Vec::new();
+        self.shards.visit(|state| found.extend(state.beyond(partition, offset)))?;
+        for (key, start) in found {
+            base::mark!("coordinators.share_state_lowered");
+            let new_start = start.min(offset);
+            let topic = self.partitions.view().topic_by_id(partition.0).map(|topic| topic.name.clone());
+            tracing::warn!(
+                group = &*key.group,
+                topic = topic.as_deref(),
+                partition = partition.1,
+                start,
+                new_start,
+                "rewinding a share group, because the link replaces records that it has received"
+            );
+            let orders =
+                [(partition, StateOperation::Initialize { state_epoch: ANY_EPOCH, start: new_start })];
+            for outcome in self.serve(&key.group, &orders).await {
+                outcome?;
+            }
+        }
+        Ok(served)
     }
 
     /// Those of the partitions that exist, and in which a group has no state.

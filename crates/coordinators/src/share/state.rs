@@ -3,6 +3,7 @@
 //! Invariants: only the newest partition leader that has read the state may write it, with the state epoch
 //! that it read. The last snapshot and the updates after it are the whole state, so the log may start at the
 //! oldest of the last snapshots. Tested in `crates/coordinators/src/share/state_tests.rs`.
+use super::PartitionId;
 use super::progress::{NO_START, Progress};
 use super::records::{ShareKey, Snapshot, StateChange, StateRecord};
 use crate::effects::Effects;
@@ -203,6 +204,14 @@ impl ShareState {
             }
         }
         Ok(StateResult::default())
+    }
+
+    /// The key and the start offset, if this is a state of `partition` that has passed or delivered a record from `offset` on.
+    pub(crate) fn beyond(&self, partition: PartitionId, offset: i64) -> Option<(ShareKey, i64)> {
+        let kept = self.0.as_ref().filter(|kept| kept.key.partition == partition)?;
+        let Progress { start, deliveries } = &kept.now.progress;
+        let is_beyond = *start > offset || deliveries.iter().any(|span| span.last >= offset);
+        is_beyond.then(|| (kept.key.clone(), *start))
     }
 
     /// The earliest log offset that this state needs.
