@@ -166,8 +166,8 @@ pub(super) struct Progress {
     pub(super) retry_ms: i64,
     /// Rising log start offsets of the source, and since when they are known.
     deletions: VecDeque<(i64, i64)>,
-    /// When the copy was last known to be empty.
-    pub(super) empty_ms: Option<i64>,
+    /// When this leader last saw the copy complete or empty. Unlike `complete_ms`, it is never estimated from a record's timestamp.
+    pub(super) current_ms: Option<i64>,
     /// When the copy last passed a gap that may have had a tombstone, until it is checked for deleted keys.
     pub(super) unchecked_gap_ms: Option<i64>,
     /// Whether that check has found an open transaction whose marker the source has compacted.
@@ -193,10 +193,12 @@ impl Progress {
     pub(super) fn note_ends(&mut self, end: i64, at_ms: i64, copied_end: i64) {
         if let Some((_, reached_ms)) = self.next_end.take_if(|(next, _)| *next <= copied_end) {
             self.complete_ms = self.complete_ms.max(Some(reached_ms));
+            self.current_ms = self.current_ms.max(Some(reached_ms));
             self.has_reached_end = true;
         }
         if copied_end >= end {
             (self.complete_ms, self.next_end) = (Some(at_ms), None);
+            self.current_ms = self.current_ms.max(Some(at_ms));
             self.has_reached_end = true;
         } else {
             self.next_end.get_or_insert((end, at_ms));
@@ -412,5 +414,16 @@ mod tests {
         assert_eq!((progress.complete_ms, progress.has_reached_end), (Some(1), true));
         progress.note_ends(300, 4, 300);
         assert_eq!(progress.complete_ms, Some(4));
+    }
+
+    #[test]
+    fn an_estimated_age_does_not_make_a_copy_current() {
+        let mut progress = Progress { complete_ms: Some(5), ..Progress::default() };
+        progress.note_ends(100, 1, 50);
+        assert_eq!(progress.current_ms, None);
+        progress.note_ends(200, 6, 100);
+        assert_eq!(progress.current_ms, Some(1));
+        progress.note_ends(200, 7, 200);
+        assert_eq!(progress.current_ms, Some(7));
     }
 }

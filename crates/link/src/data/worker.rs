@@ -200,7 +200,7 @@ impl DataLink {
         let at = MirrorPosition { end_offset: offset, ..assigned.position() };
         let was_empty = assigned.partition.log_start_offset() >= offset;
         if was_empty {
-            assigned.progress.lock().empty_ms = Some(sent_ms);
+            assigned.progress.lock().current_ms = Some(sent_ms);
         } else if has_gap && needs_key_check(assigned, self.now_ms()) {
             Box::pin(self.note_unchecked_gap(assigned, link, sent_ms)).await?;
         }
@@ -236,10 +236,5 @@ pub(super) fn throttle_rate(link: &LinkView) -> i64 {
 
 fn needs_key_check(assigned: &Assigned, now_ms: i64) -> bool {
     let (config, progress) = (assigned.partition.log().config(), assigned.progress.lock());
-    config.cleanup.compact
-        && may_miss_tombstones(
-            progress.complete_ms.max(progress.empty_ms),
-            now_ms,
-            config.delete_retention_ms,
-        )
+    config.cleanup.compact && may_miss_tombstones(progress.current_ms, now_ms, config.delete_retention_ms)
 }
