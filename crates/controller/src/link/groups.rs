@@ -93,8 +93,8 @@ pub enum GroupsRequest {
         /// The offsets of each group.
         groups: BTreeMap<String, Vec<MovedOffset>>,
     },
-    /// Lowers the offsets that this cluster's own groups have in a partition. The response has the partitions of their
-    /// coordinator's topic that the node serves.
+    /// Lowers the offsets that this cluster's own groups and all share groups have in a partition. The response has two lists: the
+    /// partitions of each coordinator's topic that the node serves.
     Lower {
         /// The topic that they read.
         topic: String,
