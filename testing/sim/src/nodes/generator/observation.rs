@@ -12,6 +12,8 @@ use uuid::Uuid;
 
 /// After this many empty responses below the high watermark, the rest of a log counts as a gap.
 const EMPTY_RESPONSES_MAX: u32 = 4;
+/// How much longer the reader of a tiered topic waits. A full cache of remote reads can delay a download for 2 s.
+const REMOTE_WAIT_MS: u64 = 2_000;
 
 /// What the markers say about a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -146,7 +148,7 @@ impl Client {
         groups: &[Group],
     ) -> Result<ObservedPartition, Failure> {
         let mut observed = ObservedPartition::default();
-        let (mut offset, mut empty_responses) = (0, 0);
+        let (mut offset, mut empty_responses, mut remote_waited_ms) = (0, 0, 0);
         let mut open = BTreeMap::<i64, Vec<i64>>::new();
         // The offsets and producers of the records whose marker may have been in a lost object.
         let mut before_gaps = BTreeMap::<i64, i64>::new();
@@ -191,12 +193,23 @@ impl Client {
                     Content::Empty => {}
                 }
             }
-            empty_responses = if offset == first { empty_responses + 1 } else { 0 };
-            if offset >= observed.end || empty_responses > EMPTY_RESPONSES_MAX {
+            if offset >= observed.end {
                 break;
             }
-            if offset == first {
+            if offset != first {
+                (empty_responses, remote_waited_ms) = (0, 0);
+            } else if empty_responses < EMPTY_RESPONSES_MAX {
+                empty_responses += 1;
                 self.backs_off().await;
+            } else if name == TopicName::Tiered.as_str() && remote_waited_ms < REMOTE_WAIT_MS {
+                let began_ms = self.now_ms();
+                self.backs_off().await;
+                let waited_ms = self.now_ms() - began_ms;
+                remote_waited_ms += waited_ms;
+                // The remaining requests keep their time for retries.
+                self.deadline_ms = self.deadline_ms.saturating_add(waited_ms);
+            } else {
+                break;
             }
         }
         for (offset, producer_id) in before_gaps {
