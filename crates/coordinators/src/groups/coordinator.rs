@@ -323,11 +323,10 @@ impl Groups {
         errors
     }
 
-    /// Removes the offsets of topics that were deleted.
+    /// Removes the offsets of topics that were deleted. Their successors may have offsets already, which stay.
     pub(crate) fn topics_gone(&self, topics: &[Arc<str>]) {
         let gone: HashSet<Arc<str>> = topics.iter().cloned().collect();
-        self.shards
-            .sweep(move |entry, _, effects| entry.forget_topics(|topic| gone.contains(topic), effects));
+        self.shards.sweep(move |entry, context, effects| entry.forget_deleted_topics(&gone, context.view, effects));
     }
 
     /// Looks for expired offsets at `offsets.retention.check.interval.ms`, until the future is dropped.

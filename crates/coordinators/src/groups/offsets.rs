@@ -39,6 +39,12 @@ impl Offsets {
         wanted.flat_map(|(topic, partitions)| partitions.keys().map(move |index| (topic, *index))).collect()
     }
 
+    /// The staged offsets of a partition, and its committed offset.
+    pub(crate) fn values(&self, topic: &str, partition: i32) -> Vec<&OffsetValue> {
+        let tables = self.staged.values().chain([&self.committed]);
+        tables.filter_map(|table| find(table, topic, partition)).map(|(value, _)| value).collect()
+    }
+
     /// Whether an open transaction has staged an offset of the partition.
     pub(crate) fn is_undecided(&self, topic: &str, partition: i32) -> bool {
         self.staged.values().any(|table| find(table, topic, partition).is_some())

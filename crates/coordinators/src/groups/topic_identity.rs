@@ -14,6 +14,7 @@ use crate::effects::Effects;
 use crate::machine::Context;
 use controller::view::{ClusterView, TopicView};
 use log::{RecordHeader, RecordView};
+use std::collections::HashSet;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -137,6 +138,20 @@ impl Entry {
         let link = view.link.as_ref().filter(|it| it.copies_coordinators);
         let source_id = link.and_then(|it| it.topics.get(topic)?.source_id.as_deref());
         source_id.and_then(log::id::parse_id) != Some(current.id)
+    }
+
+    /// Removes the offsets of deleted topics, also those of open transactions, but not those of the topics' successors.
+    pub(super) fn forget_deleted_topics(&self, deleted: &HashSet<Arc<str>>, view: &ClusterView, effects: &mut Effects<Entry>) {
+        for (topic, partition) in self.offsets.partitions(|topic| deleted.contains(topic)) {
+            let (successor, values) = (TopicIdentity::current(view, topic), self.offsets.values(topic, partition));
+            let is_current = |value: &OffsetValue| successor.is_some() && value.identity == successor;
+            // A tombstone removes all of these values. It can be omitted if none of the deleted topic would count for the successor.
+            let is_kept = values.iter().copied().any(is_current)
+                && values.iter().copied().all(|value| is_current(value) || self.is_replaced(view, topic, value));
+            if !is_kept {
+                effects.records.push(tombstone(&self.id, topic, partition));
+            }
+        }
     }
 
     /// Removes the offsets of replaced topics and of partitions that a link has not copied. The other offsets that it has copied get

@@ -67,6 +67,16 @@ async fn an_offset_of_a_replaced_topic_is_not_returned_before_its_tombstone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_commit_that_precedes_the_removal_of_its_predecessors_offsets_is_kept() {
+    let setup = setup(&["early", "old"]);
+    let node = start(&setup).await;
+    commit(&node, "early", id_of(&node, "early")).await;
+    commit(&node, "old", Uuid::nil()).await;
+    node.groups().topics_gone(&["early".into(), "old".into()]);
+    assert_eq!(topics_with_offsets(&node).await, ["early"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_commit_is_accepted_if_it_fits_a_batch_only_without_identities() {
     let setup = setup(&["t"]);
     let node = start(&setup).await;

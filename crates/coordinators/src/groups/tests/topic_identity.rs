@@ -6,6 +6,7 @@ use crate::groups::topic_identity::TopicIdentity;
 use crate::machine::{Machine, RecordPosition};
 use controller::link::{LinkView, LinkedTopic};
 use controller::view::TopicView;
+use std::collections::HashSet;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -131,5 +132,29 @@ fn a_transaction_keeps_its_offset_only_in_the_current_topic() {
         assert!(!has_offset_after_check(&mut bench));
         bench.entry.decided(5, true);
         assert_eq!(has_offset_after_check(&mut bench), is_current);
+    }
+}
+
+#[test]
+fn a_deletion_keeps_the_offsets_of_the_successor() {
+    let deleted_id = Uuid::from_u128(99);
+    // Whether the committed and the staged offset are the successor's, and whether an offset is valid after the transaction.
+    for (committed, staged, is_valid) in [
+        (Some(true), None, true),
+        (None, Some(true), true),
+        (Some(false), Some(true), true),
+        (Some(false), None, false),
+        (Some(false), Some(false), false),
+    ] {
+        let (mut bench, successor_id) = west();
+        for (is_current, producer_id) in [(committed, None), (staged, Some(5))] {
+            let Some(is_current) = is_current else { continue };
+            commit(&mut bench, "west", if is_current { successor_id } else { deleted_id }, producer_id);
+        }
+        let deleted = HashSet::from([Arc::from("t")]);
+        bench.step(|entry, context, effects| entry.forget_deleted_topics(&deleted, context.view, effects));
+        assert_eq!(bench.entry.offsets.is_empty(), !is_valid, "{committed:?} {staged:?}");
+        bench.entry.decided(5, true);
+        assert_eq!(has_offset_after_check(&mut bench), is_valid, "{committed:?} {staged:?}");
     }
 }
