@@ -11,6 +11,7 @@ use crate::incarnation::Incarnation;
 use crate::layout::OfflineReplicas;
 use crate::lease::Lease;
 use crate::level::{ClusterLevel, MemberLevel};
+use crate::topic_check::TreeSyncs;
 use crate::view::ClusterView;
 use arc_swap::ArcSwapOption;
 use base::{Mutex, World};
@@ -80,6 +81,7 @@ pub(crate) struct Shared {
     /// This process's last registration.
     pub(crate) incarnation: Mutex<Option<Incarnation>>,
     pub(crate) lease: watch::Sender<Lease>,
+    pub(crate) tree_syncs: TreeSyncs,
     pub(crate) balancer: BalancerShared,
     /// Becomes true when the node stops.
     stopping: watch::Sender<bool>,
@@ -107,6 +109,7 @@ impl Controller {
             incarnation: Mutex::default(),
             unclean_elections: base::Counter::default(),
             lease: watch::Sender::new(Lease::None),
+            tree_syncs: TreeSyncs::default(),
             options,
             view: watch::Sender::new(Arc::new(empty)),
             coordinator: ArcSwapOption::empty(),

@@ -98,6 +98,8 @@ impl Shared {
         let mut renewal = JoinSet::new();
         let (shared, leased) = (self.clone(), session.clone());
         renewal.spawn(base::boxed(async move { shared.keep_lease(&*leased).await }));
+        let (shared, synced) = (self.clone(), session.clone());
+        renewal.spawn(base::boxed(async move { shared.sync_on_request(&*synced).await }));
         let ended = tokio::select! {
             ended = live.run(commands) => ended,
             // Work in progress is useless once the session has ended.

@@ -16,7 +16,7 @@
 //! - `link` has the znodes, requests and reports of a cluster link.
 //! - `timeline` advances epochs and producer IDs after the tree has gone back to an older state.
 //! - `lease` limits how long a broker may trust its view, and `warnings` reports conditions that need an
-//!   operator.
+//!   operator. `topic_check` detects that a topic of the view has been deleted.
 //!
 //! This crate knows nothing of segments or sockets, and uses coordination only through
 //! [`ensemble::Coordinator`].
@@ -49,6 +49,7 @@ pub mod stop_check;
 pub mod tiering;
 pub mod timeline;
 pub mod tokens;
+mod topic_check;
 mod unclean_elections;
 pub mod view;
 mod view_builder;
@@ -62,4 +63,5 @@ pub use level::ClusterLevel;
 pub use log_reports::ReplicaLog;
 pub use settings as config;
 pub use shared_map::SharedMap;
+pub use topic_check::{RequestKind, TopicCheck};
 pub use view::ClusterView;

@@ -12,6 +12,7 @@ use crate::shared_map::SharedMap;
 use crate::tiering::RemoteView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 /// The cluster metadata. Unchanged entities are shared with the previous view.
@@ -37,6 +38,10 @@ pub struct ClusterView {
     pub topics: SharedMap<Arc<str>, Arc<TopicView>>,
     /// Topic names by id.
     pub topic_names: SharedMap<Uuid, Arc<str>>,
+    /// The transactions that created the topics' znodes: a znode that was created again is another topic's.
+    pub created_zxids: SharedMap<Arc<str>, i64>,
+    /// When this node saw the deletion of each topic whose name may not be reusable yet.
+    pub recently_deleted: BTreeMap<Arc<str>, Instant>,
     /// Topics whose assignment has no topic id. The controller adds it.
     pub without_id: BTreeSet<Arc<str>>,
     /// Topics whose znode exists but has never been parsable on this node. Brokers do not delete their logs.

@@ -8,6 +8,7 @@ use crate::controller::Controller;
 use crate::layout::{self, ConfigEntity, TopicAssignment};
 use crate::link::{LinkView, LinkedTopic};
 use crate::reconcile::create;
+use crate::topic_check::wait_for_name_reuse;
 use crate::view::{ClusterView, is_internal_topic};
 use ensemble::{Coordinator, CoordinatorError, Write};
 use log::id::{format_id, random_id};
@@ -111,6 +112,7 @@ impl Controller {
             return Ok(created);
         }
         let _pending = self.count_pending(&partitions);
+        wait_for_name_reuse(&view, &topic.name).await;
         let config = layout::encode(&ConfigEntity { version: 1, config: (*created.overrides).clone() });
         let config_path = layout::config_path(&format!("topics/{}", topic.name));
         let coordinator = self.coordinator()?;

@@ -19,10 +19,11 @@ use crate::link::LinkItem;
 use crate::quotas;
 use crate::reconcile::Scope;
 use crate::tiering::RemoteItem;
+use crate::topic_check::NAME_REUSE_DELAY;
 use crate::view::ClusterView;
 use dirty::{Dirty, mark};
 use ensemble::{Coordinator, CoordinatorError, WatchEvent};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -54,8 +55,6 @@ pub(crate) struct ViewBuilder {
     dirty: BTreeSet<Dirty>,
     /// What has changed since the last call of `take_changed`.
     changed: Scope,
-    /// The transactions that created the topics' znodes: a znode that was created again is another topic's.
-    created: BTreeMap<Arc<str>, i64>,
 }
 
 impl ViewBuilder {
@@ -89,7 +88,6 @@ impl ViewBuilder {
             Dirty::Link(LinkItem::Record),
         ]);
         let changed = Scope::All;
-        let created = BTreeMap::new();
         let features = Features::default();
         let mut follower = ViewBuilder {
             node_id,
@@ -101,7 +99,6 @@ impl ViewBuilder {
             view,
             dirty,
             changed,
-            created,
         };
         follower.refresh_registrations().await?;
         for (parent, of) in [
@@ -203,6 +200,7 @@ impl ViewBuilder {
     }
 
     async fn refresh(&mut self) -> Result<(), CoordinatorError> {
+        self.view.recently_deleted.retain(|_, deleted_at| deleted_at.elapsed() < NAME_REUSE_DELAY);
         while let Some(item) = self.dirty.first().cloned() {
             self.note(&item);
             self.refresh_item(&item).await?;

@@ -65,14 +65,15 @@ impl ViewBuilder {
                 Arc::make_mut(&mut self.view.placement).count_topic(&topic, -1);
                 self.view.without_id.remove(name);
                 self.view.reassigned_zxids.remove(name);
-                self.created.remove(name);
+                self.view.created_zxids.remove(name);
+                self.view.recently_deleted.insert(topic.name.clone(), tokio::time::Instant::now());
             }
             return Ok(());
         };
         self.view.unreadable.remove(name);
         // Tools that are older than ids write an assignment without one. As long as the znode is the same, so is the topic: under another id
         // the brokers would delete all that it holds.
-        let is_same = self.created.get(name) == Some(&stat.czxid.0);
+        let is_same = self.view.created_zxids.get(name) == Some(&stat.czxid.0);
         let before = self.view.topics.get(name).filter(|_| is_same).cloned();
         let known = before.as_ref().map(|topic| topic.id);
         let id = assignment.id().or(known).unwrap_or(Uuid::nil());
@@ -112,7 +113,9 @@ impl ViewBuilder {
         } else {
             self.view.reassigned_zxids.remove(&name);
         }
-        self.created.insert(name.clone(), stat.czxid.0);
+        if !is_same {
+            self.view.created_zxids.insert(name.clone(), stat.czxid.0);
+        }
         let failback_ms = assignment.failback_ms;
         let topic = TopicView { name: name.clone(), id, partitions, overrides, config, failback_ms };
         Arc::make_mut(&mut self.view.placement).count_topic(&topic, 1);

@@ -326,7 +326,8 @@ impl Groups {
     /// Removes the offsets of topics that were deleted. Their successors may have offsets already, which stay.
     pub(crate) fn topics_gone(&self, topics: &[Arc<str>]) {
         let gone: HashSet<Arc<str>> = topics.iter().cloned().collect();
-        self.shards.sweep(move |entry, context, effects| entry.forget_deleted_topics(&gone, context.view, effects));
+        self.shards
+            .sweep(move |entry, context, effects| entry.forget_deleted_topics(&gone, context.view, effects));
     }
 
     /// Looks for expired offsets at `offsets.retention.check.interval.ms`, until the future is dropped.

@@ -141,13 +141,22 @@ impl Entry {
     }
 
     /// Removes the offsets of deleted topics, also those of open transactions, but not those of the topics' successors.
-    pub(super) fn forget_deleted_topics(&self, deleted: &HashSet<Arc<str>>, view: &ClusterView, effects: &mut Effects<Entry>) {
+    pub(super) fn forget_deleted_topics(
+        &self,
+        deleted: &HashSet<Arc<str>>,
+        view: &ClusterView,
+        effects: &mut Effects<Entry>,
+    ) {
         for (topic, partition) in self.offsets.partitions(|topic| deleted.contains(topic)) {
-            let (successor, values) = (TopicIdentity::current(view, topic), self.offsets.values(topic, partition));
+            let (successor, values) =
+                (TopicIdentity::current(view, topic), self.offsets.values(topic, partition));
             let is_current = |value: &OffsetValue| successor.is_some() && value.identity == successor;
             // A tombstone removes all of these values. It can be omitted if none of the deleted topic would count for the successor.
             let is_kept = values.iter().copied().any(is_current)
-                && values.iter().copied().all(|value| is_current(value) || self.is_replaced(view, topic, value));
+                && values
+                    .iter()
+                    .copied()
+                    .all(|value| is_current(value) || self.is_replaced(view, topic, value));
             if !is_kept {
                 effects.records.push(tombstone(&self.id, topic, partition));
             }

@@ -1,6 +1,7 @@
 //! AlterShareGroupOffsets: resets the start offsets of an empty share group (KIP-932).
 use super::{Call, share};
 use crate::errors::Failure;
+use controller::RequestKind;
 use kafka_wire::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition as Wanted, AlterShareGroupOffsetsResponsePartition as Partition,
     AlterShareGroupOffsetsResponseTopic as Topic,
@@ -50,8 +51,16 @@ async fn alter(call: &Call<'_>, request: AlterShareGroupOffsetsRequest) -> Resul
     }
     let mut outcomes = BTreeMap::new();
     if !starts.is_empty() {
+        let named: Vec<_> =
+            starts.keys().filter_map(|id| Some((*id, &view.topic_by_id(id.0)?.name))).collect();
+        let checked: Vec<_> = named.iter().map(|(id, name)| (*name, id.0)).collect();
+        let check = call.frontend.node.controller.check_topics(RequestKind::Write, checked);
         let altered = call.frontend.node.coordinators.groups().alter_share_offsets(&group, &starts).await;
         outcomes = altered.map_err(|error| share::failure(error, &group))?;
+        // The client may have meant a successor that is not in the view yet.
+        for position in check.deleted().await {
+            outcomes.insert(named[position].0, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        }
     }
     for topic in &mut topics {
         for partition in &mut topic.partitions {

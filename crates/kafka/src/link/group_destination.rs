@@ -173,7 +173,7 @@ impl<'a> Destination<'a> {
     ) -> Result<Vec<FetchedOffset>, ErrorCode> {
         self.await_failback(&query).await?;
         let relay = match self.host(&query.group_id)? {
-            Host::Here(groups) => return groups.fetch_offsets_as(member, query).await,
+            Host::Here(groups) => return self.fetch_current_offsets(groups, member, query).await,
             Host::Source(relay) => relay,
         };
         let id = Some(&*query.group_id);
@@ -242,9 +242,21 @@ impl<'a> Destination<'a> {
     }
 
     /// Commits the authorized offsets of a request, and returns an error code for each.
-    pub(crate) async fn commit(self, request: &OffsetCommitRequest, commit: CommitRequest) -> Vec<ErrorCode> {
+    pub(crate) async fn commit(
+        self,
+        request: &OffsetCommitRequest,
+        mut commit: CommitRequest,
+    ) -> Vec<ErrorCode> {
+        let has_topic_ids = request.topics.iter().all(|topic| !topic.topic_id.is_nil());
         match self.host(&commit.group_id) {
-            Ok(Host::Here(groups)) => groups.commit(commit).await,
+            Ok(Host::Here(groups)) if has_topic_ids => groups.commit(commit).await,
+            Ok(Host::Here(groups)) => {
+                let offsets = std::mem::take(&mut commit.offsets);
+                self.commit_by_name(offsets, move |offsets| {
+                    groups.commit(CommitRequest { offsets, ..commit })
+                })
+                .await
+            }
             Ok(Host::Source(relay)) => Box::pin(relay.commit(self.version, request, &commit.offsets)).await,
             Err(code) => vec![code; commit.offsets.len()],
         }
@@ -260,7 +272,7 @@ impl<'a> Destination<'a> {
         match self.host(&request.group_id) {
             // The transaction is the source's, and the group is not.
             Ok(Host::Here(_)) if self.relay.is_some() => vec![ErrorCode::POLICY_VIOLATION; offsets.len()],
-            Ok(Host::Here(_)) => local(offsets).await,
+            Ok(Host::Here(_)) => self.commit_by_name(offsets, local).await,
             Ok(Host::Source(relay)) => {
                 Box::pin(relay.commit_in_transaction(self.version, request, &offsets)).await
             }

@@ -3,11 +3,13 @@
 //! [`Forwarder::admit`] decides that from the `table` before a handler runs. The handler authorizes the request as always, and
 //! then calls its [`Destination`], which executes it here or passes it to a [`Relay`]. `partitions`, `groups` and `admin` have the
 //! relay's calls, `upstream` finds the source's brokers, `versions` limits what is advertised, and `direct` detects clients that
-//! bypass this cluster. `patterns` resolves regular expressions with the permissions of group members.
+//! bypass this cluster. `patterns` resolves regular expressions with the permissions of group members. `deleted_topics`
+//! checks the topics of the offsets that this cluster commits and fetches.
 //!
 //! Invariants: only authorized parts of a request reach the source. A node confirms a state only after every write that it
 //! admitted in an earlier state has completed, and acknowledges nothing once the driver may have stopped waiting for it.
 mod admin;
+mod deleted_topics;
 mod destination;
 mod direct;
 mod group_destination;
