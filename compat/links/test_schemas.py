@@ -1,4 +1,4 @@
-"""The schema registry and schema validation while writes are forwarded."""
+"""The schema registry and schema validation while writes are forwarded, and the first schema ID after a switch."""
 
 import pytest
 from confluent_kafka import Producer
@@ -51,3 +51,27 @@ def test_registrations_are_forwarded_and_keep_their_ids_through_a_promotion_and_
     # Without the source, only this cluster can have rejected the record.
     source.kill_all()
     assert produce_error(target, 99) == "INVALID_RECORD"
+
+
+def switch_back(old, new):
+    """Finalizes the link of `new`, and makes `old` order the writes again without a failover."""
+    new.link("finalize", "--yes")
+    old.link("start", "--from", new.kafka, "--no-tree", "--failback", "--yes")
+    old.link("promote", "--yes", "--quiet-period", "0s", "--no-fence")
+
+
+def test_ids_start_at_one_after_repeated_links_without_a_failover(cluster):
+    old, new = cluster(settings=settings()), cluster(settings=settings())
+    topics.create(old.kafka, "orders")
+    new.link("start", "--from", old.kafka, "--no-tree")
+    new.link("promote", "--yes", "--quiet-period", "0s", "--no-fence")
+    switch_back(old, new)
+    assert register(old.nodes[1], "orders-value", record("A")) == 1
+
+
+def test_ids_are_skipped_in_a_cluster_that_has_copied_the_result_of_a_failover(cluster):
+    old, new = cluster(settings=settings()), cluster(settings=settings())
+    new.link("start", "--from", old.kafka, "--no-tree")
+    new.link("failover", "--yes")
+    switch_back(old, new)
+    assert register(old.nodes[1], "orders-value", record("A")) > 1_000_000

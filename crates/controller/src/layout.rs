@@ -447,6 +447,9 @@ pub struct ClusterId {
     pub version: String,
     /// 22 characters of base64.
     pub id: String,
+    /// See [`crate::ClusterView::failover_epoch`]. It is absent until there is a failover. Older nodes never rewrite this znode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failover_epoch: Option<i32>,
 }
 
 /// `/config/<type>/<name>`, version 1.

@@ -32,7 +32,7 @@ impl Shared {
             .cluster_id
             .clone()
             .unwrap_or_else(|| format_id(random_id(&*self.options.world.random)));
-        let payload = ClusterId { version: "1".to_owned(), id };
+        let payload = ClusterId { version: "1".to_owned(), id, failover_epoch: None };
         create_if_absent(coordinator, layout::CLUSTER_ID, Some(layout::encode(&payload))).await
     }
 

@@ -20,6 +20,8 @@ use uuid::Uuid;
 pub struct ClusterView {
     /// `/cluster/id`.
     pub cluster_id: Arc<str>,
+    /// The failover epoch in `/cluster/id`, or 0. See [`ClusterView::failover_epoch`].
+    pub stored_failover_epoch: i32,
     /// The broker that holds /controller.
     pub controller: Option<i32>,
     /// `/controller_epoch`.

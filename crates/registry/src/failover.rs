@@ -6,7 +6,7 @@
 //! The copy can also lack the IDs that the source has skipped in its own failovers, as at the start of a fail-back. The leader
 //! epochs bound the number of those failovers, so the gap grows with the distance between an ID's epoch and the current one.
 //!
-//! A context without any ID may have IDs in the other cluster, so its first ID depends on the leader epochs too.
+//! After a failover, a context without any ID may have IDs in the other cluster, so its first ID depends on the leader epochs too.
 use crate::follower::parse;
 use crate::leader::{FETCH_BYTES, STEP_TIMEOUT};
 use crate::records::{Key, LEVEL, Setting};
@@ -27,17 +27,17 @@ const FIRST_ID_STEP: i32 = 500_000;
 
 /// The ID above which a context without IDs starts. The cost is linear in the number of partitions.
 pub(crate) fn id_floor(view: &ClusterView) -> i32 {
-    // The partitions keep their epochs when the link is finalized.
+    // Restores and links without a failover raise the leader epochs too.
+    if view.failover_epoch() <= 0 {
+        return 0;
+    }
+    let floor = view.link.as_ref().map_or(0, |link| link.leader_epoch_floor).max(view.failover_epoch());
     let epochs = view.topics.values().flat_map(|topic| &topic.partitions).map(|it| it.leader_epoch);
-    id_floor_at(epochs.fold(view.link.as_ref().map_or(0, |link| link.leader_epoch_floor), i32::max))
+    id_floor_at(epochs.fold(floor, i32::max))
 }
 
 fn id_floor_at(leader_epoch: i32) -> i32 {
-    match epoch_range(leader_epoch) {
-        // No failover has an epoch in these ranges.
-        0 | 1 => 0,
-        range => range * FIRST_ID_STEP,
-    }
+    epoch_range(leader_epoch) * FIRST_ID_STEP
 }
 
 /// The lowest ID that a failover with the epoch `floor` must retire if a batch of `epoch` has `id`.
@@ -98,7 +98,8 @@ pub async fn skip_ids_of_source(broker: &Broker) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use controller::link::EPOCH_GAP;
+    use controller::link::{EPOCH_GAP, FailoverReport, LinkView};
+    use std::sync::Arc;
 
     /// The ID that a failover retires. The log has IDs with the ranges of their leader epochs.
     fn retired(log: &[(i32, i32)], range: i32) -> i32 {
@@ -109,11 +110,31 @@ mod tests {
 
     #[test]
     fn a_context_without_ids_starts_above_those_of_earlier_failovers() {
-        assert_eq!([-1, 0, EPOCH_GAP + 7].map(id_floor_at), [0; 3]);
         assert_eq!(id_floor_at(2 * EPOCH_GAP), 1_000_000);
         assert!(retired(&[(100_001, 0)], 70) < id_floor_at(2 * EPOCH_GAP));
         assert!(retired(&[(1_000_001, 0)], 70) < id_floor_at(4 * EPOCH_GAP));
         assert!(id_floor_at(i32::MAX) < i32::MAX / 2);
+    }
+
+    #[test]
+    fn a_context_without_ids_starts_at_one_unless_there_was_a_failover() {
+        for (stored_range, link_range, has_failed_over, expected) in [
+            (0, None, false, 0),
+            (0, Some(6), false, 0),
+            (0, Some(2), true, 1_000_000),
+            (2, None, false, 1_000_000),
+            (2, Some(3), false, 1_500_000),
+        ] {
+            let link = link_range.map(|range: i32| {
+                let mut link = LinkView::default();
+                link.record.leader_epoch_floor = range * EPOCH_GAP;
+                link.record.failover = has_failed_over.then(FailoverReport::default);
+                Arc::new(link)
+            });
+            let view =
+                ClusterView { stored_failover_epoch: stored_range * EPOCH_GAP, link, ..ClusterView::default() };
+            assert_eq!(id_floor(&view), expected);
+        }
     }
 
     #[test]

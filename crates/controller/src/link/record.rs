@@ -169,6 +169,11 @@ impl LinkRecord {
         others.fold(self.source.clone(), |servers, broker| format!("{servers},{broker}"))
     }
 
+    /// The leader epoch of this link's failover, or 0 if it has none.
+    pub fn failover_epoch(&self) -> i32 {
+        if self.failover.is_some() { self.leader_epoch_floor } else { 0 }
+    }
+
     /// Whether both records reach the source with the same addresses and credentials.
     pub fn has_same_connection(&self, other: &LinkRecord) -> bool {
         self.source == other.source && self.command_config == other.command_config

@@ -100,6 +100,12 @@ impl ClusterView {
     pub fn leader_epoch_floor(&self, topic: &str) -> i32 {
         self.link.as_ref().filter(|link| link.links(topic)).map_or(0, |link| link.leader_epoch_floor)
     }
+
+    /// The leader epoch of the latest failover of this cluster or of a cluster that it has copied, or 0 if there was none.
+    pub fn failover_epoch(&self) -> i32 {
+        // A controller of 0.3.0 stores its failover only in the link.
+        self.stored_failover_epoch.max(self.link.as_ref().map_or(0, |link| link.failover_epoch()))
+    }
 }
 
 /// A znode of the link that has to be read again.

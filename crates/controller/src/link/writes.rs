@@ -1,12 +1,13 @@
 //! Changes of the link's znodes, which only nodes and super users can access.
 //!
-//! Invariant: every change is conditional on the version of the record from which it was computed.
+//! Invariants: every change of a link is conditional on the version of the record from which it was computed. The failover epoch,
+//! which remains after the link is deleted, never decreases.
 //! Tested in `crates/controller/tests/brokers/single.rs`.
 use super::{LinkRecord, LinkView, LinkedTopic};
 use crate::admin::AdminError;
 use crate::controller::Controller;
 use crate::fenced_writes::WRITES_MAX;
-use crate::layout::{self, LINK, LINK_TOPICS};
+use crate::layout::{self, CLUSTER_ID, ClusterId, LINK, LINK_TOPICS};
 use crate::reconcile::create_protected;
 use ensemble::Write;
 use std::sync::Arc;
@@ -95,6 +96,30 @@ impl Controller {
             coordinator.multi(std::iter::once(link.check()).chain(writes).collect()).await?;
         }
         self.wait_until(VIEW_TIMEOUT_MS, |view| view.link.as_ref().is_none_or(|it| it.id != link.id)).await
+    }
+
+    /// Raises the stored [failover epoch](crate::ClusterView::failover_epoch) to at least `epoch`, and waits until the view shows it.
+    pub async fn store_failover_epoch(&self, epoch: i32) -> Result<(), AdminError> {
+        if self.view().stored_failover_epoch >= epoch {
+            return Ok(());
+        }
+        let coordinator = self.coordinator()?;
+        let found = coordinator.get(CLUSTER_ID).await?.and_then(|(data, stat)| {
+            Some((layout::decode::<ClusterId>("cluster id", CLUSTER_ID, &data?).ok()?, stat.version))
+        });
+        // An invalid znode must not prevent a failover.
+        let Some((stored, version)) = found else {
+            tracing::warn!(
+                "cannot record the failover, because {CLUSTER_ID} is missing or invalid. Correct it before you finalize the link, \
+                 or schema IDs can be assigned again"
+            );
+            return Ok(());
+        };
+        if stored.failover_epoch < Some(epoch) {
+            let data = Some(layout::encode(&ClusterId { failover_epoch: Some(epoch), ..stored }));
+            coordinator.multi(vec![Write::Set { path: CLUSTER_ID.to_owned(), data, version }]).await?;
+        }
+        self.wait_until(VIEW_TIMEOUT_MS, |view| view.stored_failover_epoch >= epoch).await
     }
 
     /// The link, at least as new as the quorum's at the time of the call.

@@ -321,6 +321,7 @@ impl ViewBuilder {
             }
             Dirty::ClusterId => {
                 if let Some(id) = self.read::<ClusterId>("cluster id", layout::CLUSTER_ID).await? {
+                    self.view.stored_failover_epoch = id.0.failover_epoch.unwrap_or(0);
                     self.view.cluster_id = id.0.id.into();
                 }
             }

@@ -456,6 +456,20 @@ async fn a_link_rejects_outdated_writes_and_invalid_znodes_make_no_copy_writable
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_failover_epoch_never_decreases_and_survives_a_restart() {
+    let (cluster, broker) = start(&[]).await;
+    let id = broker.controller.view().cluster_id.clone();
+    for (epoch, expected) in [(0, 0), (9, 9), (7, 9)] {
+        broker.controller.store_failover_epoch(epoch).await.unwrap();
+        assert_eq!(broker.controller.view().failover_epoch(), expected);
+    }
+    let (cluster, broker) = cluster.restart(broker).await;
+    let view = broker.controller.view();
+    assert_eq!((&view.cluster_id, view.failover_epoch()), (&id, 9));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pending_key_removals_are_limited() {
     let (cluster, broker) = start(&[]).await;
     let (controller, id) = (&broker.controller, uuid::Uuid::from_u128(7));

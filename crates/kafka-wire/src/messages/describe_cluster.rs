@@ -26,6 +26,7 @@ messages! {
         cluster_level: i16 [0+] tag 10000 [0+];
         node_levels: Vec<DescribeClusterNodeLevel> [0+] tag 10001 [0+];
         configured_voters: Vec<i32> [0+] tag 10002 [0+];
+        failover_epoch: i32 [0+] tag 10003 [0+];
         health_json: Bytes [0+] tag 10030 [0+];
         node_id: i32 [0+] tag 10031 [0+] = -1;
         tree_response: Bytes [0+] tag 10040 [0+];

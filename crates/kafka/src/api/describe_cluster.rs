@@ -112,6 +112,7 @@ fn levels(call: &Call<'_>) -> DescribeClusterResponse {
         cluster_level: view.level.0,
         node_levels: members.collect(),
         configured_voters: voters.map(|voter| voter.id).collect(),
+        failover_epoch: view.failover_epoch(),
         ..Default::default()
     }
 }

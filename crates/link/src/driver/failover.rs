@@ -168,6 +168,7 @@ impl Driver {
     }
 
     pub(super) async fn resolve_failover(&self, run: &mut Run) -> Result<()> {
+        self.context.controller.store_failover_epoch(run.link.failover_epoch()).await?;
         let resolved = self.resolve(&run.link, false).await?;
         let report = merged(std::mem::take(&mut run.report), resolved);
         let json = controller::layout::encode(&report);

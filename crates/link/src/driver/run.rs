@@ -196,7 +196,11 @@ impl Driver {
             Action::CancelTreeCut => tree.cancel_cut(&source, link.generation).await?,
             Action::ReleaseTree => tree.release(None).await?,
             Action::FailOverTree => tree.release(Some(link.leader_epoch_floor)).await?,
-            Action::DeleteLink => self.context.controller.delete_link(&link).await?,
+            Action::DeleteLink => {
+                // A controller of 0.3.0 may have performed the failover.
+                self.context.controller.store_failover_epoch(link.failover_epoch()).await?;
+                self.context.controller.delete_link(&link).await?
+            }
         }
         Ok(())
     }

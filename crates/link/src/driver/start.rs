@@ -4,6 +4,7 @@
 //! Tested in `compat/links/test_transitions.py`.
 use super::run::Run;
 use super::{Driver, Result, SOURCE_TIMEOUT, check_throttle, listed, update};
+use crate::check::optional;
 use crate::transition::Event;
 use crate::verify::Step;
 use crate::{LinkRuntime, advice};
@@ -13,7 +14,7 @@ use controller::link::{
     EPOCH_GAP, Finding, LinkRecord, LinkState, LinkView, PromoteOptions, Severity, StartOptions,
 };
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
-use kafka_wire::messages::MetadataRequest;
+use kafka_wire::messages::{DescribeClusterRequest, MetadataRequest};
 use std::sync::Arc;
 
 const DELETE_DELAY_DEFAULT_MS: u64 = 3_600_000;
@@ -28,12 +29,12 @@ impl LinkRuntime {
         findings
     }
 
-    /// The record of a new link, and the source's metadata.
+    /// The record of a new link, the source's metadata and the source's failover epoch.
     async fn plan(
         &self,
         options: &StartOptions,
         findings: &mut Vec<Finding>,
-    ) -> Result<(LinkRecord, Cluster)> {
+    ) -> Result<(LinkRecord, Cluster, i32)> {
         client::parse_servers(&options.source, PORT_DEFAULT)?;
         check_throttle(options.throttle_bytes_per_second)?;
         let mut record = LinkRecord {
@@ -67,7 +68,7 @@ impl LinkRuntime {
             .into());
         }
         *findings = crate::check::inspect(&self.context, &pool, &mut record, options.poll_offsets).await?;
-        let source_floor = check_source_link(&source, &own_id).await?;
+        let source_link = check_source_link(&source, &own_id).await?;
         self.check_local_topics(&record, &cluster).await?;
         record.follows_tree = !options.no_tree && self.tree.probe(&source).await?;
         if record.follows_tree {
@@ -83,11 +84,13 @@ impl LinkRuntime {
                     .into(),
             );
         }
-        // If an earlier link had no topics, only its record has its epochs.
-        let own_floor = self.context.controller.view().link.as_ref().map_or(0, |it| it.leader_epoch_floor);
-        let highest = highest_epoch(&source, source_floor).await?;
+        // If an earlier link had no topics, only its record and the failover epoch have its epochs.
+        let view = self.context.controller.view();
+        let own_floor = view.link.as_ref().map_or(0, |it| it.leader_epoch_floor).max(view.failover_epoch());
+        let source_failover = failover_epoch(&source).await?.max(source_link.failover_epoch());
+        let highest = highest_epoch(&source, source_link.leader_epoch_floor.max(source_failover)).await?;
         record.leader_epoch_floor = self.epoch_floor_above(highest.max(own_floor))?;
-        Ok((record, cluster))
+        Ok((record, cluster, source_failover))
     }
 
     /// Refuses to mix the source's records with those of a local topic.
@@ -190,12 +193,19 @@ async fn highest_epoch(source: &Kafka, floor: i32) -> Result<i32> {
     }
 }
 
-/// Refuses chains and cycles of links. Returns the lowest leader epoch of the source's own link, or 0 without one.
-async fn check_source_link(source: &Kafka, own_id: &str) -> Result<i32> {
+/// The source's [failover epoch](controller::ClusterView::failover_epoch). Apache Kafka and Zoolog 0.3.0 report none, which counts as 0.
+async fn failover_epoch(source: &Kafka) -> Result<i32> {
+    let request = DescribeClusterRequest { include_levels: true, ..Default::default() };
+    let response = optional(source.with_retries(|| source.call_any(&request)).await)?;
+    Ok(response.map_or(0, |it| it.failover_epoch))
+}
+
+/// Refuses chains and cycles of links. Returns the source's own link, or the default record if it has none.
+async fn check_source_link(source: &Kafka, own_id: &str) -> Result<LinkRecord> {
     // Apache Kafka does not know the request.
     let status = source.link_status().await.ok();
     let Some(link) = status.and_then(|it| serde_json::from_value::<LinkRecord>(it).ok()) else {
-        return Ok(0);
+        return Ok(LinkRecord::default());
     };
     if !link.state.accepts_writes() {
         return Err(
@@ -207,7 +217,7 @@ async fn check_source_link(source: &Kafka, own_id: &str) -> Result<i32> {
             "the source still has a link from this cluster; run `zoolog link finalize` there first".into()
         );
     }
-    Ok(link.leader_epoch_floor)
+    Ok(link)
 }
 
 impl Driver {
@@ -229,7 +239,7 @@ impl Driver {
             .into());
         }
         let mut findings = Vec::new();
-        let (record, cluster) = self.runtime.plan(options, &mut findings).await?;
+        let (record, cluster, source_failover) = self.runtime.plan(options, &mut findings).await?;
         findings.retain(|finding| finding.severity == Severity::Error);
         if !findings.is_empty() {
             return Err(findings.into_iter().map(|it| it.message).collect::<Vec<_>>().join("; ").into());
@@ -252,6 +262,8 @@ impl Driver {
         if options.failback {
             warnings.extend(self.enable_own_transaction_checks().await?);
         }
+        // The copied records can refer to schemas that the source's failover has lost.
+        self.context.controller.store_failover_epoch(source_failover).await?;
         let link = self.context.controller.create_link(&record).await?;
         let started = async {
             let link = self.recover(link).await?;
