@@ -1,5 +1,6 @@
 """What must not end the write-back or disturb a demotion: open transactions, the source's settings, compaction and new topics."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
@@ -175,3 +176,24 @@ def test_a_source_that_would_abort_written_back_transactions_must_be_upgraded(cl
     writer.commit_transaction(SECONDS)
     target.link("demote", "--yes")
     assert transactions.committed(source.kafka, "orders") == ["forwarded", "promoted"]
+
+
+@pytest.mark.long
+def test_a_failover_after_a_demotion_fences_no_producer_that_runs_on_the_standby(cluster):
+    source, target = cluster(), cluster()
+    topics.create(source.kafka, "orders")
+    target.link("start", "--from", source.kafka, "--no-tree", "--poll-offsets")
+    target.link(*PROMOTE)
+    earlier = transactions.producer(target.kafka, "earlier")
+    transactions.begin(earlier, "orders", "promoted")
+    earlier.commit_transaction(SECONDS)
+    target.link("demote", "--yes")
+    target.link("follow")
+    topics.create(target.kafka, "local")
+    # The failover allows for a minute of difference between clocks.
+    time.sleep(61)
+    local = transactions.producer(target.kafka, "local")
+    transactions.begin(local, "local", "before")
+    assert target.cli.json("link", "failover", "--yes")["fenced_producers"] == 1
+    local.commit_transaction(SECONDS)
+    assert transactions.wait_for(target.kafka, "local", 1) == ["before"]

@@ -148,6 +148,9 @@ pub struct LinkRecord {
     pub writes_back: bool,
     /// How often the link was demoted. Each time, the coordinators' topics are copied again.
     pub demotions: u32,
+    /// When it was last demoted, in milliseconds since the Unix epoch. A controller of 0.3.0 neither writes nor keeps the field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub demoted_ms: Option<i64>,
     /// The state to which an unfinished promotion returns.
     pub fallback_state: Option<LinkState>,
     /// What was changed at the source so that it refuses the writes of other clients.

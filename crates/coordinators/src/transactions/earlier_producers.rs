@@ -21,17 +21,18 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 const CONCURRENCY: usize = 64;
 const UNFENCED_WARNING: &str = "some transactional producers from before this cluster became a standby are not fenced, because their \
      coordinator is unavailable; make sure that they are stopped";
+const UNKNOWN_DEMOTION_WARNING: &str = "transactional producers from before the demotion are not fenced, because Zoolog 0.3.0 \
+     did not store its time; make sure that they are stopped";
 
 /// The transactional IDs that were last used until this time are fenced. Later ones belong to applications that run on the standby.
 fn used_until_ms(link: &LinkRecord) -> Option<i64> {
-    if link.copies_coordinators {
-        None
-    } else if link.demotions > 0 {
-        // The time of a demotion is not stored.
-        Some(i64::MAX)
-    } else {
-        link.is_failback.then(|| link.started_ms.saturating_add(CLOCK_MARGIN_MS))
-    }
+    let standby_since_ms = link.demoted_ms.or(link.is_failback.then_some(link.started_ms));
+    standby_since_ms.filter(|_| !link.copies_coordinators).map(|ms| ms.saturating_add(CLOCK_MARGIN_MS))
+}
+
+/// Whether the producers from before a demotion cannot be distinguished from later ones.
+fn is_demotion_time_missing(link: &LinkRecord) -> bool {
+    !link.copies_coordinators && link.demotions > 0 && link.demoted_ms.is_none()
 }
 
 impl Transactions {
@@ -42,6 +43,9 @@ impl Transactions {
         is_dry_run: bool,
         report: &mut FailoverReport,
     ) {
+        if is_demotion_time_missing(link) && !self.list(|_| true).is_ok_and(|ids| ids.is_empty()) {
+            report.warnings.push(UNKNOWN_DEMOTION_WARNING.to_owned());
+        }
         let Some(until_ms) = used_until_ms(link) else { return };
         let mut fenced = BTreeSet::new();
         let attempts = async {
@@ -99,20 +103,24 @@ mod tests {
 
     #[test]
     fn only_a_former_source_with_polled_offsets_fences_its_own_producers() {
-        for (copies_coordinators, is_failback, demotions, expected) in [
-            (false, false, 0, None),
-            (true, true, 1, None),
-            (false, true, 0, Some(7 + CLOCK_MARGIN_MS)),
-            (false, false, 1, Some(i64::MAX)),
+        for (copies_coordinators, is_failback, demotions, demoted_ms, expected, is_missing) in [
+            (false, false, 0, None, None, false),
+            (true, true, 1, Some(9), None, false),
+            (true, false, 1, None, None, false),
+            (false, true, 0, None, Some(7 + CLOCK_MARGIN_MS), false),
+            (false, false, 1, Some(9), Some(9 + CLOCK_MARGIN_MS), false),
+            (false, true, 1, Some(9), Some(9 + CLOCK_MARGIN_MS), false),
+            (false, false, 1, None, None, true),
         ] {
             let link = LinkRecord {
                 copies_coordinators,
                 is_failback,
                 demotions,
+                demoted_ms,
                 started_ms: 7,
                 ..Default::default()
             };
-            assert_eq!(used_until_ms(&link), expected);
+            assert_eq!((used_until_ms(&link), is_demotion_time_missing(&link)), (expected, is_missing));
         }
     }
 }

@@ -133,7 +133,7 @@ fn decide(record: &LinkRecord, event: Event, observed: &Observation) -> Result<T
             (it.state, it.fallback_state) = (Forwarding, Some(Forwarding));
             (it.demotions, it.leader_epoch_floor) = (it.demotions.saturating_add(1), observed.epoch_floor);
             (it.complete_ms, it.topic_check) = (it.complete_ms.and(Some(observed.now_ms)), None);
-            it.complete_copy = None;
+            (it.complete_copy, it.demoted_ms) = (None, Some(observed.now_ms));
         })
         .and([ClearCaches, Confirm])
         .then(Event::Found),

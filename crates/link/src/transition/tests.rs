@@ -127,6 +127,7 @@ fn metadata_is_not_copied_from_a_fenced_source() {
     let (end, performed) = follow(end, Event::Demote, &observed(None)).unwrap();
     assert_eq!(record_at(&performed, Action::RemoveFence).fence, Some(SourceFence::Acls));
     assert_eq!((end.fence, end.demotions, end.leader_epoch_floor, end.writes_back), (None, 1, 9, false));
+    assert_eq!(end.demoted_ms, Some(observed(None).now_ms));
     assert_eq!(
         follow(end.clone(), Event::Demote, &observed(None)).unwrap(),
         (end, Vec::new()),
