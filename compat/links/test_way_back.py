@@ -21,6 +21,7 @@ KINDS = ["zoolog", pytest.param("kafka-4.3.1", marks=pytest.mark.long)]
 PROMOTE = ("promote", "--quiet-period", "0s", "--pause-timeout", "60s", "--yes")
 FREQUENT_CHECKS = {"transaction.abort.timed.out.transaction.cleanup.interval.ms": 20}
 CHECKS = ("transaction.partition.verification.enable", "transaction.hanging.check.enable")
+PREVIOUS = ("link.previous.transaction.partition.verification.enable", "link.previous.transaction.hanging.check.enable")
 
 
 def forward(source, target, **config):
@@ -29,10 +30,10 @@ def forward(source, target, **config):
     target.link("forward")
 
 
-def checks(one):
+def checks(one, keys=CHECKS):
     admin = AdminClient({"bootstrap.servers": one.kafka})
     (entries,) = results(admin.describe_configs([ConfigResource(ResourceType.BROKER, "1")]))
-    return {key: (entry.value, entry.source) for key, entry in entries.items() if key in CHECKS}
+    return {key: (entry.value, entry.source) for key, entry in entries.items() if key in keys}
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -63,15 +64,40 @@ def test_transactions_end_before_a_promotion_and_can_stay_open_after_it(cluster,
     target.link(*PROMOTE)
     target.link("finalize", "--yes")
     assert checks(source) == before
+    assert not checks(source, PREVIOUS)
 
 
-def test_a_fail_back_enables_the_checks_that_a_promotion_has_left_disabled(cluster):
+def fail_back(old, new):
+    """Returns the warnings."""
+    return old.cli.json("link", "start", "--from", new.kafka, "--no-tree", "--failback", "--yes")["warnings"]
+
+
+def test_a_fail_back_restores_the_checks_that_a_promotion_has_left_disabled(cluster):
     old, new = cluster(), cluster()
+    cli(old)("config", "set", f"{CHECKS[0]}=true")
     before = checks(old)
+    forward(old, new)
+    new.link(*PROMOTE)
+    old.kill_all()
+    new.link("finalize", "--yes", "--accept-data-loss")
+    old.start()
+    assert {value for value, _ in checks(old).values()} == {"false"}
+    assert {key: value for key, (value, _) in checks(old, PREVIOUS).items()} == {PREVIOUS[0]: "true", PREVIOUS[1]: "unset"}
+    warnings = fail_back(old, new)
+    assert all(key in str(warnings) for key in CHECKS), warnings
+    assert checks(old) == before
+    assert not checks(old, PREVIOUS)
+
+
+def test_a_fail_back_keeps_the_checks_that_an_operator_has_disabled(cluster):
+    old, new = cluster(), cluster()
     for key in CHECKS:
         cli(old)("config", "set", f"{key}=false")
-    warnings = old.cli.json("link", "start", "--from", new.kafka, "--no-tree", "--failback", "--yes")["warnings"]
-    assert all(key in str(warnings) for key in CHECKS), warnings
+    before = checks(old)
+    forward(old, new)
+    new.link(*PROMOTE)
+    new.link("finalize", "--yes")
+    assert "remain false" in str(fail_back(old, new))
     assert checks(old) == before
 
 

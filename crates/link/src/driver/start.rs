@@ -260,7 +260,7 @@ impl Driver {
             self.command(&mut Run::new(link, PromoteOptions::default()), Event::Finalize).await?;
         }
         if options.failback {
-            warnings.extend(self.enable_own_transaction_checks().await?);
+            warnings.extend(self.restore_own_transaction_checks().await?);
         }
         // The copied records can refer to schemas that the source's failover has lost.
         self.context.controller.store_failover_epoch(source_failover).await?;

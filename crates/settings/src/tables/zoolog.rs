@@ -24,4 +24,10 @@ server_rows! { ZOOLOG, Zoolog, WhenSet, Acts;
     "transaction.hanging.check.enable", Boolean, Some("true"), Any, ClusterWide,
         "Whether partition leaders end hanging transactions. A cluster link disables this at its source while it \
          writes records back.";
+    "link.previous.transaction.hanging.check.enable", String, None, OneOf(&["true", "unset"]), ClusterWide,
+        "The cluster-wide value of `transaction.hanging.check.enable` before a cluster link disabled it. \
+         The link sets and deletes this key, and a fail-back restores the value.";
+    "link.previous.transaction.partition.verification.enable", String, None, OneOf(&["true", "unset"]), ClusterWide,
+        "The cluster-wide value of `transaction.partition.verification.enable` before a cluster link disabled it. \
+         The link sets and deletes this key, and a fail-back restores the value.";
 }
