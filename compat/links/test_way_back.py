@@ -208,7 +208,7 @@ def test_a_source_that_would_abort_written_back_transactions_must_be_upgraded(cl
 def test_a_failover_after_a_demotion_fences_no_producer_that_runs_on_the_standby(cluster):
     source, target = cluster(), cluster()
     topics.create(source.kafka, "orders")
-    target.link("start", "--from", source.kafka, "--no-tree", "--poll-offsets")
+    target.link("start", "--from", source.kafka, "--no-tree", "--poll-offsets", "--topics", "orders")
     target.link(*PROMOTE)
     earlier = transactions.producer(target.kafka, "earlier")
     transactions.begin(earlier, "orders", "promoted")

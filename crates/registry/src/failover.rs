@@ -131,8 +131,11 @@ mod tests {
                 link.record.failover = has_failed_over.then(FailoverReport::default);
                 Arc::new(link)
             });
-            let view =
-                ClusterView { stored_failover_epoch: stored_range * EPOCH_GAP, link, ..ClusterView::default() };
+            let view = ClusterView {
+                stored_failover_epoch: stored_range * EPOCH_GAP,
+                link,
+                ..ClusterView::default()
+            };
             assert_eq!(id_floor(&view), expected);
         }
     }

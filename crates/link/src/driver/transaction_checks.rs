@@ -77,7 +77,8 @@ impl Driver {
             let changes: Vec<_> = values
                 .iter()
                 .map(|(key, value)| {
-                    let operation = if value.is_some() { AlterOperation::Set } else { AlterOperation::Delete };
+                    let operation =
+                        if value.is_some() { AlterOperation::Set } else { AlterOperation::Delete };
                     Alteration { key: key.as_str(), operation, value: value.as_deref() }
                 })
                 .collect();

@@ -119,7 +119,10 @@ impl Cluster {
     /// A new tree with this cluster at its root, made at this time.
     pub fn to_znodes(&self, id: &str, time_ms: i64) -> Decoded<Znodes> {
         let mut tree = TreeWriter { znodes: Znodes::new_tree(), last: Zxid(0), time_ms };
-        tree.put_json(layout::CLUSTER_ID, &ClusterId { version: "1".to_owned(), id: id.to_owned(), failover_epoch: None })?;
+        tree.put_json(
+            layout::CLUSTER_ID,
+            &ClusterId { version: "1".to_owned(), id: id.to_owned(), failover_epoch: None },
+        )?;
         tree.put(layout::TOPICS, None, 0)?;
         for (name, topic) in &self.topics {
             tree.topic(name, topic)?;
