@@ -318,6 +318,7 @@ impl Partition {
             return self.propose();
         }
         let Some(tier) = self.tier().filter(|_| position < leader_start) else { return };
+        *tier.stalled_at.lock() = Some((leader_epoch, position));
         let remote = tier.log.load();
         self.advance_over_uploaded(&remote);
         if self.may_have_to_upload(tier, &remote) {
@@ -351,22 +352,33 @@ impl Partition {
         }
     }
 
-    /// The part of `offsets` that this replica can upload now. It may be empty.
-    pub(crate) fn uploadable(&self, remote: &RemoteLog, offsets: Range<i64>) -> Range<i64> {
+    /// The part of `offsets` that this replica can upload now, with or without open transactions. It may be empty.
+    pub(crate) fn uploadable(
+        &self,
+        remote: &RemoteLog,
+        offsets: Range<i64>,
+        includes_open: bool,
+    ) -> Range<i64> {
         let start = offsets.start.max(self.log.log_start_offset());
-        let end = offsets.end.min(self.log.last_stable_offset());
+        let limit = if includes_open { self.log.high_watermark() } else { self.log.last_stable_offset() };
+        let end = offsets.end.min(limit);
         if self.continues(remote, end) { start..end } else { start..start }
+    }
+
+    /// Whether this follower can upload any of these offsets at the leader's request.
+    pub(crate) fn may_upload_any(&self, remote: &RemoteLog, offsets: Range<i64>) -> bool {
+        !self.uploadable(remote, offsets, self.view().level >= ClusterLevel::LOST_MARKERS).is_empty()
     }
 
     /// Whether a restart would discard records that this follower may have to upload into a gap.
     fn may_have_to_upload(&self, tier: &Tier, remote: &RemoteLog) -> bool {
-        !tier.service.is_read_only() && remote.gaps().any(|gap| !self.uploadable(remote, gap).is_empty())
+        !tier.service.is_read_only() && remote.gaps().any(|gap| self.may_upload_any(remote, gap))
     }
 
     /// Whether any local record is in a gap between the uploaded segments, or in a former gap that consumers skip.
     fn has_records_in_gap(&self, remote: &RemoteLog) -> bool {
         let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
-        let skipped = remote.segments.iter().filter(|it| it.bytes == 0 && it.compacted == 0);
+        let skipped = remote.segments.iter().filter(|it| !it.has_records() && it.compacted == 0);
         let mut gaps = remote.gaps().chain(skipped.map(|it| it.id.base_offset..it.id.end_offset));
         gaps.any(|gap| gap.start.max(start) < gap.end.min(end))
     }

@@ -1,7 +1,8 @@
 //! Closes a gap: offsets after the log start offset that are in no committed segment, and that regular uploads do not reach.
 //!
 //! The leader takes the records from its own log, from uploads that have no znode, or from a follower, which uploads them
-//! on request. If none of these has them, it commits an empty segment, which consumers skip.
+//! on request. If none of these has them, it commits an empty segment, which consumers skip. Its first offsets can
+//! go to a segment with the markers of `lost_markers`.
 //!
 //! A tree from before a partition's first upload shows no gap. `partition/unlisted.rs` detects that, and the leader then compares
 //! the bucket's uploads with its own log.
@@ -13,10 +14,12 @@ use super::{Tier, Tiering, until_applied};
 use crate::partition::Partition;
 use crate::partitions::Partitions;
 use bytes::Bytes;
+use controller::ClusterLevel;
 use controller::tiering::znodes::Backfill;
 use controller::tiering::{LeaderFence, RemoteLog, TieringError};
-use log::ProducerSnapshot;
-use remote::{RemoteError, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata, newest_run};
+use log::{Batch, ProducerSnapshot};
+use remote::{Chunk, RemoteError, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata, newest_run};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -35,7 +38,8 @@ pub(super) enum GapState {
 
 /// The replica that has the first records of a gap.
 enum Holder {
-    Follower(i32),
+    /// With [`Backfill::includes_open`].
+    Follower(i32, bool),
     /// This replica has not reported its log, is down, or is still fetching the rest of the gap.
     Unknown(i32),
     /// No follower has any record of the gap below this offset.
@@ -59,7 +63,17 @@ fn discards_uploads(partition: &Partition) -> bool {
         .is_some_and(|topic| !topic.config.remote_storage_enable && topic.config.remote_log_delete_on_disable)
 }
 
+/// A follower uploads open transactions only after all have declined to upload these records with their markers.
 fn holder(partition: &Partition, tier: &Tier, gap: &Range<i64>) -> Holder {
+    match find_holder(partition, tier, gap, false) {
+        Holder::NoneBelow(_) if partition.view().level >= ClusterLevel::LOST_MARKERS => {
+            find_holder(partition, tier, gap, true)
+        }
+        holder => holder,
+    }
+}
+
+fn find_holder(partition: &Partition, tier: &Tier, gap: &Range<i64>, includes_open: bool) -> Holder {
     let (declined, view) = (tier.declined.lock().clone(), partition.view());
     let (mut unknown, mut first_held) = (None, gap.end);
     // A move away from a lost node cannot complete before the gap is closed.
@@ -67,8 +81,13 @@ fn holder(partition: &Partition, tier: &Tier, gap: &Range<i64>) -> Holder {
     let is_given_up =
         |id: &i32| !view.brokers.contains_key(id) && state.is_some_and(|it| it.removing.contains(id));
     let local_start = partition.log().log_start_offset();
-    for (id, offsets) in partition.follower_offsets().into_iter().filter(|(id, _)| !is_given_up(id)) {
-        let start = offsets.start.max(declined.get(&id).copied().unwrap_or(0));
+    let mut followers = partition.follower_offsets();
+    if includes_open {
+        // The longest log has the most markers.
+        followers.sort_by_key(|(_, offsets)| Reverse(offsets.end));
+    }
+    for (id, offsets) in followers.into_iter().filter(|(id, _)| !is_given_up(id)) {
+        let start = offsets.start.max(declined.get(&(id, includes_open)).copied().unwrap_or(0));
         let has_records = offsets.end >= gap.end || start.max(gap.start) < offsets.end.min(local_start);
         // A follower whose log ends within the gap declines what is not stable, so it is asked only if it can fetch no more.
         let is_catching_up = (local_start..gap.end).contains(&offsets.end);
@@ -77,7 +96,9 @@ fn holder(partition: &Partition, tier: &Tier, gap: &Range<i64>) -> Holder {
         } else if has_records && start > gap.start {
             first_held = first_held.min(start);
         } else if has_records && !is_catching_up && view.brokers.contains_key(&id) {
-            return Holder::Follower(id);
+            return unknown
+                .filter(|_| includes_open)
+                .map_or(Holder::Follower(id, includes_open), Holder::Unknown);
         } else if has_records {
             unknown = Some(id);
         }
@@ -126,6 +147,38 @@ fn have_different_batches(left: &ProducerSnapshot, right: &ProducerSnapshot) -> 
     };
     let (left, right) = (by_offset(left), by_offset(right));
     left.iter().any(|(offset, batch)| right.get(offset).is_some_and(|other| other != batch))
+}
+
+/// The segments that stand for the lost offsets of `id`, each with its `.log` object: one with the markers, and an empty one.
+fn lost_segments(
+    topic: &str,
+    id: SegmentId,
+    retention_timestamp: i64,
+    markers: &[Batch],
+    producers: &ProducerSnapshot,
+) -> Vec<(SegmentMetadata, Bytes)> {
+    let split = markers.last().map_or(id.base_offset, |last| last.header().next_offset());
+    let parts: [(SegmentId, &[Batch]); 2] =
+        [(SegmentId { end_offset: split, ..id }, markers), (SegmentId { base_offset: split, ..id }, &[])];
+    let mut segments = Vec::new();
+    for (part, batches) in parts.into_iter().filter(|(part, _)| part.base_offset < part.end_offset) {
+        let bytes: Bytes = batches.iter().flat_map(Batch::to_bytes).collect();
+        let segment = RemoteSegment {
+            id: part,
+            bytes: bytes.len() as u64,
+            max_timestamp: -1,
+            retention_timestamp,
+            epochs: Vec::new(),
+            compacted: 0,
+        };
+        let chunks = Chunk::of(0, &bytes, batches).into_iter().collect();
+        let (index, mut producers) = (SegmentIndex { chunks, aborted: Vec::new() }, producers.clone());
+        if part.end_offset < id.end_offset {
+            producers.0.values_mut().for_each(|producer| producer.transaction_first_offset = None);
+        }
+        segments.push((SegmentMetadata { topic: topic.to_owned(), segment, index, producers }, bytes));
+    }
+    segments
 }
 
 impl Tiering {
@@ -227,8 +280,10 @@ impl Tiering {
             let uploaded = self.upload_gap(partitions, partition, tier, fence, gap).await?;
             return Ok(uploaded.map_or(GapState::AllowsUploads, GapState::Reduced));
         }
-        if let Some(Backfill { node, declined_below: Some(offset), .. }) = remote.state.backfill {
-            tier.declined.lock().insert(node, offset);
+        if let Some(Backfill { node, declined_below: Some(offset), includes_open, .. }) =
+            remote.state.backfill
+        {
+            tier.declined.lock().insert((node, includes_open), offset);
         }
         let is_at_end = gap.start >= remote.end_offset();
         let waiting = if is_at_end { GapState::BlocksUploads } else { GapState::AllowsUploads };
@@ -244,8 +299,8 @@ impl Tiering {
         match holder(partition, tier, &gap) {
             _ if self.is_read_only() => Ok(waiting),
             Holder::Unknown(_) => Ok(waiting),
-            Holder::Follower(node) => {
-                let request = Some(Backfill { node, end: gap.end, declined_below: None });
+            Holder::Follower(node, includes_open) => {
+                let request = Some(Backfill { node, end: gap.end, declined_below: None, includes_open });
                 if remote.state.backfill != request {
                     self.controller.set_backfill(fence, remote.state, request).await?;
                     base::mark!("broker.follower_fills_remote_gap");
@@ -274,18 +329,26 @@ impl Tiering {
         let fence =
             LeaderFence { partition: partition.id(), leader_epoch: upstream.leader_epoch, is_follower: true };
         partition.advance_over_uploaded(&remote);
-        let own = partition.uploadable(&remote, gap.clone());
+        let includes_open = remote.state.backfill.is_some_and(|it| it.includes_open);
+        let position = (upstream.leader_epoch, partition.log().log_end_offset());
+        let is_stalled = *tier.stalled_at.lock() == Some(position);
+        let own = partition.uploadable(&remote, gap.clone(), includes_open && is_stalled);
+        // The next fetch brings markers, or shows that the follower is stalled.
+        let awaits_fetch = !is_stalled
+            && (partition.continues(&remote, gap.end)
+                || (includes_open && partition.may_upload_any(&remote, gap.clone())));
         let declined_below = match own.start {
-            _ if own.is_empty() && !partition.continues(&remote, gap.end) => gap.end,
+            _ if own.is_empty() && !awaits_fetch => gap.end,
             start if start > gap.start => start,
             _ if own.is_empty() => return Ok(None),
             _ => return self.upload_gap(partitions, partition, tier, fence, own).await,
         };
-        let declined = Backfill { node, end: gap.end, declined_below: Some(declined_below) };
+        let declined = Backfill { node, end: gap.end, declined_below: Some(declined_below), includes_open };
         self.controller.set_backfill(fence, remote.state, Some(declined)).await.map(|()| None)
     }
 
-    /// Uploads the part of a gap that one local segment has, once its offsets are stable.
+    /// Uploads the part of a gap that one local segment has. A leader waits until its offsets are stable, and a follower passes
+    /// only those that it can upload.
     async fn upload_gap(
         &self,
         partitions: &Partitions,
@@ -296,7 +359,9 @@ impl Tiering {
     ) -> Result<Option<u64>, TieringError> {
         let local = self.with_log(partition, move |log| log.segments_after(start)).await?.first().copied();
         let stable = partition.log().last_stable_offset().min(partition.high_watermark());
-        let Some(local) = local.filter(|it| it.end_offset.min(end) <= stable) else { return Ok(None) };
+        let Some(local) = local.filter(|it| fence.is_follower || it.end_offset.min(end) <= stable) else {
+            return Ok(None);
+        };
         let id = self.new_segment_id(partition, tier, fence, start..local.end_offset.min(end)).await?;
         self.upload(partitions, partition, fence, id, local.retention_timestamp).await.map(Some)
     }
@@ -365,21 +430,19 @@ impl Tiering {
                         local.first().map_or_else(|| self.world.clock.wall_ms(), |it| it.retention_timestamp)
                     }
                 };
-                let segment = RemoteSegment {
-                    id,
-                    bytes: 0,
-                    max_timestamp: -1,
-                    retention_timestamp,
-                    epochs: Vec::new(),
-                    compacted: 0,
-                };
                 let producers =
                     self.producers_after_loss(partition, previous.map(|it| it.id), lost.end).await?;
-                let (topic, index) = (partition.topic().to_string(), SegmentIndex::default());
-                let metadata = SegmentMetadata { topic, segment, index, producers };
-                self.owned_store().await?.put(&fence.partition.log_key(id), Bytes::new()).await?;
-                self.owned_store().await?.put_metadata(fence.partition, &metadata).await?;
-                self.commit(partitions, fence, id.generation(), &metadata.segment).await?;
+                let markers = self.replacement_markers(partition, &remote, &lost, &producers).await?;
+                for (metadata, bytes) in
+                    lost_segments(partition.topic(), id, retention_timestamp, &markers, &producers)
+                {
+                    self.owned_store()
+                        .await?
+                        .put(&fence.partition.log_key(metadata.segment.id), bytes)
+                        .await?;
+                    self.owned_store().await?.put_metadata(fence.partition, &metadata).await?;
+                    self.commit(partitions, fence, id.generation(), &metadata.segment).await?;
+                }
             }
         }
         base::mark!("broker.remote_gap_is_lost");
@@ -427,7 +490,7 @@ impl Tiering {
                 first_gap(partition, &remote).filter(|it| it.start < partition.log().log_start_offset());
             let gap = gap.filter(|_| partition.is_leader() && has_readable_offsets(&remote))?;
             let step = match holder(partition, tier, &gap) {
-                Holder::Follower(node) => format!("node {node} is uploading them"),
+                Holder::Follower(node, _) => format!("node {node} is uploading them"),
                 Holder::Unknown(node) => {
                     format!("node {node} may have them: start it, or move its replica if that node is lost")
                 }

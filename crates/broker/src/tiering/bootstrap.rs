@@ -47,9 +47,7 @@ impl Tier {
         let can_take_over = !self.service.is_read_only() && partition.view().level >= ClusterLevel::TIMELINES;
         can_take_over
             && !partition.is_leader()
-            && missing
-                .iter()
-                .any(|id| !partition.uploadable(&remote, id.base_offset..id.end_offset).is_empty())
+            && missing.iter().any(|id| partition.may_upload_any(&remote, id.base_offset..id.end_offset))
     }
 
     async fn try_bootstrap(

@@ -117,7 +117,7 @@ impl Tiering {
         let ownership = self.verify().await.ok();
         // A leader cannot upload before its restart, which sets the records aside.
         let ownership = ownership.filter(|_| !partition.is_waiting_to_lead());
-        // A follower that has to restart receives no more markers, so it can never upload an open transaction.
+        // A follower that has to restart receives no more markers, so only the operator may give up an object that has their outcomes.
         // That also holds between its attempts, while the missing objects are reported.
         let is_reported = tier.missing.lock().is_some();
         let uploadable_end = match is_reported || tier.is_bootstrapping.load(Ordering::Acquire) {

@@ -1,7 +1,8 @@
 //! Tiered storage (KIP-405): older segments of a partition are in a bucket, and znodes list them.
 //!
 //! A leader runs `upload` and `retention`. Every replica serves `reading` through `cache` and `loading`, and `bootstrap` restarts one
-//! that lacks uploaded records. `local_removal` frees the disk. `backfill` closes gaps between the tiers, and `producers` replaces a lost producer snapshot.
+//! that lacks uploaded records. `local_removal` frees the disk. `backfill` closes gaps between the tiers, `lost_markers`
+//! keeps the outcomes of their transactions, and `producers` replaces a lost producer snapshot.
 //! The controller's node runs `deletion` and `sweep`. `partition/tiered.rs` joins the two tiers. The crate `backup` writes
 //! to the same bucket and reports to `backup_monitor`. Every write needs the permission of `ownership`, which `take_over` regains.
 //! `health` reports the failures of all of them.
@@ -19,6 +20,7 @@ mod heartbeat;
 mod loading;
 mod local_removal;
 mod location;
+mod lost_markers;
 mod metrics;
 mod ownership;
 mod producers;
@@ -111,8 +113,10 @@ pub(crate) struct Tier {
     lag: Mutex<Lag>,
     /// The last leader epoch in which this replica tried to upload, and a zxid at which the tree had that epoch.
     upload_epoch: Mutex<Option<(i32, i64)>>,
-    /// For the current gap, the offset below which each follower has declined to upload.
-    declined: Mutex<BTreeMap<i32, i64>>,
+    /// For the current gap, the offset below which each follower has declined to upload, without and with open transactions.
+    declined: Mutex<BTreeMap<(i32, bool), i64>>,
+    /// The last leader epoch and position at which this follower was behind the leader's local log, and so could not fetch.
+    pub(crate) stalled_at: Mutex<Option<(i32, i64)>>,
 }
 
 impl Tier {
@@ -131,6 +135,7 @@ impl Tier {
             lag: Mutex::default(),
             upload_epoch: Mutex::default(),
             declined: Mutex::default(),
+            stalled_at: Mutex::default(),
         })
     }
 }

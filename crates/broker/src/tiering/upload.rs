@@ -2,7 +2,8 @@
 //!
 //! Replicas roll at different offsets, so an upload runs from the committed end to the end of the leader's own segment.
 //!
-//! Invariant: only offsets below the last stable offset are uploaded, so the outcome of each transaction is known.
+//! Invariant: only offsets below the last stable offset are uploaded, so the outcome of each transaction is known. The
+//! exception is a follower's last copy of a gap; see `lost_markers`.
 //! Tested in `crates/kafka/tests/it/tiering.rs`.
 use super::backfill::GapState;
 use super::{Tier, Tiering, check_fence, leader_fence, wait_for_remote_log};
@@ -167,8 +168,11 @@ impl Tiering {
         retention_timestamp: i64,
     ) -> Result<u64, TieringError> {
         let uploaded = self.upload_batches(partition, fence, id).await?;
-        let metadata =
+        let mut metadata =
             self.with_log(partition, move |log| describe(log, id, retention_timestamp, uploaded)).await?;
+        if fence.is_follower {
+            self.add_open_transactions(partition, &mut metadata).await?;
+        }
         // A log that was truncated meanwhile may have given other records, and a restore trusts any complete upload.
         check_fence(partition, fence)?;
         if partition.missing_producers().is_some() {

@@ -138,6 +138,9 @@ pub struct Backfill {
     pub end: i64,
     /// Set by the follower if it cannot provide the records below this offset.
     pub declined_below: Option<i64>,
+    /// Whether the follower is also to upload transactions that are open in its log, because no replica has their markers.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub includes_open: bool,
 }
 
 /// The offsets of a tiered partition: `first <= start <= end`.
