@@ -15,8 +15,7 @@ pub struct Evidence {
     pub high_watermark: i64,
     /// Where the latest leader epoch that both logs can have ends in the shorter one, if the source knows that.
     pub epoch_end: Option<i64>,
-    /// If the source has another batch in place of the copy's last one: where the writer of that batch began. If it has lost that
-    /// batch: where the copy's first open transaction began.
+    /// If the source has another batch in place of the copy's last one: where the writer of that batch began.
     pub differing_writer: Option<i64>,
 }
 

@@ -70,11 +70,6 @@ impl Connection {
                 (Ok(Some(header)), Ok(evidence)) if !is_same(last, &header) => {
                     evidence.differing_writer = Some(copy.log.writer_start(last.base_offset));
                 }
-                // The source has lost the last batch, and perhaps the markers of the copy's open transactions.
-                (Ok(None), Ok(evidence)) if !copy.target.is_compacted && last.record_count > 0 => {
-                    let stable = copy.log.last_stable_offset();
-                    evidence.differing_writer = (stable < copy.log.high_watermark()).then_some(stable);
-                }
                 _ => {}
             }
         }
