@@ -38,8 +38,8 @@ impl ClusterLevel {
     pub const PIPELINED_FETCHES: ClusterLevel = ClusterLevel(4);
     /// Version 0.4.0: links that are verified and can be changed. An older node would drop their new fields when it changes the link.
     pub const VERIFIED_LINKS: ClusterLevel = ClusterLevel(5);
-    /// Version 0.4.0: tiered storage keeps transactions whose markers are lost. An older node would take the segment with the
-    /// replacement markers for a copy of the lost records.
+    /// Version 0.4.0: a follower uploads its last copy of a transaction whose marker is lost. An older follower would not
+    /// understand the leader's request.
     pub const LOST_MARKERS: ClusterLevel = ClusterLevel(5);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::VERIFIED_LINKS;

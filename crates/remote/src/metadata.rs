@@ -7,7 +7,7 @@ use crate::document::{decode_document, encode_document};
 use crate::segment::{PartitionId, RemoteSegment, SegmentId};
 use crate::store::Store;
 use bytes::Bytes;
-use log::{Batch, Marker, ProducerSnapshot};
+use log::{Batch, ProducerSnapshot};
 use serde::{Deserialize, Serialize};
 
 /// The size of a chunk, unless a single batch is larger.
@@ -97,29 +97,6 @@ pub struct SegmentMetadata {
     /// The producers at the segment's end. A transaction that is open here committed unless the index lists it.
     #[serde(skip)]
     pub producers: ProducerSnapshot,
-}
-
-impl SegmentMetadata {
-    /// The markers of the transactions that are open at the segment's end, ordered by producer ID.
-    pub fn markers(&self) -> Vec<Marker> {
-        let end = self.segment.id.end_offset;
-        let open = self.producers.0.iter().filter(|(_, entry)| entry.transaction_first_offset.is_some());
-        let markers = open.map(|(&producer_id, entry)| Marker {
-            producer_id,
-            producer_epoch: entry.epoch,
-            coordinator_epoch: entry.coordinator_epoch.max(0),
-            commits: !self
-                .index
-                .aborted
-                .iter()
-                .any(|&[id, first, marker, _]| id == producer_id && first < end && marker >= end),
-            is_v2: false,
-            decision_time_ms: None,
-        });
-        let mut markers: Vec<Marker> = markers.collect();
-        markers.sort_unstable_by_key(|marker| marker.producer_id);
-        markers
-    }
 }
 
 impl Store {

@@ -112,7 +112,7 @@ impl SegmentId {
 pub struct RemoteSegment {
     /// Its name and offsets.
     pub id: SegmentId,
-    /// The size of the `.log` object. If the segment stands for lost records, the object is empty or has only markers.
+    /// The size of the `.log` object. It is 0 if the segment stands for records that are lost.
     pub bytes: u64,
     /// The largest timestamp of a record, or -1.
     pub max_timestamp: i64,
@@ -123,13 +123,6 @@ pub struct RemoteSegment {
     /// How many of its offsets have no record, because the topic was compacted earlier.
     #[serde(default)]
     pub compacted: u64,
-}
-
-impl RemoteSegment {
-    /// False if it is empty, or has only the markers that replace lost ones. Such a segment has no epochs and no timestamp.
-    pub fn has_records(&self) -> bool {
-        self.bytes > 0 && (!self.epochs.is_empty() || self.max_timestamp >= 0 || self.compacted > 0)
-    }
 }
 
 impl Store {

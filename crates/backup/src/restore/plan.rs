@@ -301,12 +301,9 @@ impl Planner<'_> {
     fn report_partition(&mut self, stored: &StoredPartition, uploaded: &Uploaded) {
         let (name, listed, recorded) = (&stored.name, stored.remote_offsets(), self.recorded.get(&stored.id));
         if !uploaded.segments.is_empty() {
-            let adopted = uploaded
-                .segments
-                .iter()
-                .filter(|it| it.id.end_offset > listed.end && it.has_records())
-                .count();
-            let with_records = uploaded.segments.iter().filter(|it| it.has_records());
+            let adopted =
+                uploaded.segments.iter().filter(|it| it.id.end_offset > listed.end && it.bytes > 0).count();
+            let with_records = uploaded.segments.iter().filter(|it| it.bytes > 0);
             let compacted = with_records.clone().fold(0, |sum: u64, it| sum.saturating_add(it.compacted));
             let (offsets, count) =
                 (describe_all(&uploaded.ranges(), compacted), counted(with_records.count(), "segment"));

@@ -6,7 +6,7 @@ use super::metadata::StoredPartition;
 use super::report::unless_damaged;
 use crate::error::Result;
 use log::{Marker, ProducerSnapshot};
-use remote::{ObjectInfo, RemoteError, RemoteSegment, SegmentId, Store, newest_run};
+use remote::{ObjectInfo, RemoteError, RemoteSegment, SegmentId, SegmentMetadata, Store, newest_run};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -106,7 +106,7 @@ impl Uploaded {
                 return Ok(Uploaded {
                     segments,
                     offsets,
-                    markers: metadata.markers(),
+                    markers: markers(&metadata),
                     producers: metadata.producers,
                     damage,
                     omitted: Vec::new(),
@@ -117,9 +117,9 @@ impl Uploaded {
         Ok(Uploaded { offsets: listed.end..listed.end, damage, ..Uploaded::default() })
     }
 
-    /// The contiguous ranges of the restored offsets. A segment without records stands for lost ones.
+    /// The contiguous ranges of the restored offsets. An empty segment stands for lost ones.
     pub(super) fn ranges(&self) -> Vec<Range<i64>> {
-        let with_records = self.segments.iter().filter(|it| it.has_records());
+        let with_records = self.segments.iter().filter(|it| it.bytes > 0);
         merged(with_records.map(|it| it.id.base_offset.max(self.offsets.start)..it.id.end_offset))
     }
 
@@ -200,6 +200,27 @@ fn forked_uploads(
         }
     }
     forked
+}
+
+/// Only stable offsets are uploaded, so a transaction that is open at the end committed unless it is listed as aborted.
+fn markers(last: &SegmentMetadata) -> Vec<Marker> {
+    let end = last.segment.id.end_offset;
+    let open = last.producers.0.iter().filter(|(_, entry)| entry.transaction_first_offset.is_some());
+    let markers = open.map(|(&producer_id, entry)| Marker {
+        producer_id,
+        producer_epoch: entry.epoch,
+        coordinator_epoch: entry.coordinator_epoch.max(0),
+        commits: !last
+            .index
+            .aborted
+            .iter()
+            .any(|&[id, first, marker, _]| id == producer_id && first < end && marker >= end),
+        is_v2: false,
+        decision_time_ms: None,
+    });
+    let mut markers: Vec<Marker> = markers.collect();
+    markers.sort_unstable_by_key(|marker| marker.producer_id);
+    markers
 }
 
 #[cfg(test)]

@@ -378,7 +378,7 @@ impl Partition {
     /// Whether any local record is in a gap between the uploaded segments, or in a former gap that consumers skip.
     fn has_records_in_gap(&self, remote: &RemoteLog) -> bool {
         let (start, end) = (self.log.log_start_offset(), self.log.log_end_offset());
-        let skipped = remote.segments.iter().filter(|it| !it.has_records() && it.compacted == 0);
+        let skipped = remote.segments.iter().filter(|it| it.bytes == 0 && it.compacted == 0);
         let mut gaps = remote.gaps().chain(skipped.map(|it| it.id.base_offset..it.id.end_offset));
         gaps.any(|gap| gap.start.max(start) < gap.end.min(end))
     }

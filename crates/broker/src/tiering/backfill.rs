@@ -1,8 +1,7 @@
 //! Closes a gap: offsets after the log start offset that are in no committed segment, and that regular uploads do not reach.
 //!
 //! The leader takes the records from its own log, from uploads that have no znode, or from a follower, which uploads them
-//! on request. If none of these has them, it commits an empty segment, which consumers skip. Its first offsets can
-//! go to a segment with the markers of `lost_markers`.
+//! on request. If none of these has them, it commits an empty segment, which consumers skip.
 //!
 //! A tree from before a partition's first upload shows no gap. `partition/unlisted.rs` detects that, and the leader then compares
 //! the bucket's uploads with its own log.
@@ -17,8 +16,8 @@ use bytes::Bytes;
 use controller::ClusterLevel;
 use controller::tiering::znodes::Backfill;
 use controller::tiering::{LeaderFence, RemoteLog, TieringError};
-use log::{Batch, ProducerSnapshot};
-use remote::{Chunk, RemoteError, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata, newest_run};
+use log::ProducerSnapshot;
+use remote::{RemoteError, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata, newest_run};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -147,38 +146,6 @@ fn have_different_batches(left: &ProducerSnapshot, right: &ProducerSnapshot) -> 
     };
     let (left, right) = (by_offset(left), by_offset(right));
     left.iter().any(|(offset, batch)| right.get(offset).is_some_and(|other| other != batch))
-}
-
-/// The segments that stand for the lost offsets of `id`, each with its `.log` object: one with the markers, and an empty one.
-fn lost_segments(
-    topic: &str,
-    id: SegmentId,
-    retention_timestamp: i64,
-    markers: &[Batch],
-    producers: &ProducerSnapshot,
-) -> Vec<(SegmentMetadata, Bytes)> {
-    let split = markers.last().map_or(id.base_offset, |last| last.header().next_offset());
-    let parts: [(SegmentId, &[Batch]); 2] =
-        [(SegmentId { end_offset: split, ..id }, markers), (SegmentId { base_offset: split, ..id }, &[])];
-    let mut segments = Vec::new();
-    for (part, batches) in parts.into_iter().filter(|(part, _)| part.base_offset < part.end_offset) {
-        let bytes: Bytes = batches.iter().flat_map(Batch::to_bytes).collect();
-        let segment = RemoteSegment {
-            id: part,
-            bytes: bytes.len() as u64,
-            max_timestamp: -1,
-            retention_timestamp,
-            epochs: Vec::new(),
-            compacted: 0,
-        };
-        let chunks = Chunk::of(0, &bytes, batches).into_iter().collect();
-        let (index, mut producers) = (SegmentIndex { chunks, aborted: Vec::new() }, producers.clone());
-        if part.end_offset < id.end_offset {
-            producers.0.values_mut().for_each(|producer| producer.transaction_first_offset = None);
-        }
-        segments.push((SegmentMetadata { topic: topic.to_owned(), segment, index, producers }, bytes));
-    }
-    segments
 }
 
 impl Tiering {
@@ -430,19 +397,21 @@ impl Tiering {
                         local.first().map_or_else(|| self.world.clock.wall_ms(), |it| it.retention_timestamp)
                     }
                 };
+                let segment = RemoteSegment {
+                    id,
+                    bytes: 0,
+                    max_timestamp: -1,
+                    retention_timestamp,
+                    epochs: Vec::new(),
+                    compacted: 0,
+                };
                 let producers =
                     self.producers_after_loss(partition, previous.map(|it| it.id), lost.end).await?;
-                let markers = self.replacement_markers(partition, &remote, &lost, &producers).await?;
-                for (metadata, bytes) in
-                    lost_segments(partition.topic(), id, retention_timestamp, &markers, &producers)
-                {
-                    self.owned_store()
-                        .await?
-                        .put(&fence.partition.log_key(metadata.segment.id), bytes)
-                        .await?;
-                    self.owned_store().await?.put_metadata(fence.partition, &metadata).await?;
-                    self.commit(partitions, fence, id.generation(), &metadata.segment).await?;
-                }
+                let (topic, index) = (partition.topic().to_string(), SegmentIndex::default());
+                let metadata = SegmentMetadata { topic, segment, index, producers };
+                self.owned_store().await?.put(&fence.partition.log_key(id), Bytes::new()).await?;
+                self.owned_store().await?.put_metadata(fence.partition, &metadata).await?;
+                self.commit(partitions, fence, id.generation(), &metadata.segment).await?;
             }
         }
         base::mark!("broker.remote_gap_is_lost");

@@ -1,21 +1,22 @@
-//! Keeps the outcomes of transactions whose markers are in a gap.
+//! Determines the outcomes of the transactions that are open in a follower's log when it uploads its last copy of a gap.
 //!
-//! A consumer learns an outcome from the index of the record's own segment. A copy of the log, such as that of a cluster link,
-//! derives it from the producer's next marker. So a follower that uploads an open transaction completes the index, and the
-//! leader writes markers at the first lost offsets.
+//! A consumer learns an outcome from the index of the record's own segment, so the follower completes that index.
 //!
-//! Invariant: a transaction without a marker counts as committed only if an uploaded segment proves that.
-//! Tested in `crates/kafka/tests/it/tiering.rs` and `testing/sim/regressions/last-copy-in-an-open-transaction.steps`.
+//! Invariants: a transaction without a local marker counts as committed only if an uploaded segment proves that. An unknown outcome
+//! is reported before the upload is complete.
+//! Tested in `testing/sim/regressions/last-copy-in-an-open-transaction.steps`.
 use super::Tiering;
 use crate::partition::Partition;
-use controller::ClusterLevel;
-use controller::tiering::{RemoteLog, TieringError};
-use log::{Batch, Marker, ProducerSnapshot};
+use controller::tiering::{LeaderFence, TieringError};
+use log::{CheckedBatches, MarkerOutcome, Notice};
 use remote::{RemoteError, SegmentId, SegmentMetadata};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// What the uploaded segments show about a transaction.
-#[derive(Debug, PartialEq, Eq)]
+/// How many transactions a report names.
+const REPORTED_MAX: usize = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
     Committed,
     /// With the offset of its marker.
@@ -23,153 +24,169 @@ enum Outcome {
     Unknown,
 }
 
-fn open_since(producers: &ProducerSnapshot, producer_id: i64) -> Option<i64> {
-    producers.0.get(&producer_id)?.transaction_first_offset
+/// The transactions of an upload that have no marker in the local log.
+#[derive(Default)]
+pub(super) struct OpenTransactions {
+    /// The first offset and the outcome, by producer ID.
+    by_producer: BTreeMap<i64, (i64, Outcome)>,
+    /// None of them has a marker below this offset.
+    end: i64,
 }
 
-/// The outcome of a transaction that begins at `open.start` and has no marker below `open.end`.
-fn outcome(segments: &[SegmentMetadata], producer_id: i64, open: Range<i64>) -> Outcome {
-    let mut aborted = segments.iter().flat_map(|it| &it.index.aborted);
-    if let Some([_, _, marker, _]) = aborted.find(|it| it[0] == producer_id && it[1] == open.start) {
-        return Outcome::Aborted(*marker);
+impl OpenTransactions {
+    fn unknown(&self) -> impl Iterator<Item = (i64, i64)> {
+        let unknown = self.by_producer.iter().filter(|(_, (_, outcome))| *outcome == Outcome::Unknown);
+        unknown.map(|(producer_id, (first_offset, _))| (*producer_id, *first_offset))
     }
-    let overlaps = |it: &SegmentMetadata| {
-        (it.segment.id.base_offset <= open.end && open.start < it.segment.id.end_offset)
-            || open_since(&it.producers, producer_id) == Some(open.start)
-    };
-    if segments.iter().any(overlaps) { Outcome::Committed } else { Outcome::Unknown }
+
+    /// Lists those that are not known to be committed as aborted.
+    pub(super) fn add_to(&self, upload: &mut SegmentMetadata) {
+        for (&producer_id, &(first_offset, outcome)) in &self.by_producer {
+            let marker_offset = match outcome {
+                Outcome::Committed => continue,
+                // An upload from a shorter log may have assumed an earlier offset, which would not cover these records.
+                Outcome::Aborted(offset) => offset.max(self.end),
+                Outcome::Unknown => self.end,
+            };
+            // This last stable offset ends no search of the index.
+            let entry = [producer_id, first_offset, marker_offset, upload.segment.id.base_offset];
+            let position = upload.index.aborted.partition_point(|it| it[2] <= marker_offset);
+            upload.index.aborted.insert(position, entry);
+        }
+    }
 }
 
-/// The markers of the transactions that are open after `before`, unless `after` shows that they are still open at `lost_end`.
-/// A marker for one that ends later does no harm, because it has the same outcome. The aborts that are known to be lost come first.
-fn missing_markers(before: &SegmentMetadata, after: &ProducerSnapshot, lost_end: i64) -> Vec<Marker> {
-    let lost = before.segment.id.end_offset..lost_end;
-    let is_lost_abort = |marker: &Marker| {
-        before
-            .index
-            .aborted
-            .iter()
-            .any(|[id, _, offset, _]| *id == marker.producer_id && lost.contains(offset))
-    };
-    let mut markers = before.markers();
-    markers.retain(|it| {
-        is_lost_abort(it)
-            || open_since(after, it.producer_id) != open_since(&before.producers, it.producer_id)
-    });
-    markers.sort_by_key(|it| (!is_lost_abort(it), !it.commits));
-    markers
+/// What the metadata shows about a transaction that begins at `open.start` and has no marker below `open.end`.
+fn listed_outcome(segments: &[SegmentMetadata], producer_id: i64, open: &Range<i64>) -> Outcome {
+    // A replica that lacked the transaction's first batches lists a later first offset.
+    let is_same = |it: &&[i64; 4]| it[0] == producer_id && it[1] <= open.end && it[2] >= open.start;
+    if let Some(aborted) = segments.iter().flat_map(|it| &it.index.aborted).find(is_same) {
+        return Outcome::Aborted(aborted[2]);
+    }
+    // That an index does not list it proves a commit only if the uploader knew the transaction.
+    let mut producers = segments.iter().filter_map(|it| it.producers.0.get(&producer_id));
+    if producers.any(|it| it.transaction_first_offset == Some(open.start)) {
+        Outcome::Committed
+    } else {
+        Outcome::Unknown
+    }
+}
+
+/// None if the object is missing or corrupt.
+fn if_readable<T>(result: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
+    match result {
+        Err(RemoteError::NotFound(_) | RemoteError::Corrupt { .. }) => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 impl Tiering {
-    /// None if the object is lost too.
-    async fn remaining_metadata(
+    /// The transactions of an upload that are open at the end of a follower's log. A leader uploads none.
+    pub(super) async fn open_transactions(
         &self,
         partition: &Partition,
-        id: SegmentId,
-    ) -> Result<Option<SegmentMetadata>, TieringError> {
-        match self.store.metadata(partition.id(), id).await {
-            Ok(metadata) => Ok(Some(metadata)),
-            Err(RemoteError::NotFound(_)) => Ok(None),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Completes the index of a follower's upload with the transactions that are open at the end of its log.
-    pub(super) async fn add_open_transactions(
-        &self,
-        partition: &Partition,
-        upload: &mut SegmentMetadata,
-    ) -> Result<(), TieringError> {
-        let SegmentId { base_offset, end_offset, .. } = upload.segment.id;
-        if partition.log().last_stable_offset() >= end_offset {
-            return Ok(());
+        fence: LeaderFence,
+        upload: SegmentId,
+    ) -> Result<OpenTransactions, TieringError> {
+        if !fence.is_follower || partition.log().last_stable_offset() >= upload.end_offset {
+            return Ok(OpenTransactions::default());
         }
         let remote = partition.tier().ok_or(TieringError::Outdated)?.log.load_full();
-        let log_end = partition.log().log_end_offset();
-        let producers = self.with_log(partition, move |log| log.producers_at(log_end)).await?;
-        let neighbours = [
-            remote
-                .segments
-                .iter()
-                .rfind(|it| it.has_records() && it.id.base_offset <= log_end)
-                .map(|it| it.id),
-            remote.segments.iter().find(|it| it.has_records() && it.id.base_offset > log_end).map(|it| it.id),
-        ];
+        // Above the high watermark, the leader's log may have had other batches.
+        let end = partition.log().high_watermark();
+        let producers = self.with_log(partition, |log| log.producers_at(log.log_end_offset())).await?;
+        // The index of an empty segment shows no outcomes.
+        let before = remote.segments.iter().rfind(|it| it.bytes > 0 && it.id.base_offset <= end).map(|it| it.id);
+        let after = remote.segments.iter().find(|it| it.bytes > 0 && it.id.base_offset > end).map(|it| it.id);
         let mut segments = Vec::new();
-        for id in neighbours.into_iter().flatten() {
-            segments.extend(self.remaining_metadata(partition, id).await?);
+        for id in [before, after].into_iter().flatten() {
+            segments.extend(if_readable(self.store.metadata(fence.partition, id).await)?);
         }
-        let mut open: Vec<(i64, i64)> =
-            producers.0.iter().filter_map(|(id, it)| Some((*id, it.transaction_first_offset?))).collect();
-        open.retain(|(_, first_offset)| *first_offset < end_offset);
-        open.sort_unstable();
-        for (producer_id, first_offset) in open {
-            let marker_offset = match outcome(&segments, producer_id, first_offset..log_end) {
-                Outcome::Committed => continue,
-                Outcome::Aborted(offset) => offset,
-                Outcome::Unknown => {
-                    base::mark!("broker.transaction_outcome_is_lost");
-                    tracing::error!(
-                        %partition,
-                        producer_id,
-                        "the outcome of the transaction that begins at offset {first_offset} is unknown; its records below \
-                         offset {log_end} count as aborted, so only read_uncommitted consumers get them"
-                    );
-                    log_end
+        let mut open = OpenTransactions { by_producer: BTreeMap::new(), end };
+        for (&producer_id, producer) in &producers.0 {
+            if let Some(first) = producer.transaction_first_offset.filter(|it| *it < upload.end_offset) {
+                open.by_producer.insert(producer_id, (first, listed_outcome(&segments, producer_id, &(first..end))));
+            }
+        }
+        // After a gap or a compaction, a producer's next marker may be that of a later transaction.
+        let next = segments.first().filter(|it| it.segment.id.base_offset <= end && it.segment.compacted == 0);
+        if let Some(segment) = next {
+            self.read_markers(partition, segment, &mut open).await?;
+        }
+        Ok(open)
+    }
+
+    /// Takes unknown outcomes from the markers in a segment that continues the local log.
+    async fn read_markers(
+        &self,
+        partition: &Partition,
+        segment: &SegmentMetadata,
+        open: &mut OpenTransactions,
+    ) -> Result<(), TieringError> {
+        let chunks = &segment.index.chunks;
+        for &chunk in &chunks[chunks.partition_point(|it| it.end_offset <= open.end)..] {
+            if open.unknown().next().is_none() {
+                break;
+            }
+            let read = self.store.chunk(partition.id(), segment.segment.id, chunk).await;
+            let Some(bytes) = if_readable(read)? else { break };
+            for batch in CheckedBatches::without_crc(bytes) {
+                let Ok(batch) = batch else { return Ok(()) };
+                let offset = batch.header().base_offset;
+                if offset >= open.end
+                    && let Some((_, outcome)) = open.by_producer.get_mut(&batch.header().producer_id)
+                    && *outcome == Outcome::Unknown
+                    && let Some(marker) = MarkerOutcome::of(&batch)
+                {
+                    *outcome = if marker.commits { Outcome::Committed } else { Outcome::Aborted(offset) };
                 }
-            };
-            // This last stable offset ends no search of the index.
-            upload.index.aborted.push([producer_id, first_offset, marker_offset, base_offset]);
+            }
         }
-        upload.index.aborted.sort_by_key(|it| it[2]);
         Ok(())
     }
 
-    /// The markers that replace lost ones, at consecutive offsets from `lost.start` on. `after` has the producers at `lost.end`.
-    pub(super) async fn replacement_markers(
+    /// Reports the unknown outcomes as a loss, which the operator has to acknowledge.
+    pub(super) async fn report_unknown_outcomes(
         &self,
         partition: &Partition,
-        remote: &RemoteLog,
-        lost: &Range<i64>,
-        after: &ProducerSnapshot,
-    ) -> Result<Vec<Batch>, TieringError> {
-        let is_supported = partition.view().level >= ClusterLevel::LOST_MARKERS;
-        let last = remote.segments.iter().rfind(|it| it.has_records() && it.id.end_offset <= lost.start);
-        let Some(id) = last.filter(|_| is_supported).map(|it| it.id) else { return Ok(Vec::new()) };
-        let Some(before) = self.remaining_metadata(partition, id).await? else { return Ok(Vec::new()) };
-        let leader_epoch = before.segment.epochs.last().map_or(-1, |(epoch, _)| *epoch);
-        let mut batches = Vec::new();
-        for (offset, marker) in (lost.start..).zip(missing_markers(&before, after, lost.end)) {
-            let producer_id = marker.producer_id;
-            if offset >= lost.end {
-                tracing::warn!(
-                    %partition,
-                    producer_id,
-                    "the lost offsets are too few for another marker; a cluster link gives this producer's transaction the \
-                     outcome of its next marker"
-                );
-                continue;
-            }
-            // Not the current time, because a failover takes a marker's time for that of the decision.
-            let mut batch =
-                marker.batch(before.producers.0.get(&producer_id).map_or(-1, |it| it.last_timestamp));
-            batch.set_base_offset(offset);
-            batch.set_leader_epoch(leader_epoch);
-            batches.push(batch);
+        open: &OpenTransactions,
+    ) -> Result<(), TieringError> {
+        let mut named: Vec<String> =
+            open.unknown().map(|(id, first)| format!("producer {id} from offset {first}")).collect();
+        if named.is_empty() {
+            return Ok(());
         }
-        Ok(batches)
+        if named.len() > REPORTED_MAX {
+            let more = named.split_off(REPORTED_MAX).len();
+            named.push(format!("{more} more"));
+        }
+        let text = format!(
+            "the outcomes of transactions in {partition} are unknown ({}); their records below offset {} count as aborted, \
+             although they may have been committed, and only read_uncommitted consumers get them",
+            named.join(", "),
+            open.end
+        );
+        base::mark!("broker.transaction_outcome_is_lost");
+        tracing::error!(%partition, "{text}");
+        let world = self.world.clone();
+        self.with_log(partition, move |log| {
+            Notice::RecordsLost.report(&world, log.dir(), &text);
+            Ok(())
+        })
+        .await
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use log::ProducerEntry;
+    use log::{ProducerEntry, ProducerSnapshot};
     use remote::{RemoteSegment, SegmentIndex};
     use std::collections::VecDeque;
 
-    /// Producers, each with the first offset of its open transaction.
-    fn producers(open: &[(i64, i64)]) -> ProducerSnapshot {
+    /// `open` has producers, each with the first offset of its open transaction.
+    fn segment(offsets: Range<i64>, open: &[(i64, i64)], aborted: &[[i64; 4]]) -> SegmentMetadata {
+        let id = SegmentId { base_offset: offsets.start, end_offset: offsets.end, leader_epoch: 0, nonce: 0 };
         let entry = |first_offset| ProducerEntry {
             epoch: 0,
             coordinator_epoch: 0,
@@ -177,11 +194,6 @@ mod tests {
             transaction_first_offset: Some(first_offset),
             batches: VecDeque::new(),
         };
-        ProducerSnapshot(open.iter().map(|(id, first_offset)| (*id, entry(*first_offset))).collect())
-    }
-
-    fn segment(offsets: Range<i64>, open: &[(i64, i64)], aborted: &[[i64; 4]]) -> SegmentMetadata {
-        let id = SegmentId { base_offset: offsets.start, end_offset: offsets.end, leader_epoch: 0, nonce: 0 };
         SegmentMetadata {
             topic: "t".to_owned(),
             segment: RemoteSegment {
@@ -193,39 +205,36 @@ mod tests {
                 compacted: 0,
             },
             index: SegmentIndex { chunks: Vec::new(), aborted: aborted.to_vec() },
-            producers: producers(open),
+            producers: ProducerSnapshot(open.iter().map(|(id, first)| (*id, entry(*first))).collect()),
         }
     }
 
     #[test]
-    fn only_a_segment_that_overlaps_a_transaction_shows_its_outcome() {
+    fn only_a_segment_that_knows_a_transaction_shows_its_outcome() {
         let segments = [
-            segment(0..10, &[(1, 5), (2, 6)], &[[2, 6, 25, 5], [5, 7, 8, 5]]),
-            segment(30..40, &[(3, 12), (6, 35)], &[[4, 13, 31, 12]]),
+            segment(0..10, &[(1, 5), (2, 6)], &[[5, 7, 8, 5], [2, 6, 25, 5]]),
+            segment(30..40, &[(3, 12), (6, 35)], &[[4, 13, 31, 12], [7, 32, 33, 12]]),
         ];
         for (producer_id, open, expected) in [
             (1, 5..20, Outcome::Committed),
             (2, 6..20, Outcome::Aborted(25)),
             (3, 12..20, Outcome::Committed),
             (4, 13..20, Outcome::Aborted(31)),
+            (4, 11..30, Outcome::Aborted(31)),
             (5, 10..20, Outcome::Unknown),
-            (6, 14..29, Outcome::Unknown),
-            (6, 14..30, Outcome::Committed),
+            (6, 14..30, Outcome::Unknown),
+            (7, 14..20, Outcome::Unknown),
         ] {
-            assert_eq!(outcome(&segments, producer_id, open), expected, "{producer_id}");
+            assert_eq!(listed_outcome(&segments, producer_id, &open), expected, "{producer_id}");
         }
     }
 
     #[test]
-    fn lost_aborts_are_replaced_first_and_continuing_transactions_get_no_marker() {
-        let before = segment(0..10, &[(1, 1), (2, 2), (3, 3), (4, 4)], &[[3, 3, 15, 1], [1, 1, 25, 2]]);
-        let markers = |after: &[(i64, i64)]| -> Vec<(i64, bool)> {
-            missing_markers(&before, &producers(after), 20)
-                .iter()
-                .map(|it| (it.producer_id, it.commits))
-                .collect()
-        };
-        assert_eq!(markers(&[]), [(3, false), (2, true), (4, true), (1, false)]);
-        assert_eq!(markers(&[(1, 1), (2, 2), (4, 18)]), [(3, false), (4, true)]);
+    fn every_read_of_the_upload_lists_the_transactions_that_may_have_been_aborted() {
+        let by_producer = [(1, (5, Outcome::Aborted(10))), (2, (6, Outcome::Committed)), (3, (7, Outcome::Unknown))];
+        let mut upload = segment(10..20, &[], &[[4, 11, 12, 5]]);
+        OpenTransactions { by_producer: by_producer.into(), end: 20 }.add_to(&mut upload);
+        assert_eq!(upload.index.aborted_between(10, 11), [(1, 5), (3, 7)]);
+        assert_eq!(upload.index.aborted_between(19, 20), [(1, 5), (3, 7)]);
     }
 }

@@ -168,16 +168,17 @@ impl Tiering {
         retention_timestamp: i64,
     ) -> Result<u64, TieringError> {
         let uploaded = self.upload_batches(partition, fence, id).await?;
+        // Before `describe`, which fails if the log has been restarted meanwhile.
+        let open = self.open_transactions(partition, fence, id).await?;
         let mut metadata =
             self.with_log(partition, move |log| describe(log, id, retention_timestamp, uploaded)).await?;
-        if fence.is_follower {
-            self.add_open_transactions(partition, &mut metadata).await?;
-        }
+        open.add_to(&mut metadata);
         // A log that was truncated meanwhile may have given other records, and a restore trusts any complete upload.
         check_fence(partition, fence)?;
         if partition.missing_producers().is_some() {
             return Err(TieringError::Outdated);
         }
+        self.report_unknown_outcomes(partition, &open).await?;
         self.owned_store().await?.put_metadata(fence.partition, &metadata).await?;
         self.commit(partitions, fence, id.generation(), &metadata.segment).await?;
         tracing::debug!(%partition, segment = %id, "uploaded a segment");

@@ -143,7 +143,7 @@ impl RemoteLog {
         };
         let mut covered = id.base_offset.max(start);
         for segment in self.segments_after(covered) {
-            if covered >= id.end_offset || segment.id.base_offset > covered || !segment.has_records() {
+            if covered >= id.end_offset || segment.id.base_offset > covered || segment.bytes == 0 {
                 break;
             }
             covered = segment.id.end_offset;

@@ -14,7 +14,7 @@ use kafka_wire::messages::fetch::PartitionData;
 use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_wire::messages::*;
 use kafka_wire::{Bytes, ErrorCode};
-use log::{BatchBuilder, CheckedBatches, MarkerOutcome};
+use log::BatchBuilder;
 use std::fs;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -281,40 +281,6 @@ async fn an_upload_waits_for_a_transaction_and_records_its_abort() {
     assert_eq!(base_offsets(&data.records), [0], "the marker is in the next segment");
     assert_eq!(data.aborted_transactions.unwrap()[0].first_offset, 0);
     node.stop().await;
-}
-
-#[tokio::test]
-async fn the_marker_of_a_lost_object_is_replaced() {
-    for commits in [false, true] {
-        let bucket = Bucket::new();
-        let node = bucket.node().await;
-        let (mut client, mut writer) =
-            (node.client().await, Writer::new(node.client().await, "x", true, 60_000).await);
-        writer.write(&mut client, "t").await;
-        segment(&node, []).await;
-        assert_eq!(writer.end(commits).await, ErrorCode::NONE);
-        wait_until(|| partition(&node).log().last_stable_offset() == 2).await;
-        segments(&node, 1).await;
-        writer.write(&mut client, "t").await;
-        assert_eq!(writer.end(!commits).await, ErrorCode::NONE);
-        wait_until(|| partition(&node).log().last_stable_offset() == 6).await;
-        let log = offload(&node).await;
-        let lost = log.segments[1].id;
-        assert_eq!((lost.base_offset, lost.end_offset), (1, 4));
-        fs::remove_file(bucket.path(&log.partition.log_key(lost))).unwrap();
-        node.controller.drop_remote_segments(log.partition, &[lost]).await.unwrap();
-        wait_until(|| remote(&node).is_some_and(|it| !it.contains(lost) && it.gaps().next().is_none())).await;
-        // A cluster link derives the outcomes from these batches alone.
-        let mut read: Vec<(i64, Option<bool>)> = Vec::new();
-        while let next @ ..6 = read.last().map_or(0, |(offset, _)| offset + 1) {
-            let records = fetch_records(&mut client, next).await.records.unwrap().to_bytes();
-            for batch in CheckedBatches::new(records).map(Result::unwrap) {
-                read.push((batch.header().base_offset, MarkerOutcome::of(&batch).map(|it| it.commits)));
-            }
-        }
-        assert_eq!(read, [(0, None), (1, Some(commits)), (4, None), (5, Some(!commits))]);
-        node.stop().await;
-    }
 }
 
 #[tokio::test]
