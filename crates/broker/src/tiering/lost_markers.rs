@@ -96,7 +96,8 @@ impl Tiering {
         let end = partition.log().high_watermark();
         let producers = self.with_log(partition, |log| log.producers_at(log.log_end_offset())).await?;
         // The index of an empty segment shows no outcomes.
-        let before = remote.segments.iter().rfind(|it| it.bytes > 0 && it.id.base_offset <= end).map(|it| it.id);
+        let before =
+            remote.segments.iter().rfind(|it| it.bytes > 0 && it.id.base_offset <= end).map(|it| it.id);
         let after = remote.segments.iter().find(|it| it.bytes > 0 && it.id.base_offset > end).map(|it| it.id);
         let mut segments = Vec::new();
         for id in [before, after].into_iter().flatten() {
@@ -105,11 +106,13 @@ impl Tiering {
         let mut open = OpenTransactions { by_producer: BTreeMap::new(), end };
         for (&producer_id, producer) in &producers.0 {
             if let Some(first) = producer.transaction_first_offset.filter(|it| *it < upload.end_offset) {
-                open.by_producer.insert(producer_id, (first, listed_outcome(&segments, producer_id, &(first..end))));
+                open.by_producer
+                    .insert(producer_id, (first, listed_outcome(&segments, producer_id, &(first..end))));
             }
         }
         // After a gap or a compaction, a producer's next marker may be that of a later transaction.
-        let next = segments.first().filter(|it| it.segment.id.base_offset <= end && it.segment.compacted == 0);
+        let next =
+            segments.first().filter(|it| it.segment.id.base_offset <= end && it.segment.compacted == 0);
         if let Some(segment) = next {
             self.read_markers(partition, segment, &mut open).await?;
         }
@@ -231,7 +234,8 @@ mod tests {
 
     #[test]
     fn every_read_of_the_upload_lists_the_transactions_that_may_have_been_aborted() {
-        let by_producer = [(1, (5, Outcome::Aborted(10))), (2, (6, Outcome::Committed)), (3, (7, Outcome::Unknown))];
+        let by_producer =
+            [(1, (5, Outcome::Aborted(10))), (2, (6, Outcome::Committed)), (3, (7, Outcome::Unknown))];
         let mut upload = segment(10..20, &[], &[[4, 11, 12, 5]]);
         OpenTransactions { by_producer: by_producer.into(), end: 20 }.add_to(&mut upload);
         assert_eq!(upload.index.aborted_between(10, 11), [(1, 5), (3, 7)]);

@@ -3,7 +3,8 @@
 //! `assignment` runs one worker per source broker. While the source orders the writes, that is `worker`: it uses `comparison` to check
 //! that each log is a prefix of the source's, and `follower::Fetcher` to extend it. After a promotion it is `write_back`, and
 //! `producer_epochs` prepares the source's coordinators for a demotion. `pipeline` orders its requests. `deleted_keys`
-//! finds the keys whose tombstones a copy has missed. `replica` has each partition's progress, and `leader` a worker's broker.
+//! finds the keys whose tombstones a copy has missed, and `lost_markers` the transactions whose markers the source has lost.
+//! `replica` has each partition's progress, and `leader` a worker's broker.
 //!
 //! Invariant: no offset is stored. A new leader derives its progress from the two logs.
 //! Tested in `compat/links/test_following.py` and `compat/links/test_moving_clients.py`.
@@ -11,6 +12,7 @@ mod assignment;
 mod comparison;
 mod deleted_keys;
 mod leader;
+mod lost_markers;
 mod pipeline;
 mod producer_epochs;
 mod replica;

@@ -7,6 +7,7 @@ use super::DataLink;
 use super::assignment::Assignment;
 use super::comparison::delete_delay_ms;
 use super::leader::SourceLeader;
+use super::lost_markers::check_gap;
 use super::replica::{Assigned, Key, Problem};
 use crate::follower::{
     Connection, Copies, FETCH_BYTES_MAX, FETCH_WAIT_MS, FetchFault, Fetched, Fetcher, PartitionCopy, Sink,
@@ -72,7 +73,7 @@ impl CopyWorker {
     /// Copies until a request fails or the link ends.
     async fn copy(&mut self, assignment: &[Assigned]) -> Result<(), Error> {
         let (connection, copies) = (self.leader.connect().await?, Copies::of(assignment));
-        let sink = ReplicaSink(self.link.clone());
+        let sink = ReplicaSink(self.link.clone(), &connection);
         let (mut next_scan_ms, mut confirmed_ms, mut has_all) = (0, None, false);
         while let Some(link) = self.link.link() {
             if self.fetcher.is_empty() || self.link.now_ms() >= next_scan_ms {
@@ -165,9 +166,9 @@ impl PartitionCopy for Assigned {
     }
 }
 
-struct ReplicaSink(Arc<DataLink>);
+struct ReplicaSink<'a>(Arc<DataLink>, &'a Connection);
 
-impl Sink for ReplicaSink {
+impl Sink for ReplicaSink<'_> {
     type Copy = Assigned;
     type Error = Error;
 
@@ -184,7 +185,7 @@ impl Sink for ReplicaSink {
             return Ok(0);
         };
         let appended = match fetched {
-            Ok(fetched) => self.0.append(assigned, &link, fetched).await,
+            Ok(fetched) => self.0.append(self.1, assigned, &link, fetched).await,
             Err(FetchFault::Error(code)) => Err(code.into()),
             Err(FetchFault::Invalid(offset, reason)) => {
                 Err(Problem::Stopped(format!("the source sent invalid data at offset {offset}: {reason}")))
@@ -195,7 +196,16 @@ impl Sink for ReplicaSink {
 }
 
 impl DataLink {
-    async fn append(&self, assigned: &Assigned, link: &LinkView, fetched: Fetched) -> Result<usize, Problem> {
+    async fn append(
+        &self,
+        connection: &Connection,
+        assigned: &Assigned,
+        link: &LinkView,
+        fetched: Fetched,
+    ) -> Result<usize, Problem> {
+        if fetched.has_gap {
+            Box::pin(check_gap(connection, assigned, &fetched)).await?;
+        }
         let Fetched { offset, mut batches, has_gap, high_watermark, log_start_offset, sent_ms, .. } = fetched;
         let at = MirrorPosition { end_offset: offset, ..assigned.position() };
         let was_empty = assigned.partition.log_start_offset() >= offset;

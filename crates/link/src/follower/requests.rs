@@ -2,9 +2,9 @@
 //! that a result never comes from another leader. Results are in the order of the queries.
 use client::Error;
 use client::kafka::list_offsets::LATEST;
-use client::kafka::{Call, Kafka, SourceCluster, SourceConnection, check};
+use client::kafka::{Call, Isolation, Kafka, SourceCluster, SourceConnection, check};
 use futures_util::future::{Either, try_join};
-use kafka_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
+use kafka_wire::messages::fetch::{AbortedTransaction, FetchPartition, FetchTopic, PartitionData};
 use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_wire::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_wire::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, OffsetForLeaderEpochRequest};
@@ -179,9 +179,12 @@ impl Connection {
             .collect())
     }
 
-    /// One fetch without a session, as a `read_uncommitted` consumer. Each query has an offset and a size limit, and earlier ones
-    /// are served first.
-    async fn fetch(&self, all: &[(Target, i64, usize)]) -> Result<FetchResponse, Error> {
+    /// One fetch without a session, as a consumer. Each query has an offset and a size limit, and earlier ones are served first.
+    async fn fetch(
+        &self,
+        all: &[(Target, i64, usize)],
+        isolation: Isolation,
+    ) -> Result<FetchResponse, Error> {
         let query = |(it, offset, size): &(Target, i64, usize)| FetchPartition {
             partition: it.index,
             current_leader_epoch: it.leader_epoch,
@@ -196,12 +199,27 @@ impl Connection {
             max_wait_ms: FETCH_WAIT_MS,
             min_bytes: 1,
             max_bytes: FETCH_BYTES_MAX,
+            isolation_level: isolation as i8,
             topics,
             ..Default::default()
         };
         let response = self.send(request).await?;
         check(response.error_code, None, "Fetch")?;
         Ok(response)
+    }
+
+    /// The aborted transactions that a `read_committed` consumer receives with the first batch from `offset` on.
+    pub(crate) async fn aborted_at(
+        &self,
+        target: &Target,
+        offset: i64,
+    ) -> Result<Result<Vec<AbortedTransaction>, ErrorCode>, Error> {
+        let response = self.fetch(&[(target.clone(), offset, 1)], Isolation::Committed).await?;
+        Ok(match response.responses.into_iter().flat_map(|it| it.partitions).next() {
+            Some(data) if data.error_code.is_error() => Err(data.error_code),
+            Some(data) if first_header(&data).is_some() => Ok(data.aborted_transactions.unwrap_or_default()),
+            _ => Err(ErrorCode::OFFSET_NOT_AVAILABLE),
+        })
     }
 
     /// The header of the broker's batch that contains the last offset of each given batch; `None` if compaction removed it.
@@ -226,7 +244,7 @@ impl Connection {
         while !pending.is_empty() {
             let queries: Vec<_> = pending.iter().map(|index| all[*index].clone()).collect();
             let sent = tokio::time::Instant::now();
-            let response = self.fetch(&queries).await?;
+            let response = self.fetch(&queries, Isolation::Uncommitted).await?;
             let mut found = Found::default();
             for topic in &response.responses {
                 for it in &topic.partitions {
