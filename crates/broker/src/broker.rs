@@ -76,6 +76,8 @@ pub struct Broker {
     replica_sessions: ReplicaSessions,
     pub(crate) listener: OnceLock<Arc<dyn PartitionListener>>,
     pub(crate) fetchers: Option<Fetchers>,
+    /// Whether its leaders can write partition states.
+    writes_states: bool,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Held while partitions change and the listener is notified.
     pub(crate) following: tokio::sync::Mutex<()>,
@@ -130,6 +132,7 @@ impl Broker {
             replica_sessions: ReplicaSessions::default(),
             listener: OnceLock::new(),
             fetchers,
+            writes_states: in_sync_replicas.is_some(),
             tasks: Mutex::new(Vec::new()),
             following: tokio::sync::Mutex::default(),
         });
@@ -573,7 +576,8 @@ impl Broker {
             .collect()
     }
 
-    /// Deletes records from the start of partitions, and waits up to `timeout_ms` until all live replicas have done so.
+    /// Deletes records from the start of partitions, and waits up to `timeout_ms` until all live replicas have done so and the
+    /// partition state records it.
     pub async fn delete_records(
         self: &Arc<Self>,
         mut wanted: Vec<DeleteRecords>,
@@ -619,8 +623,12 @@ impl Broker {
             }
             Source::Partition(partition) => {
                 let leader_epoch = partition.check_leader(-1)?;
-                let offset = partition.delete_records(wanted.offset)?;
-                Ok(Deletion { partition, leader_epoch, offset })
+                let offset = if wanted.offset == -1 { partition.high_watermark() } else { wanted.offset };
+                // Read first, because the log forgets the leader epochs of deleted records.
+                let writer_id = partition.log().writer_at(offset.saturating_sub(1));
+                partition.delete_records(offset)?;
+                let awaits_state = self.writes_states && partition.record_deletion(offset, writer_id);
+                Ok(Deletion { partition, leader_epoch, offset, awaits_state })
             }
             // The znode log is trimmed by its own snapshots.
             Source::Znodes(_) => Err(ErrorCode::POLICY_VIOLATION),
@@ -664,21 +672,29 @@ struct Deletion {
     partition: Arc<Partition>,
     leader_epoch: i32,
     offset: i64,
+    /// Whether the partition state is to record it.
+    awaits_state: bool,
 }
 
 impl Deletion {
-    /// Waits until all live replicas have deleted the records, and returns their smallest log start offset.
+    /// No waiter is woken when a proposal is rejected or the lease ends.
+    const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+    /// Waits until the deletion is durable and all live replicas have applied it, and returns their smallest log start offset.
     async fn completed(&self, partitions: &Partitions) -> Result<i64, ErrorCode> {
         tiering::delete_records(partitions, &self.partition, self.leader_epoch, self.offset).await?;
         let waiter = Waiter::new();
         let outcome = loop {
             let mark = self.partition.waiters().mark();
             match self.partition.low_watermark() {
+                Ok(_) if self.awaits_state && !self.partition.is_deletion_durable(self.offset) => {
+                    self.partition.propose_deletion();
+                }
                 Ok(low_watermark) if low_watermark < self.offset => {}
                 outcome => break outcome,
             }
             self.partition.waiters().register(&waiter, 0, mark);
-            waiter.woken().await;
+            let _is_woken = tokio::time::timeout(Deletion::RETRY_INTERVAL, waiter.woken()).await.is_ok();
         };
         self.partition.waiters().deregister(&waiter);
         outcome

@@ -187,7 +187,7 @@ impl ElectionContext<'_> {
     pub(crate) fn leaderless(&self, partition: &PartitionView) -> PartitionState {
         base::mark!("controller.partition_loses_last_isr_member");
         let evidence = match has_one_log(partition) {
-            true => Evidence::default(),
+            true => partition.evidence.without_replicas(),
             false => partition.evidence.awaiting_reports(&partition.isr, partition.state_zxid),
         };
         let epoch = partition.leader_epoch.saturating_add(1);
@@ -212,7 +212,10 @@ impl ElectionContext<'_> {
         let reported = Recovery::new(self.view, partition).longest_reported();
         let leader = reported.or_else(|| self.any_replica(partition))?;
         base::mark!("controller.unclean_election");
-        Some(self.unproven(partition, leader, vec![leader], true))
+        let mut state = self.unproven(partition, leader, vec![leader], true);
+        // The new leader may have other records at the deleted offsets.
+        state.evidence.deletion = None;
+        Some(state)
     }
 
     /// What speaks against a replica as leader, the worst first: its disk is full, or its broker is draining or in maintenance.

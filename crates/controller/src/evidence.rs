@@ -1,4 +1,5 @@
-//! The record, kept in a partition's state, of which replicas outside the ISR can hold committed records (KIP-966).
+//! The record, kept in a partition's state, of which replicas outside the ISR can hold committed records (KIP-966), and of
+//! the last DeleteRecords, which they may have missed.
 //!
 //! Invariants: a replica that leaves the ISR stays on record until it rejoins or is no longer assigned. A leader does not advance the high
 //! watermark while the ELR has members, so each member has every committed record unless it lost data since it left the ISR. Only the
@@ -22,6 +23,21 @@ pub struct Evidence {
     /// The reports so far, by broker. Present only while the partition has no leader because all ISR members have been away.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub log_reports: Option<BTreeMap<i32, LogReport>>,
+    /// The last DeleteRecords, which a new leader repeats if it has missed it. An unclean election removes it.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub deletion: Option<RecordedDeletion>,
+}
+
+/// A DeleteRecords request that a leader has executed, with what distinguishes its records from others at the same offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecordedDeletion {
+    /// The records below this offset are deleted.
+    pub offset: i64,
+    /// The epoch of that leader. No deleted record has a higher one.
+    pub leader_epoch: i32,
+    /// The process that appended the last deleted record, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub writer_id: Option<i64>,
 }
 
 /// What a replica found in its log after the partition lost its leader.
@@ -137,7 +153,13 @@ impl Evidence {
             elr,
             former_isr: all.former_isr.into_iter().filter(|(id, _)| is_outside(id)).collect(),
             log_reports: None,
+            deletion: self.deletion,
         }
+    }
+
+    /// The record of a partition that has no logs to compare.
+    pub(crate) fn without_replicas(&self) -> Evidence {
+        Evidence { deletion: self.deletion, ..Evidence::default() }
     }
 
     /// Removes the replicas that `keeps` rejects from the record.

@@ -6,7 +6,7 @@
 //! follower can only remove itself. Changes are independent, so a failed one does not affect the others.
 //! Tested in `crates/controller/tests/brokers`.
 use crate::controller::Controller;
-use crate::evidence::{Evidence, IsrTransition};
+use crate::evidence::{Evidence, IsrTransition, RecordedDeletion};
 use crate::layout::{self, PartitionState};
 use crate::level::ClusterLevel;
 use crate::view::ClusterView;
@@ -42,6 +42,8 @@ pub struct IsrChange {
     /// Whether the leader commits nothing with this ISR because it is below `min.insync.replicas`. Then replicas that leave it enter the ELR;
     /// otherwise the ELR is emptied. A broker that leaves itself out does not decide this.
     pub is_below_min_isr: bool,
+    /// The deletion that the state is to record. A broker that leaves itself out does not decide this either.
+    pub deletion: Option<RecordedDeletion>,
 }
 
 /// Why a change of in-sync replicas was rejected.
@@ -150,7 +152,7 @@ async fn prepare(
         true => after_resignation(&state.evidence, transition, node_id),
         false => {
             let keeps_elr = change.is_below_min_isr && view.level >= ClusterLevel::ELIGIBLE_LEADERS;
-            state.evidence.after(transition, |_| keeps_elr)
+            Evidence { deletion: change.deletion, ..state.evidence.after(transition, |_| keeps_elr) }
         }
     };
     let mut next = PartitionState {

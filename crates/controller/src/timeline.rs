@@ -6,7 +6,6 @@
 //! Tested in `compat/restarts/test_older_znodes.py` and `compat/restores/test_directories.py`.
 use crate::admin::{AdminError, CLOCK_IDS_FROM, clock_id, next_start};
 use crate::controller::Controller;
-use crate::evidence::Evidence;
 use crate::isr::read_state;
 use crate::layout::{self, PRODUCER_ID_BLOCK, PartitionState, ProducerIdBlock};
 use bytes::Bytes;
@@ -40,7 +39,7 @@ pub fn advanced_state(
 ) -> PartitionState {
     let has_one_log = matches!(state.isr[..], [only] if replicas.iter().all(|id| *id == only));
     let evidence = match has_one_log || topic == ZNODES_TOPIC {
-        true => Evidence::default(),
+        true => state.evidence.without_replicas(),
         false => state.evidence.awaiting_reports(&state.isr, zxid),
     };
     PartitionState { leader: -1, leader_epoch, evidence, ..state }

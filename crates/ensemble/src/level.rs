@@ -41,6 +41,8 @@ impl ClusterLevel {
     /// Version 0.4.0: a follower uploads its last copy of a transaction whose marker is lost. An older follower would not
     /// understand the leader's request.
     pub const LOST_MARKERS: ClusterLevel = ClusterLevel(5);
+    /// Version 0.4.0: a partition's state records DeleteRecords. An older node would neither apply nor remove that field.
+    pub const RECORDED_DELETIONS: ClusterLevel = ClusterLevel(5);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::VERIFIED_LINKS;
 

@@ -112,6 +112,13 @@ impl Log {
         }
     }
 
+    /// The ID of the process that appended the record at `offset`, if it is known. The record may be deleted; its epoch then no
+    /// longer shows whether its span is missing.
+    pub fn writer_at(&self, offset: i64) -> Option<i64> {
+        let span = self.writers.read().containing(offset)?;
+        self.epoch_at(offset).is_none_or(|epoch| epoch == span.epoch).then_some(span.writer_id)
+    }
+
     /// The spans that a replica needs for the records in `from..until`, if its last record is of `last_epoch`.
     #[inline]
     pub fn writers_for(&self, from: i64, until: i64, last_epoch: i32) -> Vec<WriterSpan> {

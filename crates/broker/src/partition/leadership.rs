@@ -10,6 +10,7 @@ mod proposals;
 mod tests;
 
 use super::LinkMode;
+use controller::evidence::RecordedDeletion;
 use std::collections::BTreeMap;
 
 /// The fraction of `replica.lag.time.max.ms` by which an idle follower's state may be out of date.
@@ -34,6 +35,8 @@ pub(crate) struct Role {
     pub(crate) has_elr: bool,
     /// The replicas that must not join the ISR even if they have caught up: offline ones, and those on full disks.
     pub(crate) excluded: Vec<i32>,
+    /// The deletion that the state records.
+    pub(crate) deletion: Option<RecordedDeletion>,
 }
 
 impl Role {
@@ -48,6 +51,7 @@ impl Role {
         recovering: false,
         has_elr: false,
         excluded: Vec::new(),
+        deletion: None,
     };
 }
 
@@ -175,6 +179,8 @@ pub(crate) struct Leadership {
     pub(crate) awaits_restart: bool,
     pub(crate) terms: ReplicaSettings,
     pub(crate) followers: BTreeMap<i32, FollowerState>,
+    /// The deletion that this leader wants the state to record. Every proposal includes it.
+    pub(crate) deletion: Option<RecordedDeletion>,
     pending: Option<Pending>,
 }
 
@@ -188,6 +194,7 @@ impl Leadership {
             awaits_restart: false,
             terms: ReplicaSettings::default(),
             followers: BTreeMap::new(),
+            deletion: None,
             pending: None,
         }
     }

@@ -173,6 +173,7 @@ impl Partition {
         self.advance();
         self.reconsider();
         self.propose_empty_elr();
+        self.propose_deletion();
     }
 
     /// Proposes to empty the ELR if that is all that keeps records from being committed; true if it did.
@@ -207,6 +208,7 @@ impl Partition {
             settles: !has_failed && leadership.forces_write(),
             recovered: !has_failed,
             is_below_min_isr: leadership.proposes_below_min_isr(),
+            deletion: leadership.deletion,
         })
     }
 
@@ -215,15 +217,21 @@ impl Partition {
         let mut leadership = self.leadership.write();
         match outcome {
             Ok(partition_epoch) => {
-                let before = leadership.role.isr.len();
+                let (before, is_same_isr) = (leadership.role.isr.len(), leadership.role.isr == change.isr);
                 let accepted = leadership.accept(change.leader_epoch, &change.isr, partition_epoch);
+                if accepted {
+                    leadership.role.deletion = change.deletion;
+                }
                 drop(leadership);
                 if accepted {
-                    self.traffic().isr_changed(before, change.isr.len());
-                    tracing::info!(partition = %self, isr = ?change.isr, partition_epoch, "ISR changed");
+                    if !is_same_isr {
+                        self.traffic().isr_changed(before, change.isr.len());
+                        tracing::info!(partition = %self, isr = ?change.isr, partition_epoch, "ISR changed");
+                    }
                     self.advance();
                     self.waiters.changed();
                     self.reconsider();
+                    self.propose_deletion();
                 }
             }
             Err(error @ (IsrError::Fenced | IsrError::Conflict)) => {

@@ -264,6 +264,10 @@ impl Partition {
     ) -> Result<(), ImportError> {
         let mut leadership = self.leadership.write();
         self.check_mirror(&leadership, at)?;
+        if leadership.role.deletion.is_some() {
+            // The leader is removing it. After a promotion, it would apply to the records that are copied again.
+            return Err(ImportError::Outdated);
+        }
         let truncate = || -> Result<(), LogError> {
             if offset.max(self.log.log_start_offset()) < at.end_offset {
                 self.set_aside(offset, reason)?;

@@ -1,7 +1,8 @@
 //! The log start offset that a replica confirms to a DeleteRecords request.
 //!
 //! Invariant: a replica confirms a log start offset only after it has tried to store it, so that a crash does not undo an
-//! acknowledged deletion. A failure to store it delays nothing, because a deletion must work on a full disk.
+//! acknowledged deletion. A failure to store it delays nothing, because a deletion must work on a full disk;
+//! `deletion` covers that case.
 //! Tested in `crates/broker/src/tests/replication.rs`.
 use super::Partition;
 use std::sync::atomic::Ordering;

@@ -11,6 +11,7 @@
 //! A disk error takes only this partition offline (KAFKA_STORAGE_ERROR).
 mod blocked;
 mod confirmation;
+mod deletion;
 mod following;
 mod histories;
 mod integrity;
@@ -230,6 +231,7 @@ impl Partition {
             }
         }
         self.follow_link(&mut leadership, link_before, &mut turn);
+        self.follow_deletion(&mut leadership);
         let recovers = leadership.propose_recovery() || leadership.propose_empty_elr();
         drop(leadership);
         if recovers || self.is_corrupt() || self.log.offline_reason().is_some() {
@@ -238,6 +240,7 @@ impl Partition {
         self.advance();
         if turn.changed {
             self.reconsider();
+            self.propose_deletion();
             self.wake_waiters();
         }
         turn

@@ -440,6 +440,7 @@ impl Partitions {
                 has_elr: !state.evidence.elr.is_empty(),
                 excluded: [state.excluded_from(&state.isr, topic.config.min_insync_replicas), &state.offline]
                     .concat(),
+                deletion: state.evidence.deletion,
             };
             let terms = ReplicaSettings {
                 link: LinkMode::of(view, &topic.name),

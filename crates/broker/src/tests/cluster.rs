@@ -473,6 +473,9 @@ impl IsrStub {
             partition.partition_epoch += 1;
             partition.recovering &= !change.recovered;
             partition.evidence.elr.retain(|_| change.is_below_min_isr);
+            if change.isr.contains(&self.node) {
+                partition.evidence.deletion = change.deletion;
+            }
             if partition.leader == self.node && !change.isr.contains(&self.node) {
                 partition.leader = -1;
                 partition.leader_epoch += 1;

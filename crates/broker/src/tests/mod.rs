@@ -6,6 +6,8 @@ mod corruption;
 #[cfg(test)]
 mod cursor;
 #[cfg(test)]
+mod deletion;
+#[cfg(test)]
 mod evidence;
 #[cfg(test)]
 mod fetching;

@@ -96,6 +96,18 @@ impl Leadership {
         true
     }
 
+    /// Proposes to change the recorded deletion, with the ISR unchanged. Returns true if there is a proposal to send.
+    pub(crate) fn propose_deletion(&mut self, high_watermark: i64, registered: impl Fn(i32) -> Option<i64>) -> bool {
+        let is_due = self.deletion != self.role.deletion && self.is_leader() && self.pending.is_none();
+        // The controller is about to remove such a member, and the new state leads here again.
+        let is_stale = |id: &i32| self.has_stale_broker_epoch(*id, high_watermark, registered(*id));
+        if !is_due || !self.role.isr.contains(&self.node_id) || self.role.isr.iter().any(is_stale) {
+            return false;
+        }
+        self.open(self.role.isr.clone());
+        true
+    }
+
     /// Whether the proposed ISR is below `min.insync.replicas`.
     pub(crate) fn proposes_below_min_isr(&self) -> bool {
         self.pending.as_ref().is_some_and(|pending| pending.is_below_min_isr)

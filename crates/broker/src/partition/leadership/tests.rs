@@ -14,6 +14,7 @@ fn role(leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> Role {
         recovering: false,
         has_elr: false,
         excluded: Vec::new(),
+        deletion: None,
     }
 }
 

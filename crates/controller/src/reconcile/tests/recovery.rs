@@ -1,6 +1,6 @@
 //! Elections after all ISR members have been away, and the record that they rest on (KIP-966).
 use super::*;
-use crate::evidence::{Evidence, LogExtent};
+use crate::evidence::{Evidence, LogExtent, RecordedDeletion};
 use crate::level::ClusterLevel;
 use crate::warnings::warnings;
 
@@ -160,6 +160,28 @@ fn an_unclean_election_takes_the_longest_reported_log_and_the_warning_names_it()
     let state = electorate.unclean(view.topic("t").expect("the topic"), &partition).expect("an election");
     assert_eq!((state.leader, state.isr, state.leader_recovery_state), (1, vec![1], 1));
     assert_eq!(state.evidence.elr, [0; 0]);
+}
+
+#[test]
+fn only_an_unclean_election_removes_the_recorded_deletion() {
+    let deletion = Some(RecordedDeletion { offset: 4, leader_epoch: 3, writer_id: Some(7) });
+    let with_deletion = |mut partition: PartitionView| {
+        partition.evidence.deletion = deletion;
+        partition
+    };
+    let failover = view(&[(1, BEFORE), (2, BEFORE)], &[("t", vec![with_deletion(led(0, &ALL, &ALL))])]);
+    let only_replica_down = view(&[(1, BEFORE)], &[("t", vec![with_deletion(led(0, &[0], &[0]))])]);
+    let reports = ALL.map(|id| (id, crashed(&[(3, 9)])));
+    let comparison = restarted(&ALL, with_deletion(without_leader(&ALL, &[], &reports)));
+    for view in [failover, only_replica_down, comparison] {
+        assert_eq!(next(&view).expect("a state").evidence.deletion, deletion);
+    }
+
+    let partition = with_deletion(without_leader(&ALL, &[], &reports[..1]));
+    let view = restarted(&[0], partition.clone());
+    let electorate = ElectionContext { view: &view, leaving: &BTreeSet::new() };
+    let state = electorate.unclean(view.topic("t").expect("the topic"), &partition).expect("an election");
+    assert_eq!((state.leader_recovery_state, state.evidence.deletion), (1, None));
 }
 
 #[test]

@@ -245,8 +245,10 @@ impl Simulation {
             DeleteRecords { percent, .. } => {
                 let outcome =
                     self.attempt(cluster, false, async |it| it.delete_records(topic, percent).await);
-                // A replica that is down or has a full disk does not store the new log start offset.
-                if !self.is_calm(self.active) {
+                // Without the partition state, a replica that is down or has a full disk misses the new log start offset.
+                let is_recorded =
+                    self.setup.level.is_none_or(|it| ClusterLevel(it) >= ClusterLevel::RECORDED_DELETIONS);
+                if !is_recorded && !self.is_calm(self.active) {
                     model.borrow_mut().allow_deleted_records();
                 }
                 outcome

@@ -1,0 +1,101 @@
+//! DeleteRecords and the partition state: a new leader repeats a deletion that it has missed, and deletes no other records.
+use super::cluster::{IsrOutcome, TestCluster, record};
+use crate::ErrorCode;
+use crate::requests::{Acks, DeleteRecords};
+use controller::evidence::RecordedDeletion;
+use controller::{ClusterLevel, Lease};
+use tokio::sync::watch;
+
+/// Three brokers with three records of `t`, led by 1. No follower leaves the ISR by itself.
+async fn with_records() -> TestCluster {
+    let cluster = TestCluster::start(3, &[("replica.lag.time.max.ms", "600000")]).await;
+    cluster.shared.change(|view| view.level = ClusterLevel::RECORDED_DELETIONS);
+    cluster.create(&[1, 2, 3], &[]).await;
+    for value in ["a", "b", "c"] {
+        assert_eq!(cluster.produce(1, Acks::All, record(value)).await.error, ErrorCode::NONE);
+    }
+    cluster
+}
+
+async fn delete(cluster: &TestCluster, offset: i64) -> ErrorCode {
+    let wanted = DeleteRecords { topic: "t".into(), partition: 0, offset };
+    cluster.broker(1).delete_records(vec![wanted], 1_000).await[0].error
+}
+
+fn recorded(cluster: &TestCluster) -> Option<RecordedDeletion> {
+    cluster.shared.partition("t").evidence.deletion
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_was_down_repeats_the_deletion_as_leader() {
+    let mut cluster = with_records().await;
+    cluster.stop_node(3).await;
+    cluster.deregister(3).await;
+    cluster.elect(1, &[1, 2]).await;
+    assert_eq!(delete(&cluster, 2).await, ErrorCode::NONE);
+    assert_eq!(delete(&cluster, 1).await, ErrorCode::NONE);
+    cluster.stop_node(1).await;
+    cluster.stop_node(2).await;
+    cluster.start_node(3).await;
+    cluster.elect(3, &[3]).await;
+    assert_eq!((cluster.log_start(3), cluster.log_end(3)), (2, 3));
+    assert_eq!(recorded(&cluster).map(|it| it.offset), Some(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recorded_deletion_of_other_records_deletes_nothing_and_is_removed() {
+    let cluster = with_records().await;
+    let writer_id = cluster.broker(1).partition_for_test("t", 0).log().writer_at(1);
+    assert!(writer_id.is_some());
+    let same = RecordedDeletion { offset: 2, leader_epoch: 0, writer_id };
+    let others = [
+        RecordedDeletion { offset: 4, ..same },
+        RecordedDeletion { leader_epoch: -1, ..same },
+        RecordedDeletion { writer_id: Some(0), ..same },
+    ];
+    let write = |deletion| {
+        cluster.shared.change_partition("t", 0, |state| {
+            state.evidence.deletion = Some(deletion);
+            state.partition_epoch += 1;
+        });
+    };
+    for other in others {
+        write(other);
+        cluster.until("the leader removes it", || recorded(&cluster).is_none()).await;
+        assert_eq!(cluster.log_start(1), 0, "{other:?}");
+    }
+    write(same);
+    cluster.until("all replicas delete the records", || (1..=3).all(|id| cluster.log_start(id) == 2)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_that_cannot_be_recorded_takes_effect_but_is_not_acknowledged() {
+    let cluster = with_records().await;
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    assert_eq!(delete(&cluster, 2).await, ErrorCode::REQUEST_TIMED_OUT);
+    assert_eq!([1, 2, 3].map(|id| cluster.log_start(id)), [2; 3]);
+    *cluster.shared.keeper.lock() = IsrOutcome::Kept;
+    cluster.until("it is recorded", || recorded(&cluster).is_some()).await;
+    assert_eq!(delete(&cluster, 2).await, ErrorCode::NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_quorum_all_replicas_confirm_a_deletion_instead() {
+    let cluster = with_records().await;
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    let leases = watch::Sender::new(Lease::None);
+    cluster.broker(1).require_lease(leases.subscribe());
+    let partition = cluster.broker(1).partition_for_test("t", 0);
+    cluster.until("the followers confirm the leader", || partition.may_serve()).await;
+    assert_eq!((delete(&cluster, 2).await, recorded(&cluster)), (ErrorCode::NONE, None));
+    *cluster.shared.keeper.lock() = IsrOutcome::Kept;
+    cluster.until("it is recorded later", || recorded(&cluster).is_some()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_cluster_level_records_no_deletion() {
+    let cluster = with_records().await;
+    cluster.shared.change(|view| view.level = ClusterLevel::TIMELINES);
+    cluster.settle().await;
+    assert_eq!((delete(&cluster, 2).await, recorded(&cluster)), (ErrorCode::NONE, None));
+}
