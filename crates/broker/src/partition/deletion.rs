@@ -43,7 +43,8 @@ impl Partition {
         let leadership = self.leadership.read();
         let covering = offset..=self.log.log_start_offset();
         leadership.role.deletion.is_some_and(|recorded| covering.contains(&recorded.offset))
-            || (!self.peer_brokers.lease.holds() && leadership.followers.values().all(|it| it.log_start >= offset))
+            || (!self.peer_brokers.lease.holds()
+                && leadership.followers.values().all(|it| it.log_start >= offset))
     }
 
     /// Repeats the recorded deletion on a leader that has missed it, and decides whether it stays recorded. The role lock is held.

@@ -327,7 +327,7 @@ impl Partitions {
             settles: false,
             recovered: false,
             is_below_min_isr: false,
-deletion: None,
+            deletion: None,
         })
     }
 

@@ -139,7 +139,10 @@ async fn the_stored_zxid_survives_a_rollback_to_a_version_without_the_checksum()
     // That version parses the whole file, and creates a directory that is then lost.
     let path = cluster.path(1).join(".zoolog_partitions");
     let stored = std::fs::read_to_string(&path).expect("the file");
-    assert_eq!((stored.len(), stored.trim().parse::<i64>()), (21, Ok(cluster.shared.partition("t").created_zxid)));
+    assert_eq!(
+        (stored.len(), stored.trim().parse::<i64>()),
+        (21, Ok(cluster.shared.partition("t").created_zxid))
+    );
     cluster.shared.create_many(1, &[1]);
     let zxid = cluster.shared.partition("many0").created_zxid;
     std::fs::write(&path, format!("{zxid:020}\n")).expect("the disk works");

@@ -196,7 +196,7 @@ impl Broker {
             settles: false,
             recovered: false,
             is_below_min_isr: false,
-deletion: None,
+            deletion: None,
         };
         self.controller.alter_isr(vec![change]).await[0]
     }
@@ -272,7 +272,7 @@ async fn only_one_of_two_changes_of_one_state_is_made() {
         settles: false,
         recovered: false,
         is_below_min_isr: false,
-deletion: None,
+        deletion: None,
     };
     first.until_partition("t", |partition| partition.partition_epoch == 2).await;
     first.controller.controlled_shutdown(0, -1).await.unwrap();
@@ -576,7 +576,7 @@ async fn kip_903_an_isr_change_is_fenced_by_broker_epochs() {
         settles: false,
         recovered: false,
         is_below_min_isr: false,
-deletion: None,
+        deletion: None,
     };
     assert_eq!(first.controller.alter_isr(vec![change(validated)]).await, [Err(IsrError::Conflict)]);
     let now = view.brokers[&1].epoch;

@@ -55,7 +55,7 @@ async fn a_follower_may_remove_only_itself_from_the_isr() {
         settles: false,
         recovered: false,
         is_below_min_isr: false,
-deletion: None,
+        deletion: None,
     };
     for isr in [&[0, 1][..], &[1], &[0], &[1, 2], &[]] {
         assert_eq!(second.controller.alter_isr(vec![change(isr)]).await, [Err(IsrError::Fenced)], "{isr:?}");

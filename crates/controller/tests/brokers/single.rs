@@ -277,7 +277,7 @@ async fn isr_changes_are_independent_compare_and_sets() {
         settles: false,
         recovered: true,
         is_below_min_isr: false,
-deletion: None,
+        deletion: None,
     };
     let mut absent = change("t", 0, 0, 1);
     absent.isr = vec![0, 7];

@@ -595,7 +595,7 @@ async fn widen_in_sync_replicas(controller: Controller) {
                 settles: false,
                 recovered: false,
                 is_below_min_isr: false,
-deletion: state.evidence.deletion,
+                deletion: state.evidence.deletion,
             })
         });
         let changes: Vec<IsrChange> = changes.collect();

@@ -97,7 +97,11 @@ impl Leadership {
     }
 
     /// Proposes to change the recorded deletion, with the ISR unchanged. Returns true if there is a proposal to send.
-    pub(crate) fn propose_deletion(&mut self, high_watermark: i64, registered: impl Fn(i32) -> Option<i64>) -> bool {
+    pub(crate) fn propose_deletion(
+        &mut self,
+        high_watermark: i64,
+        registered: impl Fn(i32) -> Option<i64>,
+    ) -> bool {
         let is_due = self.deletion != self.role.deletion && self.is_leader() && self.pending.is_none();
         // The controller is about to remove such a member, and the new state leads here again.
         let is_stale = |id: &i32| self.has_stale_broker_epoch(*id, high_watermark, registered(*id));
