@@ -207,23 +207,26 @@ impl Partition {
     }
 
     /// The leader epoch of a record in either tier.
-    pub(super) fn epoch_at(&self, offset: i64) -> Option<i32> {
+    pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         self.log.epoch_at(offset).or_else(|| self.tier()?.log.load().epoch_at(offset))
     }
 
     /// [`log::Log::end_offset_for_epoch`] over both tiers.
     pub(super) fn end_offset_for_epoch(&self, epoch: i32) -> (i32, i64) {
-        let found = self.log.end_offset_for_epoch(epoch);
-        let Some(tier) = self.tier() else { return found };
-        let local_start = self.log.log_start_offset();
-        if self.log.epoch_at(local_start).is_some_and(|first| first <= epoch) {
-            return found;
+        let is_local = |first: i32| first <= epoch;
+        if self.tier().is_none() || self.log.epoch_at(self.log.log_start_offset()).is_some_and(is_local) {
+            return self.log.end_offset_for_epoch(epoch);
         }
-        let (local, remote) = (self.log.leader_epochs(), tier.log.load());
+        self.leader_epochs().end_offset_for(epoch, self.log.log_end_offset())
+    }
+
+    /// The leader epochs of both tiers.
+    pub fn leader_epochs(&self) -> LeaderEpochs {
+        let (local_start, local) = (self.log.log_start_offset(), self.log.leader_epochs());
+        let Some(tier) = self.tier() else { return local.into_iter().collect() };
+        let remote = tier.log.load();
         let boundary = local.first().map_or(local_start, |first| first.start_offset);
-        let epochs: LeaderEpochs =
-            remote.epochs().take_while(|it| it.start_offset < boundary).chain(local).collect();
-        epochs.end_offset_for(epoch, self.log.log_end_offset())
+        remote.epochs().take_while(|it| it.start_offset < boundary).chain(local).collect()
     }
 
     /// Handles a read that the local log has found out of range.

@@ -174,6 +174,7 @@ impl Copy {
         Ok(CopyLog {
             target: self.target(),
             log: &self.log,
+            epochs: self.log.leader_epochs().into_iter().collect(),
             last_epoch: self.last_epoch(),
             last_batch: last.and_then(|it| BatchHeader::parse(it.chunks.first()?).ok()),
             is_written_back: false,

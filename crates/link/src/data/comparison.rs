@@ -19,8 +19,11 @@ use uuid::Uuid;
 
 const NOT_REPLICATED: &str = "the ISR has not replicated the local log";
 
+/// The result of one comparison of a partition.
+type Examined = Result<Evidence, Problem>;
+
 impl DataLink {
-    /// Compares the partitions with the source in two round trips, or three before records may be removed. Those that may be fetched
+    /// Compares the partitions with the source in two round trips, or more before records may be removed. Those that may be fetched
     /// become compared.
     pub(super) async fn compare(
         &self,
@@ -32,36 +35,17 @@ impl DataLink {
             all.iter().for_each(|assigned| self.back_off(assigned, problem.clone()));
             return Ok(());
         }
-        let (mut examined, mut copies) = (Vec::new(), Vec::new());
-        for assigned in all {
-            let (partition, end) = (&assigned.partition, assigned.position().end_offset);
-            match self.local_header(assigned, end - 1).await {
-                Ok(last_batch) => {
-                    self.estimate_age(assigned, link, last_batch);
-                    examined.push(assigned);
-                    copies.push(CopyLog {
-                        target: assigned.target(),
-                        log: partition.log(),
-                        offsets: partition.log_start_offset()..end,
-                        last_epoch: partition.last_record_epoch(),
-                        last_batch,
-                        is_written_back: is_written_back(assigned, link),
-                    });
-                }
-                Err(problem) => self.back_off(assigned, problem),
-            }
-        }
-        if copies.is_empty() {
-            return Ok(());
-        }
-        let (results, mut names) = (connection.examine(&copies).await?, BTreeSet::new());
-        for (assigned, evidence) in examined.iter().zip(&results) {
+        let whole: Vec<_> = all.iter().map(|it| (it, it.position().end_offset)).collect();
+        let results = self.examine(connection, link, &whole).await?;
+        let prefixes = self.examine_prefixes(connection, link, all, results.clone()).await?;
+        let mut names = BTreeSet::new();
+        for (assigned, evidence) in all.iter().zip(&results) {
             if evidence.as_ref().is_ok_and(|it| needs_topic_id(assigned, it)) {
                 names.insert(&**assigned.partition.topic());
             }
         }
         let topic_ids = read_topic_ids(connection, &names).await?;
-        for (assigned, evidence) in examined.into_iter().zip(results) {
+        for ((assigned, evidence), prefix) in all.iter().zip(results).zip(prefixes) {
             if evidence.as_ref().is_ok_and(|it| needs_topic_id(assigned, it))
                 && !topic_ids.contains(&assigned.conditions.source_id)
             {
@@ -70,10 +54,82 @@ impl DataLink {
                 self.back_off(assigned, Problem::Transient(reason.to_owned()));
                 continue;
             }
-            let outcome = async { self.execute(assigned, link, &evidence?).await };
+            let outcome = async { self.execute(assigned, link, &evidence?, &prefix?).await };
             outcome.await.unwrap_or_else(|problem| self.back_off(assigned, problem));
         }
         Ok(())
+    }
+
+    /// The evidence about each copy's records below an offset.
+    async fn examine(
+        &self,
+        connection: &Connection,
+        link: &LinkView,
+        all: &[(&Assigned, i64)],
+    ) -> Result<Vec<Examined>, Error> {
+        let (mut problems, mut copies) = (Vec::new(), Vec::new());
+        for &(assigned, end) in all {
+            let described = self.describe(assigned, link, end).await;
+            problems.push(described.map(|copy| copies.push(copy)).err());
+        }
+        let results = if copies.is_empty() { Vec::new() } else { connection.examine(&copies).await? };
+        let mut results = results.into_iter().map(|result| result.map_err(Problem::from));
+        Ok(problems.into_iter().filter_map(|problem| problem.map(Err).or_else(|| results.next())).collect())
+    }
+
+    /// Repeats each comparison that would set records aside for the records that it would keep, until these match the source's or
+    /// none is left. Returns the last evidence about each copy. This cannot follow the truncation, which can remove the whole copy.
+    async fn examine_prefixes(
+        &self,
+        connection: &Connection,
+        link: &LinkView,
+        all: &[Assigned],
+        mut results: Vec<Examined>,
+    ) -> Result<Vec<Examined>, Error> {
+        loop {
+            let (mut indexes, mut prefixes) = (Vec::new(), Vec::new());
+            for (index, (assigned, result)) in all.iter().zip(&results).enumerate() {
+                if let Ok(evidence) = result
+                    && let Some(end) = evidence.unconfirmed_end(release(assigned, link, evidence.source.end))
+                {
+                    indexes.push(index);
+                    prefixes.push((assigned, end));
+                }
+            }
+            if prefixes.is_empty() {
+                return Ok(results);
+            }
+            let examined = self.examine(connection, link, &prefixes).await?;
+            for (index, result) in indexes.into_iter().zip(examined) {
+                results[index] = result;
+            }
+        }
+    }
+
+    /// The batches of a copy that end at or before `end`.
+    async fn describe<'a>(
+        &self,
+        assigned: &'a Assigned,
+        link: &LinkView,
+        mut end: i64,
+    ) -> Result<CopyLog<'a>, Problem> {
+        let partition = &assigned.partition;
+        let mut last_batch = self.local_header(assigned, end - 1).await?;
+        if let Some(split) = last_batch.filter(|it| it.next_offset() > end) {
+            end = split.base_offset.max(partition.log_start_offset());
+            last_batch = self.local_header(assigned, end - 1).await?;
+        }
+        self.estimate_age(assigned, link, last_batch);
+        let last_epoch = partition.epoch_at(end - 1);
+        Ok(CopyLog {
+            target: assigned.target(),
+            log: partition.log(),
+            offsets: partition.log_start_offset()..end,
+            epochs: partition.leader_epochs(),
+            last_epoch,
+            last_batch,
+            is_written_back: is_written_back(assigned, link, last_epoch),
+        })
     }
 
     /// A new leader does not know when the copy was last complete, and assumes the time of its last batch.
@@ -84,19 +140,23 @@ impl DataLink {
         assigned.progress.lock().complete_ms.get_or_insert(self.now_ms() - age_ms.max(0));
     }
 
+    /// `evidence` is about the whole copy, and `prefix` is the result of [`DataLink::examine_prefixes`].
     async fn execute(
         &self,
         assigned: &Assigned,
         link: &LinkView,
         evidence: &Evidence,
+        prefix: &Evidence,
     ) -> Result<(), Problem> {
         let (partition, Evidence { copy, source, .. }) = (&assigned.partition, evidence);
         let at = MirrorPosition { end_offset: copy.end, ..assigned.position() };
-        let release = release(assigned, link, source.end);
+        let release = release(assigned, link, source.end.min(prefix.source.end));
         let lacks_marker = assigned.progress.lock().lacks_marker && release != Release::None;
-        let action = match evidence.decide(release) {
-            Action::Fetch { .. } if lacks_marker => Action::Restart,
-            action => action,
+        let action = match (evidence.decide(release), prefix.decide(release)) {
+            (Action::Fetch { .. }, _) if lacks_marker => Action::Restart,
+            (Action::SetAside { .. }, earlier @ Action::SetAside { .. }) => earlier,
+            (Action::SetAside { .. }, _) => Action::SetAside { from: prefix.copy.end },
+            (action, _) => action,
         };
         self.note_source(assigned, link, evidence, &action)?;
         let replaced_from = match action {
@@ -131,6 +191,11 @@ impl DataLink {
                 debug_assert!(assigned.conditions.is_released);
                 let reason = "the source of the cluster link does not have these records";
                 self.cancel_key_removals(assigned, link).await?;
+                if let Action::Fetch { save } = prefix.decide(release) {
+                    // The truncation can discard the remote log.
+                    let only_uploaded = save.start..save.end.min(partition.log().log_start_offset());
+                    self.save(assigned, at, only_uploaded).await?;
+                }
                 {
                     let mut progress = assigned.progress.lock();
                     (progress.is_truncated, progress.has_reached_end) = (true, false);
@@ -337,10 +402,10 @@ pub(super) fn delete_delay_ms(assigned: &Assigned, link: &LinkView) -> i64 {
 }
 
 /// Whether the log has records that were written back, and so has higher leader epochs than the source's.
-fn is_written_back(assigned: &Assigned, link: &LinkView) -> bool {
+fn is_written_back(assigned: &Assigned, link: &LinkView, last_epoch: Option<i32>) -> bool {
     link.demotions > 0
         && !is_coordinator_topic(assigned.partition.topic())
-        && assigned.partition.last_record_epoch() > Some(assigned.conditions.source_epoch)
+        && last_epoch > Some(assigned.conditions.source_epoch)
 }
 
 fn note_set_aside(assigned: &Assigned, offsets: Range<i64>, reason: &str) {

@@ -65,6 +65,14 @@ impl Evidence {
         self.common_end() == self.copy.end && self.source.start < self.copy.end
     }
 
+    /// Where the records end that [`Action::SetAside`] would keep. They can differ too, which only their own comparison shows.
+    pub(crate) fn unconfirmed_end(&self, release: Release) -> Option<i64> {
+        match self.decide(release) {
+            Action::SetAside { from } if from > self.copy.start => Some(from),
+            _ => None,
+        }
+    }
+
     /// The next step.
     pub fn decide(&self, release: Release) -> Action {
         let Evidence { copy, source, .. } = self;

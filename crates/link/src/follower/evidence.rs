@@ -5,10 +5,11 @@ use super::requests::{Connection, Results, Target};
 use client::Error;
 use client::kafka::list_offsets::EARLIEST;
 use futures_util::future::try_join3;
+use log::epochs::LeaderEpochs;
 use log::{BatchHeader, Log, may_be_same_batch};
 use std::ops::Range;
 
-/// A copy at one moment.
+/// A copy at one moment, or the part of it below an offset.
 pub struct CopyLog<'a> {
     /// The partition at the source.
     pub target: Target,
@@ -16,6 +17,8 @@ pub struct CopyLog<'a> {
     pub log: &'a Log,
     /// Its offsets, including those that are only in a bucket.
     pub offsets: Range<i64>,
+    /// Its leader epochs, including those that are only in a bucket.
+    pub epochs: LeaderEpochs,
     /// The leader epoch of its last record.
     pub last_epoch: Option<i32>,
     /// The batch with its last offset, unless that was deleted or compacted.
@@ -38,9 +41,11 @@ impl Connection {
         .await?;
         let evidence_of = |(index, copy): (usize, &CopyLog<'_>)| {
             let (high_watermark, end) = ends[index]?;
-            let common_end = |(epoch, source_end): (i32, i64)| match copy.log.end_offset_for_epoch(epoch) {
-                (_, own_end @ 0..) => source_end.min(own_end),
-                _ => source_end,
+            let common_end = |(epoch, source_end): (i32, i64)| {
+                match copy.epochs.end_offset_for(epoch, copy.offsets.end) {
+                    (_, own_end @ 0..) => source_end.min(own_end),
+                    _ => source_end,
+                }
             };
             Ok(Evidence {
                 copy: copy.offsets.clone(),
