@@ -136,6 +136,26 @@ def test_a_fail_back_returns_local_groups_to_the_first_replaced_record(cluster, 
     assert committed(east, "analytics-classic", "orders") == 1
 
 
+def test_the_offsets_in_a_topic_that_a_fail_back_leaves_out_return_to_the_first_differing_record(cluster):
+    east, west = cluster(), cluster()
+    for topic in ("orders", "equal", "selected"):
+        topics.create(east.kafka, topic, 1, 1)
+        write(east, topic, "a", "b")
+    commit(east, "billing", "orders", 1)
+    west.link("start", "--from", east.kafka, "--no-tree")
+    logs.wait_equal(east.kafka, west.kafka, "orders", "equal", "selected", "__consumer_offsets")
+    west.link("failover", "--yes")
+    write(east, "orders", "only east", "also only east")
+    write(west, "orders", "c", "d", "e")
+    commit(west, "billing", "equal", 2)
+    commit(west, "shipping", "orders", 4)
+    east.link("start", "--from", west.kafka, "--no-tree", "--failback", "--yes", "--topics", "selected")
+    logs.wait_equal(west.kafka, east.kafka, "selected", "__consumer_offsets")
+    east.link("failover", "--yes")
+    offsets = [("billing", "orders"), ("billing", "equal"), ("shipping", "orders")]
+    eventually(lambda: [committed(east, *it) for it in offsets], [1, 2, 2])
+
+
 def test_update_changes_which_groups_consume_on_the_standby(cluster):
     source, standby = cluster(), cluster(settings=SETTINGS)
     topics.create(source.kafka, "orders", 1, 1)

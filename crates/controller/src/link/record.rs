@@ -120,6 +120,10 @@ pub struct LinkRecord {
     /// The last stored check of the topics that are not held. From cluster level 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic_check: Option<TopicCheck>,
+    /// For the topics of both clusters that a fail-back has left out: the offset below which each partition has the same records in
+    /// both. The source's group offsets are valid here only up to it. From cluster level 5 on.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub common_ends: BTreeMap<String, Vec<i64>>,
     /// The source's cluster ID. A cluster with another ID at the same address is not the source.
     pub source_cluster_id: String,
     /// The path, on every node, of the client properties for the source.

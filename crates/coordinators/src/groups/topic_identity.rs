@@ -8,6 +8,7 @@
 //! Tested in `crates/coordinators/src/tests/recreated_topics.rs` and `crates/coordinators/src/groups/tests/topic_identity.rs`.
 use super::coordinator::OFFSETS_TOPIC;
 use super::entry::Entry;
+use super::failover::moved;
 use super::offsets::tombstone;
 use super::records::{GroupRecord, OffsetValue};
 use crate::effects::Effects;
@@ -89,6 +90,13 @@ fn is_of_uncopied_partition(
     }
 }
 
+/// The offset from which this cluster's topic differs from the source's, if a link has copied a later one without the topic.
+fn divergence_below(view: &ClusterView, topic: &str, partition: i32, value: &OffsetValue) -> Option<i64> {
+    let link = view.link.as_ref().filter(|link| !link.links(topic))?;
+    let end = *link.common_ends.get(topic)?.get(usize::try_from(partition).ok()?)?;
+    (value.offset > end && value.identity.as_ref()?.foreign_id(view).is_some()).then_some(end)
+}
+
 /// Removes the identities from the offsets of one batch if it could otherwise exceed `max.message.bytes`.
 pub(super) fn fit_batch(records: &mut [GroupRecord], view: &ClusterView) {
     let Some(state_topic) = view.topic(OFFSETS_TOPIC) else { return };
@@ -164,7 +172,7 @@ impl Entry {
     }
 
     /// Removes the offsets of replaced topics and of partitions that a link has not copied. The other offsets that it has copied get
-    /// the identity of this cluster's topic.
+    /// the identity of this cluster's topic, and are lowered if they refer to records that only the source has.
     pub(super) fn check_topic_identities(&mut self, context: &Context<'_>, effects: &mut Effects<Entry>) {
         let view = context.view;
         for (topic, partition, value) in self.offsets.iter() {
@@ -184,11 +192,24 @@ impl Entry {
                 && let identity @ Some(_) = TopicIdentity::new(view, current.id)
             {
                 base::mark!("coordinators.copied_offset_identified");
+                let mut value = value.clone();
+                if let Some(end) = divergence_below(view, topic, partition, &value) {
+                    base::mark!("coordinators.offset_in_outdated_copy_lowered");
+                    tracing::warn!(
+                        group = &*self.id,
+                        topic = &**topic,
+                        partition,
+                        from = value.offset,
+                        to = end,
+                        "lowering a copied offset, because the link does not copy the topic and its records differ from there on"
+                    );
+                    value = moved(Some(value), end, context.now.wall);
+                }
                 effects.records.push(GroupRecord::Offset {
                     group_id: self.id.clone(),
                     topic: topic.clone(),
                     partition,
-                    value: Some(OffsetValue { identity, ..value.clone() }),
+                    value: Some(OffsetValue { identity, ..value }),
                 });
             }
         }

@@ -13,11 +13,14 @@ use controller::ClusterLevel;
 use controller::link::{
     EPOCH_GAP, Finding, LinkRecord, LinkState, LinkView, PromoteOptions, Severity, StartOptions,
 };
-use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
+use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicView, is_internal_topic};
 use kafka_wire::messages::{DescribeClusterRequest, MetadataRequest};
 use std::sync::Arc;
 
 const DELETE_DELAY_DEFAULT_MS: u64 = 3_600_000;
+/// The limit for the size of [`LinkRecord::common_ends`], and the largest size of one offset in JSON.
+const COMMON_ENDS_BYTES_MAX: usize = 256 << 10;
+const OFFSET_BYTES_MAX: usize = 20;
 
 impl LinkRuntime {
     /// Everything that would prevent or limit a link with these options.
@@ -239,7 +242,7 @@ impl Driver {
             .into());
         }
         let mut findings = Vec::new();
-        let (record, cluster, source_failover) = self.runtime.plan(options, &mut findings).await?;
+        let (mut record, cluster, source_failover) = self.runtime.plan(options, &mut findings).await?;
         findings.retain(|finding| finding.severity == Severity::Error);
         if !findings.is_empty() {
             return Err(findings.into_iter().map(|it| it.message).collect::<Vec<_>>().join("; ").into());
@@ -253,8 +256,12 @@ impl Driver {
                 self.refuse_losses(&source, &planned, Step::FailBack, options.accept_data_loss).await?;
             if planned.topic_filter.is_some() {
                 warnings.extend(self.unselected_copies(&planned, &cluster));
+                warnings.extend(self.compare_unselected(&source, &planned, &cluster, &mut record).await);
             }
             warnings.extend(self.own_topics(&planned, &cluster));
+            if planned.copies_coordinators && self.context.controller.view().level < ClusterLevel::VERIFIED_LINKS {
+                Box::pin(self.rewind_share_groups(&source, &planned)).await?;
+            }
         }
         if let Some(link) = existing {
             self.command(&mut Run::new(link, PromoteOptions::default()), Event::Finalize).await?;
@@ -290,6 +297,43 @@ impl Driver {
             format!(
                 "--topics leaves out these topics of the source, so their copies here can lack records, and can show committed \
                  transactions as aborted: {names}"
+            )
+        })
+    }
+
+    /// Stores up to where the source's group offsets are valid in the copies that a fail-back leaves out. Returns a warning about
+    /// those that it cannot compare.
+    async fn compare_unselected(
+        &self,
+        source: &Kafka,
+        planned: &LinkView,
+        cluster: &Cluster,
+        record: &mut LinkRecord,
+    ) -> Option<String> {
+        let view = self.context.controller.view();
+        let (mut copies, mut compared, mut bytes) = (Vec::new(), Vec::<&TopicView>::new(), 0);
+        for topic in view.topics.values() {
+            if planned.copies_coordinators
+                && !is_internal_topic(&topic.name)
+                && !crate::sync::selects_name(planned, &topic.name)
+                && cluster.topic(&topic.name).is_ok_and(|it| it.id == topic.id)
+            {
+                copies.push(&*topic.name);
+                bytes += topic.name.len() + OFFSET_BYTES_MAX * topic.partitions.len();
+                if view.level >= ClusterLevel::VERIFIED_LINKS && bytes <= COMMON_ENDS_BYTES_MAX {
+                    compared.push(topic);
+                }
+            }
+        }
+        match Box::pin(crate::verify::common_ends(&self.context.local, source, &compared)).await {
+            Ok(ends) => record.common_ends = ends,
+            Err(error) => tracing::warn!(%error, "cannot compare the topics that a fail-back leaves out"),
+        }
+        let names = takeover::examples(copies.into_iter().filter(|it| !record.common_ends.contains_key(*it)));
+        (!names.is_empty()).then(|| {
+            format!(
+                "these topics were not compared with the source's, so groups can skip records in them after a switch to this cluster \
+                 unless their offsets are reset: {names}"
             )
         })
     }

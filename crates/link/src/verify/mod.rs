@@ -2,10 +2,12 @@
 //!
 //! `partitions` compares topics, offsets and the outer batches through `side`, and `rules` says what the results mean. `records` reads
 //! every record for `matching`. `groups` compares polled offsets, and `jobs` runs a verification for a client.
+//! `common_ends` finds where the logs diverge before a fail-back.
 //!
 //! Invariants: a verification changes nothing. What it cannot read is reported, and never counts as equal. A copy is behind only if
 //! it does not reach in time what the other cluster had at the start.
 //! Tested in `compat/links/test_verify.py`.
+mod common_ends;
 mod groups;
 mod jobs;
 mod matching;
@@ -14,6 +16,7 @@ mod records;
 mod rules;
 mod side;
 
+pub(crate) use common_ends::common_ends;
 pub(crate) use jobs::Verifications;
 pub use records::{LocalLog, Pace, RecordCheck};
 pub(crate) use rules::{Step, is_expired};

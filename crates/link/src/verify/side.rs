@@ -17,7 +17,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// The number of partitions in one fetch.
 const FETCH_PARTITIONS_MAX: usize = 256;
 
-/// A partition, an offset or a timestamp, and the expected size of the batch.
+/// A partition, an offset, a timestamp or a leader epoch, and the expected size of the batch.
 pub(super) type Query = (Target, i64, usize);
 type Request<T> = for<'a> fn(&'a Connection, &'a [Query]) -> BoxFuture<'a, Result<Results<T>, Error>>;
 
@@ -39,6 +39,16 @@ impl Side {
         self.send(&queries, |connection, queries| {
             let targets: Vec<Target> = queries.iter().map(|it| it.0.clone()).collect();
             async move { connection.offsets(&targets, queries[0].1).await }.boxed()
+        })
+        .await
+    }
+
+    /// The latest leader epoch up to that of each query, and its end offset; `None` if the leader does not know.
+    pub(super) async fn epoch_ends(&mut self, queries: &[Query]) -> Vec<Result<Option<(i32, i64)>, Error>> {
+        self.send(queries, |connection, queries| {
+            let targets: Vec<Target> = queries.iter().map(|it| it.0.clone()).collect();
+            let epochs: Vec<i32> = queries.iter().map(|it| i32::try_from(it.1).unwrap_or(-1)).collect();
+            async move { connection.epoch_ends(&targets, &epochs).await }.boxed()
         })
         .await
     }
