@@ -15,7 +15,7 @@ pub(super) fn has_link_changed(before: &ClusterView, view: &ClusterView) -> bool
 
 impl Partitions {
     /// Sets aside a mirror's records from `offset` on. If some of them are uploaded, the whole partition is copied again,
-    /// because the remote log cannot be truncated.
+    /// because the remote log cannot be truncated. Those that are only in the bucket need [`Partitions::copy_aside`] first.
     pub async fn truncate_mirror(
         &self,
         partition: &Arc<Partition>,
@@ -28,8 +28,6 @@ impl Partitions {
         if offset >= uploaded_end.max(partition.log_start_offset()) {
             return self.change_mirror(partition, at, offset, None, reason).await;
         }
-        let only_uploaded = offset.max(partition.log_start_offset())..partition.log().log_start_offset();
-        self.copy_aside(partition, at, only_uploaded).await?;
         self.restart_mirror(partition, at, 0, reason).await
     }
 

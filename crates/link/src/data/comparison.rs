@@ -35,6 +35,9 @@ impl DataLink {
             all.iter().for_each(|assigned| self.back_off(assigned, problem.clone()));
             return Ok(());
         }
+        for assigned in all {
+            drop(assigned.truncation.lock().await);
+        }
         let whole: Vec<_> = all.iter().map(|it| (it, it.position().end_offset)).collect();
         let results = self.examine(connection, link, &whole).await?;
         let prefixes = self.examine_prefixes(connection, link, all, results.clone()).await?;
@@ -159,22 +162,8 @@ impl DataLink {
             (action, _) => action,
         };
         self.note_source(assigned, link, evidence, &action)?;
-        let replaced_from = match action {
-            // The logs can already have differed among the records that the copy has deleted.
-            Action::SetAside { from } if from <= copy.start => Some(from.min(source.start)),
-            Action::SetAside { from } => Some(from),
-            // An empty log does not show whether groups have read records that the source lacks.
-            Action::Restart
-                if assigned.conditions.is_released && copy.is_empty() && source.start < copy.start =>
-            {
-                Some(source.start)
-            }
-            _ => None,
-        };
-        if let Some(offset) = replaced_from {
-            let lowered =
-                crate::local_groups::lower(&self.context, link, partition.topic(), partition.index(), offset);
-            lowered.await.map_err(Problem::Transient)?;
+        if !matches!(action, Action::SetAside { .. }) {
+            assigned.progress.lock().downloaded = 0..0;
         }
         match action {
             Action::Stop { from } => {
@@ -189,20 +178,15 @@ impl DataLink {
             Action::SetAside { from } => {
                 base::mark!("link.records_set_aside");
                 debug_assert!(assigned.conditions.is_released);
-                let reason = "the source of the cluster link does not have these records";
                 self.cancel_key_removals(assigned, link).await?;
                 if let Action::Fetch { save } = prefix.decide(release) {
                     // The truncation can discard the remote log.
                     let only_uploaded = save.start..save.end.min(partition.log().log_start_offset());
                     self.save(assigned, at, only_uploaded).await?;
                 }
-                {
-                    let mut progress = assigned.progress.lock();
-                    (progress.is_truncated, progress.has_reached_end) = (true, false);
-                }
-                self.broker.partitions().truncate_mirror(partition, at, from, reason).await?;
-                note_set_aside(assigned, from.max(copy.start)..copy.end, reason);
-                Ok(())
+                // The logs can already have differed among the records that the copy has deleted.
+                let replaced_from = if from <= copy.start { from.min(source.start) } else { from };
+                self.set_aside(assigned, at, from, replaced_from).await
             }
             Action::AwaitDeletion => {
                 base::mark!("link.copy_overtaken");
@@ -220,6 +204,12 @@ impl DataLink {
             }
             Action::Restart => {
                 debug_assert!(copy.is_empty() || assigned.conditions.is_released);
+                // An empty log does not show whether groups have read records that the source lacks.
+                if assigned.conditions.is_released && copy.is_empty() && source.start < copy.start {
+                    let (topic, index) = (partition.topic(), partition.index());
+                    let lowered = crate::local_groups::lower(&self.context, link, topic, index, source.start);
+                    lowered.await.map_err(Problem::Transient)?;
+                }
                 if source.start < copy.start {
                     base::mark!("link.copied_again_from_start");
                 }
@@ -408,7 +398,7 @@ fn is_written_back(assigned: &Assigned, link: &LinkView, last_epoch: Option<i32>
         && last_epoch > Some(assigned.conditions.source_epoch)
 }
 
-fn note_set_aside(assigned: &Assigned, offsets: Range<i64>, reason: &str) {
+pub(super) fn note_set_aside(assigned: &Assigned, offsets: Range<i64>, reason: &str) {
     if offsets.is_empty() || assigned.partition.is_replaced_by_demotion() {
         return;
     }

@@ -54,6 +54,8 @@ pub(super) struct Replicas {
 pub(super) struct Replica {
     pub(super) partition: Arc<Partition>,
     pub(super) progress: Mutex<Progress>,
+    /// Held by the task that lowers group offsets and then truncates the log.
+    pub(super) truncation: Arc<tokio::sync::Mutex<()>>,
 }
 
 /// The state of both clusters in which a comparison of the logs is valid.
@@ -176,6 +178,8 @@ pub(super) struct Progress {
     pub(super) awaits_upgrade: bool,
     /// A fail-back has saved the records below this offset.
     pub(super) saved_end: i64,
+    /// The uploaded offsets that are already in `.set-aside` files, while their truncation is retried.
+    pub(super) downloaded: std::ops::Range<i64>,
     /// Whether followers may still have records that the leader has removed.
     pub(super) is_truncated: bool,
     pub(super) set_aside: Option<String>,
@@ -333,7 +337,7 @@ impl DataLink {
                     _ => {
                         let progress =
                             Mutex::new(Progress { since_ms: self.now_ms(), ..Progress::default() });
-                        Arc::new(Replica { partition, progress })
+                        Arc::new(Replica { partition, progress, truncation: Arc::default() })
                     }
                 });
             }

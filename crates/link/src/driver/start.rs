@@ -259,7 +259,9 @@ impl Driver {
                 warnings.extend(self.compare_unselected(&source, &planned, &cluster, &mut record).await);
             }
             warnings.extend(self.own_topics(&planned, &cluster));
-            if planned.copies_coordinators && self.context.controller.view().level < ClusterLevel::VERIFIED_LINKS {
+            if planned.copies_coordinators
+                && self.context.controller.view().level < ClusterLevel::VERIFIED_LINKS
+            {
                 Box::pin(self.rewind_share_groups(&source, &planned)).await?;
             }
         }

@@ -41,12 +41,11 @@ impl Connection {
         .await?;
         let evidence_of = |(index, copy): (usize, &CopyLog<'_>)| {
             let (high_watermark, end) = ends[index]?;
-            let common_end = |(epoch, source_end): (i32, i64)| {
-                match copy.epochs.end_offset_for(epoch, copy.offsets.end) {
+            let common_end =
+                |(epoch, source_end): (i32, i64)| match copy.epochs.end_offset_for(epoch, copy.offsets.end) {
                     (_, own_end @ 0..) => source_end.min(own_end),
                     _ => source_end,
-                }
-            };
+                };
             Ok(Evidence {
                 copy: copy.offsets.clone(),
                 // The two offsets come from different requests.

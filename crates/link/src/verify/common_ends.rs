@@ -49,7 +49,8 @@ pub(crate) async fn common_ends(local: &Kafka, source: &Kafka, topics: &[&TopicV
         }
     }
     let (mut local, mut source) = (Side::open(local).await?, Side::open(source).await?);
-    let (ours, theirs) = (read_offsets(&mut local, &targets).await, read_offsets(&mut source, &targets).await);
+    let (ours, theirs) =
+        (read_offsets(&mut local, &targets).await, read_offsets(&mut source, &targets).await);
     let mut searches = Vec::new();
     for ((target, ours), theirs) in targets.into_iter().zip(ours).zip(theirs) {
         let Some(ours) = ours else { continue };
