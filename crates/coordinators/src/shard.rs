@@ -4,7 +4,7 @@
 //! Invariants: deciding, appending and applying happen under one lock, so memory follows the log order. A
 //! [`PendingResponse`] completes when all earlier records of its entity are committed, so a request may
 //! depend on uncommitted records. Nothing is appended after another node has been leader. A closed shard is
-//! never reopened. Tested in `crates/coordinators/src/tests/groups.rs`.
+//! never reopened. Tested in `crates/coordinators/src/tests/groups.rs` and `crates/coordinators/src/tests/failover.rs`.
 use super::effects::{Effects, OpenTransaction};
 use super::entities::Entities;
 use super::machine::{Context, Event, Machine, Now, Record, RecordPosition, StateTopic};
@@ -28,6 +28,9 @@ const SWEEP_BATCH_RECORDS: usize = 1_000;
 
 /// How long the shard's task sleeps if nothing is due.
 const IDLE: Duration = Duration::from_secs(3_600);
+
+/// The pause before a background task waits again for the commit of its records.
+const TASK_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// A running background task.
 pub(crate) type Running = Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -152,7 +155,8 @@ impl<M: Machine> Shard<M> {
         self.check_active()?;
         let (value, effects) = self.decide(&mut state, key, decide);
         let last_write = self.execute_effects(&mut state, key, effects)?;
-        Ok(self.pending_response(value, last_write))
+        let (partition, timeout) = (self.partition.clone(), self.topic.commit_timeout);
+        Ok(PendingResponse { value, partition, epoch: self.epoch, last_write, timeout })
     }
 
     /// Ends a producer's transaction in this partition and notifies the entities that it has written to.
@@ -274,11 +278,6 @@ impl<M: Machine> Shard<M> {
     async fn reached(&self, is_reached: impl Fn(Phase) -> bool) {
         // The sender lives as long as the shard does.
         drop(self.phase.subscribe().wait_for(|phase| is_reached(*phase)).await);
-    }
-
-    fn pending_response<T>(&self, value: T, last_write: i64) -> PendingResponse<T> {
-        let (partition, timeout) = (self.partition.clone(), self.topic.commit_timeout);
-        PendingResponse { value, partition, epoch: self.epoch, last_write, timeout }
     }
 
     fn load(self: &Arc<Self>) -> Result<(), String> {
@@ -443,19 +442,20 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Starts a background task once `last_write` is committed.
+    /// Starts a background task once `last_write` is committed. Unlike a response, it needs no lease.
+    ///
+    /// Only closing the shard cancels the task, because nothing but the next load would start it again.
     fn spawn_task(self: &Arc<Self>, key: Arc<str>, task: M::Task, last_write: i64) {
         let shard = self.clone();
         self.runtime.spawn(base::boxed(async move {
             let work = async {
-                loop {
-                    match shard.pending_response((), last_write).committed().await {
-                        Ok(()) => return (shard.task_runner)(shard.clone(), key, task).await,
-                        Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) => {}
-                        // The next coordinator finds the same work when it loads.
-                        Err(_) => return,
-                    }
+                let (partition, timeout) = (&shard.partition, shard.topic.commit_timeout);
+                while for_coordinator(partition.wait_for_commit(last_write, shard.epoch, timeout).await)
+                    .is_err()
+                {
+                    tokio::time::sleep(TASK_RETRY_PAUSE).await;
                 }
+                (shard.task_runner)(shard.clone(), key, task).await;
             };
             tokio::select! {
                 biased;

@@ -1,10 +1,12 @@
-//! The group coordinator follows the leadership of its partition and the broker's lease.
-use super::start_groups;
+//! A coordinator follows the leadership of its partition and the broker's lease.
+use super::{start_coordinators, start_groups};
 use crate::groups::api::{CommitRequest, FetchedOffset, OffsetFetchRequest, OffsetToCommit};
 use crate::groups::{Groups, OFFSETS_TOPIC};
+use crate::transactions::TRANSACTIONS_TOPIC;
+use crate::transactions::api::{InTransaction, Joining, TransactionState};
 use crate::{Created, InternalTopics, NewTopic};
 use broker::tests::cluster::{Shared, TestCluster};
-use controller::Lease;
+use controller::{ClusterLevel, Lease};
 use kafka_wire::ErrorCode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -106,4 +108,43 @@ async fn without_a_lease_a_broker_is_not_a_coordinator() {
     assert_eq!(groups.find("g").await, Ok(1));
     cluster.until("the lease expires", || !broker.has_lease()).await;
     assert_eq!(groups.find("g").await, Err(ErrorCode::COORDINATOR_NOT_AVAILABLE));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_coordinator_that_loads_without_a_lease_completes_a_decided_transaction() {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.shared.change(|view| view.level = ClusterLevel::LATEST);
+    cluster.shared.create(TRANSACTIONS_TOPIC, 1, &[1, 2], &[]);
+    // These coordinators have no connections to other brokers, so only broker 2 can write the marker.
+    cluster.create(&[2], &[]).await;
+    let first = start_coordinators(&cluster.broker(1), TopicCreatorStub(cluster.shared.clone())).await;
+    let second = start_coordinators(&cluster.broker(2), TopicCreatorStub(cluster.shared.clone())).await;
+    let (first, second) = (first.transactions(), second.transactions());
+    let within = InTransaction { id: "x".into(), is_v2: false };
+    cluster.until("the first coordinator is loaded", || first.list(|_| true).is_ok()).await;
+    let producer = first.init(&within.id, None, 60_000).await.expect("it gets an ID");
+    let joined = first.join(&within.id, producer, &[("t".into(), 0)], Joining::Announce).await;
+    assert_eq!(joined, [ErrorCode::NONE]);
+    assert_eq!(first.end(&within, producer, true).await, Ok(producer));
+    let state = cluster.broker(2).partition_for_test(TRANSACTIONS_TOPIC, 0);
+    let is_committed = || state.high_watermark() == state.log().log_end_offset();
+    cluster.until("broker 2 knows that the decision is committed", is_committed).await;
+    assert_eq!(cluster.log_end(2), 0);
+
+    // Broker 2 takes over with neither a lease nor a follower that confirms it.
+    let leases = tokio::sync::watch::Sender::new(Lease::None);
+    cluster.broker(2).require_lease(leases.subscribe());
+    cluster.shared.cut(1, 2, true);
+    cluster.shared.change_partition(TRANSACTIONS_TOPIC, 0, |partition| {
+        (partition.leader, partition.isr) = (2, vec![2]);
+        partition.leader_epoch += 1;
+        partition.partition_epoch += 1;
+    });
+    cluster.until("the marker is written", || cluster.log_end(2) == 1).await;
+    assert_eq!(second.describe(&within.id).await, Err(ErrorCode::NOT_COORDINATOR));
+
+    leases.send_replace(Lease::Unlimited);
+    let is_complete =
+        || second.list(|it| it.state == TransactionState::CompleteCommit).is_ok_and(|all| all.len() == 1);
+    cluster.until("the transaction is complete", is_complete).await;
 }

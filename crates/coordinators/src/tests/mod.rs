@@ -34,11 +34,12 @@ impl InternalTopics for TopicCreatorStub {
     }
 }
 
+async fn start_coordinators(broker: &Broker, topics: impl InternalTopics) -> Arc<Coordinators> {
+    Coordinators::start(broker, Arc::new(topics), Arc::new(Ids(AtomicI64::new(0))), None).await
+}
+
 async fn start_groups(broker: &Broker, topics: impl InternalTopics) -> Arc<Groups> {
-    Coordinators::start(broker, Arc::new(topics), Arc::new(Ids(AtomicI64::new(0))), None)
-        .await
-        .groups()
-        .clone()
+    start_coordinators(broker, topics).await.groups().clone()
 }
 
 /// A broker with its group coordinator.
