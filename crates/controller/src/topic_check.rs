@@ -4,9 +4,10 @@
 //! Invariant: a check reads a tree that was synced less than [`SYNC_VALID_MS`] before it began, and a name is reused no earlier than
 //! [`NAME_REUSE_DELAY`] after its deletion. So if a successor existed when the check began, the tree shows at least the deletion.
 //! The exception is a quorum that does not respond: requests must continue without it, so the check reads the tree as it is.
-//! Tested in `testing/sim/regressions/commit-at-a-coordinator-that-has-the-deleted-topic.steps`.
+//! Tested in `testing/sim/regressions/commit-at-a-coordinator-that-has-the-deleted-topic.steps` and
+//! `crates/controller/tests/brokers/topic_check.rs`.
 use crate::controller::{Controller, Shared};
-use crate::layout;
+use crate::layout::{self, TopicAssignment};
 use crate::view::ClusterView;
 use ensemble::Coordinator;
 use std::convert::Infallible;
@@ -100,13 +101,22 @@ impl TopicCheck<'_> {
     }
 
     async fn is_deleted(&self, view: &ClusterView, name: &str, id: Uuid) -> bool {
-        if view.topic(name).is_none_or(|topic| topic.id != id) {
+        // A refused write is retried, but a consumer that gets no offset resets its position. A read therefore needs another topic ID
+        // as proof. A topic without an ID is about to get one.
+        let is_read = self.kind == RequestKind::Read;
+        if view.topic(name).is_none_or(|topic| topic.id != id && !(is_read && id.is_nil())) {
             return true;
         }
         let Ok(coordinator) = self.controller.coordinator() else { return false };
         let path = layout::topic_path(name);
         let Ok(found) = coordinator.get(&path).await else { return false };
-        found.map(|(_, stat)| stat.czxid.0) != view.created_zxids.get(name).copied()
+        let Some((data, stat)) = found else { return true };
+        if view.created_zxids.get(name) == Some(&stat.czxid.0) {
+            return false;
+        }
+        // The view keeps its topic for as long as the new znode is unparsable.
+        let assignment = layout::decode::<TopicAssignment>("topic assignment", &path, &data.unwrap_or_default());
+        assignment.is_ok_and(|it| !is_read || it.id() != Some(id))
     }
 
     async fn wait_for_sync(&self) {

@@ -6,6 +6,7 @@ mod levels;
 mod offline;
 mod recovery;
 mod single;
+mod topic_check;
 
 use base::{Mutex, World};
 use controller::admin::{AdminError, ElectionKind, NewTopic, WantedReassignment};
