@@ -51,7 +51,7 @@ pub struct BrokerOptions {
     pub peers: Option<Peers>,
     /// The addresses of other nodes in the local configuration.
     pub places: BTreeMap<i32, Address>,
-    /// The store for ISR changes; `None` for a node whose partitions have no other replicas.
+    /// The store for ISR changes; `None` in tests without a controller.
     pub in_sync_replicas: Option<Arc<dyn InSyncReplicas>>,
     /// Tiered storage; none in tests without a controller.
     pub tiering: Option<Arc<Tiering>>,

@@ -115,7 +115,8 @@ impl TopicCheck<'_> {
             return false;
         }
         // The view keeps its topic for as long as the new znode is unparsable.
-        let assignment = layout::decode::<TopicAssignment>("topic assignment", &path, &data.unwrap_or_default());
+        let assignment =
+            layout::decode::<TopicAssignment>("topic assignment", &path, &data.unwrap_or_default());
         assignment.is_ok_and(|it| !is_read || it.id() != Some(id))
     }
 

@@ -193,7 +193,7 @@ impl Node {
             znodes: Some(Arc::new(ZnodeTopic::new(self.ensemble()))),
             peers: self.ways.as_ref().map(|ways| ways.to_brokers.clone()),
             places: broker_fallbacks(&self.settings),
-            in_sync_replicas: self.ways.is_some().then(|| Arc::new(controller.clone()) as _),
+            in_sync_replicas: Some(Arc::new(controller.clone())),
             tiering: Some(tiering.clone()),
         });
         let broker = self.until_failure(starting).await??;

@@ -246,9 +246,8 @@ impl Simulation {
                 let outcome =
                     self.attempt(cluster, false, async |it| it.delete_records(topic, percent).await);
                 // Without the partition state, a replica that is down or has a full disk misses the new log start offset.
-                // A simulated standalone node writes no partition states.
-                let is_recorded = self.setup.nodes > 1
-                    && self.setup.level.is_none_or(|it| ClusterLevel(it) >= ClusterLevel::RECORDED_DELETIONS);
+                let is_recorded =
+                    self.setup.level.is_none_or(|it| ClusterLevel(it) >= ClusterLevel::RECORDED_DELETIONS);
                 if !is_recorded && !self.is_calm(self.active) {
                     model.borrow_mut().allow_deleted_records();
                 }
