@@ -314,6 +314,10 @@ impl Simulation {
         }
         if record.state.is_mirror() && !was_mirror {
             self.note_own_topics(cluster);
+            let is_compared =
+                cluster != self.active && record.is_failback && record.copies_coordinators && self.setup.level.is_none();
+            let mut model = self.model.borrow_mut();
+            model.left_out = model.unlinked.filter(|_| is_compared);
         }
         if record.state.is_mirror() == was_mirror || (!was_mirror && cluster != self.active) {
             return Ok(());
@@ -352,6 +356,8 @@ impl Simulation {
             }
             (None, None) => Occasion::Switch,
         };
+        // Until a fail-back has caught up, the cluster can have its own offsets, which are valid in its own records.
+        self.model.borrow_mut().left_out.take_if(|_| !is_of_one_history);
         self.audit(occasion)?;
         self.model.borrow_mut().forget_copies();
         self.remove_reported_fences(&warnings.unwrap_or_default())?;

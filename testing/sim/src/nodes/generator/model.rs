@@ -226,6 +226,8 @@ pub(super) struct Model {
     pub(super) replaced_locks: Vec<(String, Znode)>,
     /// The topic that the link's `--topics` does not select.
     pub(super) unlinked: Option<TopicName>,
+    /// The topic that a fail-back with copied offsets has left out at cluster level 5, until the next switch or restore.
+    pub(super) left_out: Option<TopicName>,
     /// The groups that an application has used at the active cluster.
     pub(super) groups: BTreeSet<Group>,
     pub(super) local_groups: [LocalGroup; 2],
