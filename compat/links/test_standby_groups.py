@@ -149,11 +149,12 @@ def test_the_offsets_in_a_topic_that_a_fail_back_leaves_out_return_to_the_first_
     write(west, "orders", "c", "d", "e")
     commit(west, "billing", "equal", 2)
     commit(west, "shipping", "orders", 4)
+    commit(west, "audit", "orders", 5)
     east.link("start", "--from", west.kafka, "--no-tree", "--failback", "--yes", "--topics", "selected")
     logs.wait_equal(west.kafka, east.kafka, "selected", "__consumer_offsets")
     east.link("failover", "--yes")
-    offsets = [("billing", "orders"), ("billing", "equal"), ("shipping", "orders")]
-    eventually(lambda: [committed(east, *it) for it in offsets], [1, 2, 2])
+    offsets = [("billing", "orders"), ("billing", "equal"), ("shipping", "orders"), ("audit", "orders")]
+    eventually(lambda: [committed(east, *it) for it in offsets], [1, 2, 2, 2])
 
 
 def test_update_changes_which_groups_consume_on_the_standby(cluster):

@@ -4,7 +4,7 @@ use super::entry::Entry;
 use super::history::{Conclusion, History, Pipelines, SafeOffset};
 use super::kind::Kind;
 use super::records::{GroupRecord, OffsetValue};
-use super::topic_identity::TopicIdentity;
+use super::topic_identity::{TopicIdentity, divergence_below};
 use crate::effects::Effects;
 use crate::epoch_ends::epoch_ends;
 use crate::failover::{Copies, FailoverOptions, append_record, check_failing_over};
@@ -161,8 +161,12 @@ impl Groups {
                     to,
                     "the failover changes a committed offset"
                 );
-                let identity = TopicIdentity::current(&view, &topic);
-                let value = Some(OffsetValue { identity, ..moved(current, to, now_ms) });
+                let mut value = moved(current, to, now_ms);
+                // The loading coordinator lowers it further only if it still has the source's identity.
+                if divergence_below(&view, &topic, index, &value).is_none() {
+                    value.identity = TopicIdentity::current(&view, &topic);
+                }
+                let value = Some(value);
                 append_record(
                     partition,
                     &GroupRecord::Offset { group_id, topic, partition: index, value },
