@@ -91,7 +91,12 @@ fn is_of_uncopied_partition(
 }
 
 /// The offset from which this cluster's topic differs from the source's, if a link has copied a later one without the topic.
-pub(super) fn divergence_below(view: &ClusterView, topic: &str, partition: i32, value: &OffsetValue) -> Option<i64> {
+pub(super) fn divergence_below(
+    view: &ClusterView,
+    topic: &str,
+    partition: i32,
+    value: &OffsetValue,
+) -> Option<i64> {
     let link = view.link.as_ref().filter(|link| !link.links(topic))?;
     let end = *link.common_ends.get(topic)?.get(usize::try_from(partition).ok()?)?;
     (value.offset > end && value.identity.as_ref()?.foreign_id(view).is_some()).then_some(end)

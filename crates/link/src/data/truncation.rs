@@ -24,13 +24,7 @@ impl DataLink {
         replaced_from: i64,
     ) -> Result<(), Problem> {
         // The download can take long, so it precedes every change.
-        let partition = &assigned.partition;
-        let only_uploaded = from.max(partition.log_start_offset())..partition.log().log_start_offset();
-        let is_downloaded = assigned.progress.lock().downloaded == only_uploaded;
-        if !is_downloaded {
-            self.broker.partitions().copy_aside(partition, at, only_uploaded.clone()).await?;
-            assigned.progress.lock().downloaded = only_uploaded;
-        }
+        download(&self.context, assigned, at, from).await?;
         let guard = assigned.truncation.clone().lock_owned().await;
         let (context, assigned) = (self.context.clone(), assigned.clone());
         // It has its own task, because a worker is cancelled whenever its assignment changes.
@@ -56,6 +50,22 @@ impl DataLink {
     }
 }
 
+/// Copies the records from `from` on that are only in the bucket to `.set-aside` files, except those that an earlier call has copied.
+async fn download(
+    context: &LinkContext,
+    assigned: &Assigned,
+    at: MirrorPosition,
+    from: i64,
+) -> Result<(), Problem> {
+    let partition = &assigned.partition;
+    let only_uploaded = from.max(partition.log_start_offset())..partition.log().log_start_offset();
+    let downloaded = assigned.progress.lock().downloaded.clone();
+    let start = if downloaded.contains(&only_uploaded.start) { downloaded.end } else { only_uploaded.start };
+    context.broker.partitions().copy_aside(partition, at, start..only_uploaded.end).await?;
+    assigned.progress.lock().downloaded = only_uploaded;
+    Ok(())
+}
+
 async fn lower_and_truncate(
     context: &LinkContext,
     assigned: &Assigned,
@@ -69,6 +79,8 @@ async fn lower_and_truncate(
     let lowered =
         crate::local_groups::lower(context, &link, partition.topic(), partition.index(), replaced_from);
     lowered.await.map_err(Problem::Transient)?;
+    // Local retention may have deleted further segments since the download began.
+    download(context, assigned, at, from).await?;
     {
         let mut progress = assigned.progress.lock();
         (progress.is_truncated, progress.has_reached_end) = (true, false);

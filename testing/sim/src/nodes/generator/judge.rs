@@ -205,7 +205,12 @@ impl Model {
     }
 
     /// A copied offset is not beyond a record in whose place the source has another one.
-    fn judge_outdated_copy(&self, incarnation: Incarnation, observed: &ObservedTopic, findings: &mut Vec<Finding>) {
+    fn judge_outdated_copy(
+        &self,
+        incarnation: Incarnation,
+        observed: &ObservedTopic,
+        findings: &mut Vec<Finding>,
+    ) {
         let Some(topic) = self.history.topics.get(&incarnation) else { return };
         for (index, (partition, observed)) in topic.partitions.iter().zip(&observed.partitions).enumerate() {
             let differing = observed.records.iter().find(|(offset, (id, visibility))| {

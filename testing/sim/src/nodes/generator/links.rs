@@ -314,8 +314,10 @@ impl Simulation {
         }
         if record.state.is_mirror() && !was_mirror {
             self.note_own_topics(cluster);
-            let is_compared =
-                cluster != self.active && record.is_failback && record.copies_coordinators && self.setup.level.is_none();
+            let is_compared = cluster != self.active
+                && record.is_failback
+                && record.copies_coordinators
+                && self.setup.level.is_none();
             let mut model = self.model.borrow_mut();
             model.left_out = model.unlinked.filter(|_| is_compared);
         }
