@@ -12,7 +12,7 @@ use base::{Disk, Mutex, World};
 use futures_util::future::BoxFuture;
 use kafka_wire::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
 use kafka_wire::{ApiKey, Request, Response, Str};
-use net::{Address, CallError, Lane, NodeLogin, Peers, PendingCall, Tcp, TcpOptions, TokenSource};
+use net::{Address, CallError, Lane, NodeLogin, Peers, PendingCall, Pipeline, Tcp, TcpOptions, TokenSource};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -206,12 +206,13 @@ impl SourceCluster {
             in_use.insert(lane);
             lane
         };
-        Ok(Lease { to: to.clone(), broker, lane, _permit: permit })
+        let pipeline = Pipeline::new(to.clone(), Lane::Link(lane));
+        Ok(Lease { pipeline, broker, lane, _permit: permit })
     }
 
     fn handshake<'a>(&'a self, lease: &'a Arc<Lease>) -> BoxFuture<'a, Result<Handshake, Error>> {
         Box::pin(async move {
-            let (to, transport) = (&lease.to, self.transport().await?);
+            let (to, transport) = (lease.pipeline.address(), self.transport().await?);
             let send = |version, request| lease.send(&transport, None, version, request, HANDSHAKE_TIMEOUT);
             let request = ApiVersionsRequest {
                 client_software_name: Str::from_static("zoolog"),
@@ -329,8 +330,8 @@ fn reply<C: Call>(to: &Address, response: Response) -> Result<C::Reply, Error> {
         .ok_or_else(|| Error::incompatible(to, format!("invalid response to {}", C::API)))
 }
 
-/// The exclusive use of one connection. Requests are sent in the order of the calls and may be pipelined. After an error, the
-/// next request reconnects without a handshake, so take a new connection from the pool instead.
+/// The exclusive use of one connection. Requests are sent in the order of the calls and may be pipelined. After a request has
+/// failed, all later ones fail too, so that the broker never executes a request whose predecessor was lost.
 pub struct SourceConnection {
     lease: Arc<Lease>,
     handshake: Arc<Handshake>,
@@ -344,7 +345,7 @@ impl SourceConnection {
 
     /// The highest version of an API, up to `max`, that both sides support.
     pub fn version(&self, api: ApiKey, max: i16) -> Result<i16, Error> {
-        common_version(&self.lease.to, self.versions(), api, max)
+        common_version(self.lease.pipeline.address(), self.versions(), api, max)
     }
 
     /// Queues a request immediately. Dropping the future discards the response, but does not cancel the request.
@@ -367,7 +368,7 @@ impl SourceConnection {
 type PendingResponse = BoxFuture<'static, Result<Response, Error>>;
 
 struct Lease {
-    to: Address,
+    pipeline: Pipeline,
     broker: Arc<SourceBroker>,
     lane: u32,
     _permit: OwnedSemaphorePermit,
@@ -382,11 +383,7 @@ impl Lease {
         request: Request,
         timeout: Duration,
     ) -> PendingResponse {
-        let lane = Lane::Link(self.lane);
-        let call = match client_id {
-            Some(client_id) => transport.forward(client_id, &self.to, lane, version, request, timeout),
-            None => transport.call(&self.to, lane, version, request, timeout),
-        };
+        let call = transport.call_in(&self.pipeline, client_id, version, request, timeout);
         let in_flight = InFlight { call: Some(call), lease: self.clone(), _transport: transport.clone() };
         Box::pin(in_flight.response())
     }

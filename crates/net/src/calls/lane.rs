@@ -6,7 +6,7 @@ use super::connection::{self, End};
 use super::login::{Credentials, log_in};
 use super::rejection::Rejections;
 use super::tcp::{BYTES_MAX, CALLS_MAX};
-use super::{CallError, ConnectGuard, Lane, dial};
+use super::{CallError, ConnectGuard, Lane, Pipeline, dial};
 use crate::{Address, Stream, TlsClient};
 use base::{Backoff, Mutex};
 use bytes::Bytes;
@@ -37,7 +37,18 @@ pub(crate) struct Queued {
     /// The timeout that starts again with each earlier response: see [`Lane::is_for_fetches`].
     pub(crate) restarted_timeout: Option<Duration>,
     pub(crate) reply: oneshot::Sender<Result<Response, CallError>>,
+    pub(crate) pipeline: Option<Pipeline>,
     pub(crate) _share: Share,
+}
+
+impl Queued {
+    fn fail(self, error: CallError) {
+        if let Some(pipeline) = &self.pipeline {
+            pipeline.fail();
+        }
+        // The caller may have stopped waiting.
+        let _unread = self.reply.send(Err(error));
+    }
 }
 
 /// The total number and size of a lane's calls.
@@ -154,6 +165,9 @@ impl Calls {
     }
 
     pub(crate) fn push(&mut self, call: Queued) {
+        if let Some(error) = call.pipeline.as_ref().and_then(Pipeline::error) {
+            return call.fail(error);
+        }
         self.earliest = Some(self.earliest.map_or(call.deadline, |earliest| earliest.min(call.deadline)));
         self.waiting.push_back(call);
     }
@@ -179,8 +193,7 @@ impl Calls {
     fn fail(&mut self, error: &CallError) {
         self.earliest = None;
         for call in self.sent.drain(..).chain(self.waiting.drain(..)) {
-            // The caller may have stopped waiting.
-            let _unread = call.reply.send(Err(error.clone()));
+            call.fail(error.clone());
         }
     }
 }

@@ -8,6 +8,7 @@ mod dial;
 mod fetch_window;
 mod lane;
 mod login;
+mod pipeline;
 mod rejection;
 mod tcp;
 
@@ -21,6 +22,7 @@ use std::time::Duration;
 pub use dial::connect;
 pub use fetch_window::{FETCH_WINDOW_MAX, RoundTrip};
 pub use login::{NodeLogin, TokenSource};
+pub use pipeline::Pipeline;
 pub use tcp::{BYTES_MAX, CALLS_MAX, IDLE_MAX, RESPONSE_BYTES_MAX, TIMEOUT_MAX, Tcp, TcpOptions};
 
 /// The kind of traffic that a call belongs to. Each lane to an address has its own connection, because Kafka responses are
@@ -99,18 +101,20 @@ pub trait Transport: Send + Sync + 'static {
         timeout: Duration,
     ) -> PendingCall;
 
-    /// Like [`Transport::call`], for a request that is forwarded on behalf of a client. A transport that has client IDs sends
-    /// the client's instead of its own.
-    fn forward(
+    /// Like [`Transport::call`], but the request is not sent if an earlier call of the pipeline has failed. The default suits
+    /// only a transport that cannot lose a request, or whose users wait for each response.
+    ///
+    /// A request that is forwarded on behalf of a client has that client's ID, which a transport with client IDs sends instead
+    /// of its own.
+    fn call_in(
         &self,
-        _client_id: Str,
-        to: &Address,
-        lane: Lane,
+        pipeline: &Pipeline,
+        _client_id: Option<Str>,
         version: i16,
         request: Request,
         timeout: Duration,
     ) -> PendingCall {
-        self.call(to, lane, version, request, timeout)
+        self.call(pipeline.address(), pipeline.lane(), version, request, timeout)
     }
 }
 

@@ -4,7 +4,7 @@
 //! A lane holds at most [`CALLS_MAX`] calls and [`BYTES_MAX`] bytes. An idle lane ends and closes its connection.
 use super::lane::{Lanes, Queued, Share};
 use super::login::Credentials;
-use super::{CallError, ConnectGuard, Lane, NodeLogin, PendingCall, TokenSource, Transport};
+use super::{CallError, ConnectGuard, Lane, NodeLogin, PendingCall, Pipeline, TokenSource, Transport};
 use crate::{Address, TlsClient};
 use kafka_wire::{Request, RequestHeader, Str};
 use std::sync::Arc;
@@ -26,6 +26,8 @@ pub const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// How long an idle connection is kept. It is shorter than `connections.max.idle.ms`, so that the peer does not close a
 /// connection just as it is reused.
 pub const IDLE_MAX: Duration = Duration::from_secs(60);
+
+type Reply = oneshot::Receiver<Result<kafka_wire::Response, CallError>>;
 
 /// The options of a node's TCP transport.
 #[derive(Clone, Debug)]
@@ -89,12 +91,12 @@ impl Tcp {
     fn queue(
         &self,
         client_id: Str,
-        to: &Address,
-        lane: Lane,
+        (to, lane): (&Address, Lane),
+        pipeline: Option<&Pipeline>,
         version: i16,
         request: &Request,
         timeout: Duration,
-    ) -> Result<oneshot::Receiver<Result<kafka_wire::Response, CallError>>, CallError> {
+    ) -> Result<Reply, CallError> {
         let api = request.api();
         let correlation_id = self.next_correlation_id.fetch_add(1, Relaxed);
         let header = RequestHeader { api, version, correlation_id, client_id: Some(client_id) };
@@ -115,6 +117,7 @@ impl Tcp {
                 deadline,
                 restarted_timeout,
                 reply,
+                pipeline: pipeline.cloned(),
                 _share: share,
             })
         })?;
@@ -131,27 +134,28 @@ impl Transport for Tcp {
         request: Request,
         timeout: Duration,
     ) -> PendingCall {
-        self.forward(self.client_id.clone(), to, lane, version, request, timeout)
+        pending(to, self.queue(self.client_id.clone(), (to, lane), None, version, &request, timeout))
     }
 
-    fn forward(
+    fn call_in(
         &self,
-        client_id: Str,
-        to: &Address,
-        lane: Lane,
+        pipeline: &Pipeline,
+        client_id: Option<Str>,
         version: i16,
         request: Request,
         timeout: Duration,
     ) -> PendingCall {
-        let receiver = match self.queue(client_id, to, lane, version, &request, timeout) {
-            Ok(receiver) => receiver,
-            Err(error) => return Box::pin(std::future::ready(Err(error))),
-        };
-        let to = to.clone();
-        Box::pin(async move {
-            // A lane ends without a result only when it is dropped with the transport or the runtime.
-            let ended = |_| Err(CallError::Lost { to, reason: "this node is stopping".to_owned() });
-            receiver.await.unwrap_or_else(ended)
-        })
+        let (to, client_id) = (pipeline.address(), client_id.unwrap_or_else(|| self.client_id.clone()));
+        let queued = self.queue(client_id, (to, pipeline.lane()), Some(pipeline), version, &request, timeout);
+        pending(to, queued.inspect_err(|_| pipeline.fail()))
     }
+}
+
+fn pending(to: &Address, queued: Result<Reply, CallError>) -> PendingCall {
+    let to = to.clone();
+    Box::pin(async move {
+        // A lane ends without a result only when it is dropped with the transport or the runtime.
+        let ended = |_| Err(CallError::Lost { to, reason: "this node is stopping".to_owned() });
+        queued?.await.unwrap_or_else(ended)
+    })
 }

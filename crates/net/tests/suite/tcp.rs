@@ -6,7 +6,7 @@ use kafka_wire::messages::{
 };
 use kafka_wire::{Bytes, Request, RequestHeader, Response};
 use net::{
-    Address, CALLS_MAX, CallError, Lane, NodeLogin, PendingCall, RESPONSE_BYTES_MAX, Tcp, TcpOptions,
+    Address, CALLS_MAX, CallError, Lane, NodeLogin, PendingCall, Pipeline, RESPONSE_BYTES_MAX, Tcp, TcpOptions,
     Transport,
 };
 use security::sasl::Mechanism;
@@ -183,6 +183,26 @@ async fn a_node_that_comes_back_is_reached_again() {
     assert_eq!(number, 4, "what was lost is not sent again");
     connection.respond(id, number).await;
     assert_eq!(ended(calling).await, Ok(response(4)));
+}
+
+#[tokio::test]
+async fn a_pipeline_does_not_continue_on_a_new_connection_after_a_lost_request() {
+    let (server, tcp) = (Server::start().await, tcp());
+    let open = || Pipeline::new(server.address.clone(), Lane::Link(0));
+    let send = |pipeline: &Pipeline, number| tcp.call_in(pipeline, None, VERSION, request(number), TIMEOUT);
+    let pipeline = open();
+    let first = send(&pipeline, 1);
+    let mut connection = server.accept().await;
+    connection.number().await;
+    drop(connection);
+    assert_eq!(ended(first).await, Err(CallError::Closed(server.address.clone())));
+    let (second, other) = (send(&pipeline, 2), send(&open(), 3));
+    let mut connection = server.accept().await;
+    let (id, number) = connection.number().await;
+    assert_eq!(number, 3, "only the new pipeline may use the new connection");
+    connection.respond(id, number).await;
+    assert_eq!(lost(second).await, "an earlier request on the connection failed");
+    assert_eq!(ended(other).await, Ok(response(3)));
 }
 
 #[tokio::test]

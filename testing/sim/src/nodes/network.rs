@@ -12,7 +12,7 @@ use super::zk::{Sent, ServerMessage};
 use base::Mutex;
 use bytes::Bytes;
 use kafka_wire::{ApiKey, Request, RequestHeader, Str, decode_response};
-use net::{Address, CallError, Lane, PendingCall, Transport};
+use net::{Address, CallError, Lane, PendingCall, Pipeline, Transport};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
@@ -125,6 +125,7 @@ struct LineState {
 
 struct Call {
     line: Line,
+    pipeline: Option<Pipeline>,
     reply: oneshot::Sender<Result<Bytes, Loss>>,
 }
 
@@ -359,6 +360,10 @@ impl Network {
             state.reset(line);
             return false;
         }
+        if state.follows_failure(call) {
+            state.fail(call, Loss::Reset);
+            return false;
+        }
         true
     }
 
@@ -405,7 +410,7 @@ impl Network {
         self.state.lock().calls.get(&call).map(|call| call.line.from)
     }
 
-    fn send(&self, from: Run, to: usize, lane: Lane, frame: Bytes, api: ApiKey) -> (u64, PendingResponse) {
+    fn send(&self, from: Run, to: usize, lane: Lane, pipeline: Option<&Pipeline>, frame: Bytes, api: ApiKey) -> (u64, PendingResponse) {
         let (reply, responding) = oneshot::channel();
         let mut state = self.state.lock();
         state.next_call += 1;
@@ -417,7 +422,11 @@ impl Network {
         let key = (from, to, lane);
         let number = state.lines.entry(key).or_default().number;
         let line = Line { from, to, lane, number };
-        state.calls.insert(call, Call { line, reply });
+        state.calls.insert(call, Call { line, pipeline: pipeline.cloned(), reply });
+        if state.follows_failure(call) {
+            state.fail(call, Loss::Reset);
+            return (call, responding);
+        }
         let breaks = state.lossy(&line);
         let again = state.conditions.again_per_mille;
         let again = matches!(lane, Lane::Quorum | Lane::ZnodeFetch)
@@ -465,6 +474,7 @@ impl Network {
     /// Handles a call's timeout: closes its connection and fails every call on it.
     fn give_up(&self, call: u64) {
         let mut state = self.state.lock();
+        state.fail_pipeline(call);
         if let Some(line) = state.calls.remove(&call).map(|call| call.line) {
             state.reset(&line);
         }
@@ -521,7 +531,19 @@ impl State {
         share > 0 && self.rng.chance(share)
     }
 
+    /// Whether a call belongs to a pipeline that has failed.
+    fn follows_failure(&self, call: u64) -> bool {
+        self.calls.get(&call).and_then(|it| it.pipeline.as_ref()?.error()).is_some()
+    }
+
+    fn fail_pipeline(&self, call: u64) {
+        if let Some(pipeline) = self.calls.get(&call).and_then(|it| it.pipeline.as_ref()) {
+            pipeline.fail();
+        }
+    }
+
     fn fail(&mut self, call: u64, loss: Loss) {
+        self.fail_pipeline(call);
         let at_ms = self.now_ms + self.delay();
         self.push(at_ms, Packet::Return { call, result: Err(loss) });
     }
@@ -559,10 +581,28 @@ pub(super) struct SimPeers {
 }
 
 impl Transport for SimPeers {
-    fn call(
+    fn call(&self, to: &Address, lane: Lane, version: i16, request: Request, timeout: Duration) -> PendingCall {
+        self.send(to, lane, None, version, request, timeout)
+    }
+
+    fn call_in(
+        &self,
+        pipeline: &Pipeline,
+        _client_id: Option<Str>,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingCall {
+        self.send(pipeline.address(), pipeline.lane(), Some(pipeline), version, request, timeout)
+    }
+}
+
+impl SimPeers {
+    fn send(
         &self,
         to: &Address,
         lane: Lane,
+        pipeline: Option<&Pipeline>,
         version: i16,
         mut request: Request,
         timeout: Duration,
@@ -603,7 +643,7 @@ impl Transport for SimPeers {
             Err(error) => return Box::pin(std::future::ready(Err(lost(&error.to_string())))),
         };
         // The first four bytes are the frame's size, which the connection strips.
-        let (call, responding) = self.network.send(self.run, node, lane, Bytes::from(frame).slice(4..), api);
+        let (call, responding) = self.network.send(self.run, node, lane, pipeline, Bytes::from(frame).slice(4..), api);
         let time_limit = CallTimeouts {
             network: self.network.clone(),
             call,
