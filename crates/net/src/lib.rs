@@ -14,8 +14,8 @@ mod tls_mode;
 pub use address::{Address, LOCAL_HOST, is_loopback, is_unspecified, parse_address, parse_host};
 pub use calls::{
     BYTES_MAX, CALLS_MAX, CallError, ConnectGuard, FETCH_WINDOW_MAX, IDLE_MAX, Lane, NodeLogin, Peers,
-    PendingCall, Pipeline, RESPONSE_BYTES_MAX, RoundTrip, TIMEOUT_MAX, Tcp, TcpOptions, TokenSource, Transport,
-    connect,
+    PendingCall, Pipeline, RESPONSE_BYTES_MAX, RoundTrip, TIMEOUT_MAX, Tcp, TcpOptions, TokenSource,
+    Transport, connect,
 };
 pub use listening::Sockets;
 pub use memory::MemoryStream;

@@ -49,10 +49,38 @@ fn linked_clusters_get_through_every_change_of_state() {
     }
 }
 
-#[test]
-fn the_step_lists_of_fixed_faults_pass() {
-    let output = nodes(&["--replay", concat!(env!("CARGO_MANIFEST_DIR"), "/regressions")]);
+/// Replays every fourth file of `regressions/`, so that no test comes close to the timeout. `part` is 1 to 4.
+fn replay_regressions(part: usize) {
+    let entries =
+        std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/regressions")).expect("the directory exists");
+    let mut files: Vec<String> =
+        entries.map(|it| it.expect("a readable entry").path().display().to_string()).collect();
+    files.retain(|file| file.ends_with(".steps"));
+    files.sort();
+    let files: Vec<&str> = files.iter().skip(part - 1).step_by(4).map(String::as_str).collect();
+    assert!(!files.is_empty(), "part {part} has no step lists");
+    let output = nodes(&[vec!["--replay"], files].concat());
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
+#[test]
+fn the_step_lists_of_fixed_faults_pass_part_1() {
+    replay_regressions(1);
+}
+
+#[test]
+fn the_step_lists_of_fixed_faults_pass_part_2() {
+    replay_regressions(2);
+}
+
+#[test]
+fn the_step_lists_of_fixed_faults_pass_part_3() {
+    replay_regressions(3);
+}
+
+#[test]
+fn the_step_lists_of_fixed_faults_pass_part_4() {
+    replay_regressions(4);
 }
 
 #[test]

@@ -6,8 +6,8 @@ use kafka_wire::messages::{
 };
 use kafka_wire::{Bytes, Request, RequestHeader, Response};
 use net::{
-    Address, CALLS_MAX, CallError, Lane, NodeLogin, PendingCall, Pipeline, RESPONSE_BYTES_MAX, Tcp, TcpOptions,
-    Transport,
+    Address, CALLS_MAX, CallError, Lane, NodeLogin, PendingCall, Pipeline, RESPONSE_BYTES_MAX, Tcp,
+    TcpOptions, Transport,
 };
 use security::sasl::Mechanism;
 use std::time::Duration;

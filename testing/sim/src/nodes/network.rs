@@ -410,7 +410,15 @@ impl Network {
         self.state.lock().calls.get(&call).map(|call| call.line.from)
     }
 
-    fn send(&self, from: Run, to: usize, lane: Lane, pipeline: Option<&Pipeline>, frame: Bytes, api: ApiKey) -> (u64, PendingResponse) {
+    fn send(
+        &self,
+        from: Run,
+        to: usize,
+        lane: Lane,
+        pipeline: Option<&Pipeline>,
+        frame: Bytes,
+        api: ApiKey,
+    ) -> (u64, PendingResponse) {
         let (reply, responding) = oneshot::channel();
         let mut state = self.state.lock();
         state.next_call += 1;
@@ -581,7 +589,14 @@ pub(super) struct SimPeers {
 }
 
 impl Transport for SimPeers {
-    fn call(&self, to: &Address, lane: Lane, version: i16, request: Request, timeout: Duration) -> PendingCall {
+    fn call(
+        &self,
+        to: &Address,
+        lane: Lane,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingCall {
         self.send(to, lane, None, version, request, timeout)
     }
 
@@ -643,7 +658,8 @@ impl SimPeers {
             Err(error) => return Box::pin(std::future::ready(Err(lost(&error.to_string())))),
         };
         // The first four bytes are the frame's size, which the connection strips.
-        let (call, responding) = self.network.send(self.run, node, lane, pipeline, Bytes::from(frame).slice(4..), api);
+        let (call, responding) =
+            self.network.send(self.run, node, lane, pipeline, Bytes::from(frame).slice(4..), api);
         let time_limit = CallTimeouts {
             network: self.network.clone(),
             call,
