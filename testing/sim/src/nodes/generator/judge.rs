@@ -37,6 +37,9 @@ pub(super) enum Occasion {
         reports: Vec<String>,
         /// Older writes are in the backup too.
         backup_ms: u64,
+        /// The topics that the restored znodes of all nodes lack. One that `zoolog loss restore` has brought back since the backup
+        /// has older writes, which are in stray directories again.
+        removed_topics: BTreeSet<Incarnation>,
     },
 }
 
@@ -287,8 +290,10 @@ impl Model {
                         findings.push((Check::LossNotReported, text));
                     }
                 }
-                Occasion::Loss { backup_ms, .. } => {
-                    if self.writes[&id].acknowledged_ms.is_some_and(|at_ms| at_ms < *backup_ms) {
+                Occasion::Loss { backup_ms, removed_topics, .. } => {
+                    let is_removed = found.is_none() && removed_topics.contains(&incarnation);
+                    let is_older = self.writes[&id].acknowledged_ms.is_some_and(|at_ms| at_ms < *backup_ms);
+                    if is_older && !is_removed {
                         findings.push((Check::RecordLost, format!("{text}, which the backup has")));
                     } else if !occasion.reports(name.as_str()) {
                         findings.push((Check::LossNotReported, text));

@@ -13,6 +13,7 @@ use ensemble::ZNODES_TOPIC;
 use kafka_wire::Response;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -354,7 +355,7 @@ impl Simulation {
             })),
             (None, Some(message)) => {
                 self.problems_seen = vec![message.replace("/app-", ZNODES_TOPIC)];
-                Occasion::Loss { reports: Vec::new(), backup_ms: 0 }
+                Occasion::Loss { reports: Vec::new(), backup_ms: 0, removed_topics: BTreeSet::new() }
             }
             (None, None) => Occasion::Switch,
         };

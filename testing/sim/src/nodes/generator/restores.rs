@@ -99,6 +99,10 @@ impl Simulation {
             return self.check().and_then(|()| done(cluster));
         }
         let before = self.model.borrow().history.current.clone();
+        let reverts_all_znodes = only_znodes && count >= nodes.len();
+        let removed =
+            before.iter().filter(|(name, it)| reverts_all_znodes && history.current.get(*name) != Some(*it));
+        let removed_topics = removed.map(|(_, it)| *it).collect();
         if cluster == self.active {
             self.rewind_model((count >= nodes.len()).then_some(history), only_znodes, recover);
         }
@@ -111,9 +115,9 @@ impl Simulation {
         self.audit(if is_whole {
             Occasion::Switch
         } else {
-            Occasion::Loss { reports: Vec::new(), backup_ms: taken_ms }
+            Occasion::Loss { reports: Vec::new(), backup_ms: taken_ms, removed_topics }
         })?;
-        if only_znodes && count >= nodes.len() {
+        if reverts_all_znodes {
             let current = self.model.borrow().history.current.clone();
             // Of a tiered topic, only the local segments remain.
             let lost = before
