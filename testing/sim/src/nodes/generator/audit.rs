@@ -374,7 +374,7 @@ impl Simulation {
             return;
         };
         let due_ms = self.hosts.now_ms.saturating_sub(retention_ms + UPLOAD_MS + model.clock_error_ms);
-        let since_ms = calm_ms.max(set_ms).max(self.transactions_until_ms);
+        let since_ms = calm_ms.max(set_ms).max(self.transactions_until_ms).max(cluster.activated_ms);
         let is_delayed =
             self.may_have_open_transaction() || cluster.may_need_take_over || self.clone.is_some();
         if since_ms > due_ms || cluster.link.is_some() || is_delayed {

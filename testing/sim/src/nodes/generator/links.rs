@@ -327,6 +327,7 @@ impl Simulation {
         }
         self.active = 1 - self.active;
         let was_active = std::mem::replace(&mut self.clusters[self.active].was_active, true);
+        self.clusters[self.active].activated_ms = self.hosts.now_ms;
         self.changed_ms = self.hosts.now_ms;
         self.follow_switch();
         {

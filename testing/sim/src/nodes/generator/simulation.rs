@@ -73,6 +73,8 @@ pub(super) struct Cluster {
     pub(super) link: Option<LinkState>,
     /// Whether it has ever ordered the writes.
     pub(super) was_active: bool,
+    /// When it last became the active cluster. A link may have copied old records to it until then.
+    pub(super) activated_ms: u64,
     /// Whether a step has given it a reason to report lost or set-aside records.
     pub(super) may_report_losses: bool,
     /// Whether a step has given it a reason to require a take-over of its bucket.
