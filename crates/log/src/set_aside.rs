@@ -110,6 +110,27 @@ impl Log {
         Some(base.max(self.log_start_offset()))
     }
 
+    /// Whether compaction may have removed earlier records because of those from `offset` on, so that the whole log must be fetched
+    /// again if these are replaced. Compaction uses the records of the closed segments, and the outcomes of their transactions, whose
+    /// markers can be in the active segment.
+    pub fn truncation_invalidates_compaction(&self, offset: i64) -> bool {
+        if !self.config().cleanup.compact {
+            return false;
+        }
+        let active = self.active().base_offset;
+        if offset < active {
+            return true;
+        }
+        // If the log cannot be read, any transaction may be affected.
+        let Ok(producers) = self.producers_at(offset) else { return true };
+        producers.0.iter().any(|(id, entry)| {
+            let first = entry.transaction_first_offset;
+            // Compaction has not passed a transaction that is still open.
+            first.is_some_and(|it| it < active)
+                && self.producer(*id).and_then(|it| it.transaction_first_offset) != first
+        })
+    }
+
     /// Sets aside everything from `offset` on, which is a [`Log::refetch_offset`].
     pub fn set_corrupt_segments_aside(&self, offset: i64) -> Result<(), LogError> {
         let end = self.log_end_offset();

@@ -162,9 +162,7 @@ impl Partition {
     }
 
     pub(super) fn set_aside(&self, to: i64, reason: &str) -> Result<i64, LogError> {
-        // Compaction may have removed earlier records in favour of those that are now removed.
-        let is_in_closed_segment = self.log.segment_offsets().last().is_some_and(|active| to < *active);
-        let needs_all = self.log.config().cleanup.compact && is_in_closed_segment;
+        let needs_all = self.log.truncation_invalidates_compaction(to);
         let to = if needs_all { to.min(self.log.log_start_offset()) } else { to };
         if self.is_replaced_by_demotion() {
             return self.cut(|| self.log.truncate_to(to));
