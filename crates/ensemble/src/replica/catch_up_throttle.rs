@@ -5,7 +5,7 @@
 //! catches up at least twice as fast as they do.
 //!
 //! Invariants: a node that is needed for the majority never pauses, because the others cannot be ahead of it.
-//! A pause is much shorter than the request and fetch timeouts.
+//! A pause is much shorter than the request and fetch timeouts. A node without a recent successful fetch delays no response.
 use crate::replica::Replica;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -77,6 +77,12 @@ impl Replica {
         self.pace.lock().is_far_behind()
     }
 
+    /// Whether this node's last successful fetch was within this time.
+    fn has_contact_within(&self, limit_ms: u64) -> bool {
+        let now_ms = self.world.clock.monotonic_ms();
+        self.last_contact(now_ms).is_some_and(|contact_ms| now_ms.saturating_sub(contact_ms) < limit_ms)
+    }
+
     /// Delays processing of a fetch response until the tree has caught up with the log, as reported by `applied`, and the pause
     /// for live writes is over.
     pub(super) async fn throttle(
@@ -87,15 +93,18 @@ impl Replica {
         let timeout_ms = self.cluster.fetch_timeout_ms.min(self.cluster.request_timeout_ms);
         let longest_ms = PAUSE_MAX_MS.min(timeout_ms / TIMEOUT_SHARE);
         let behind = progress.high_watermark.saturating_sub(progress.end);
-        if u64::try_from(behind).is_ok_and(|behind| behind >= self.far_behind) {
+        let clock = &self.world.clock;
+        // After a lost pre-vote, the quorum waits only briefly for a response. It would discard every delayed one.
+        let may_delay = u64::try_from(behind).is_ok_and(|behind| behind >= self.far_behind)
+            && self.has_contact_within(timeout_ms / 2);
+        if may_delay {
             let mut applied = applied();
             let caught_up = applied.wait_for(|applied| *applied >= progress.end);
             // A tree that is blocked on something else must not stall the log.
             let _late = tokio::time::timeout(Duration::from_millis(longest_ms), caught_up).await;
         }
-        let clock = &self.world.clock;
         let rest = self.pace.lock().pause_ms(progress, self.far_behind, clock.monotonic_ms());
-        if rest == 0 {
+        if rest == 0 || !may_delay {
             return;
         }
         tokio::time::sleep(Duration::from_millis(rest.min(longest_ms))).await;
