@@ -2,8 +2,8 @@
 //!
 //! Invariants: the dirtiest eligible log is compacted first. An uncleanable log is skipped until the next
 //! start and blocks no other. The cleaner offset is written before the next compaction starts, so a crash
-//! repeats at most one.
-//! Tested in `crates/broker/src/tests/partitions.rs`.
+//! repeats at most one. The high watermarks are checkpointed before each compaction.
+//! Tested in `crates/broker/src/tests/partitions.rs` and `crates/broker/src/tests/histories.rs`.
 use super::log_dirs::LogDirectory;
 use super::maintenance::millis;
 use super::{Partitions, Replica};
@@ -100,6 +100,9 @@ impl Partitions {
     }
 
     fn clean(&self, replica: &Replica, dirty: &Cleanable, dedupe_bytes: u64) {
+        // A follower fetches a compacted log again only if it truncates below its high watermark. After a crash, that must
+        // still cover the records and markers that compaction has used.
+        self.checkpoint_high_watermarks();
         let partition = &replica.partition;
         match partition.log().clean(dirty, dedupe_bytes) {
             Ok(cleaned) => {

@@ -138,6 +138,37 @@ async fn a_tail_above_the_high_watermark_is_reported_if_the_leader_was_restored(
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_regains_a_compacted_value_if_it_truncates_its_successor_after_a_crash() {
+    let settings =
+        [("replica.high.watermark.checkpoint.interval.ms", "3600000"), ("log.cleaner.backoff.ms", "3600000")];
+    let mut cluster = TestCluster::start(2, &settings).await;
+    cluster.create(&[1, 2], &[("cleanup.policy", "compact")]).await;
+    produce(&cluster, 1, &["old"]).await;
+    cluster.until_same(1, 2).await;
+    cluster.broker(1).partitions().checkpoint_high_watermarks();
+    cluster.stop_node(2).await;
+    cluster.elect(1, &[1]).await;
+    produce(&cluster, 1, &["new"]).await;
+    let size = || cluster.broker(1).partition_for_test("t", 0).log().size();
+    let uncompacted = size();
+    cluster.broker(1).partition_for_test("t", 0).log().roll().unwrap();
+    cluster.broker(1).partitions().clean_all_due(1 << 20);
+    assert!(size() < uncompacted);
+    // A crash does not write the checkpoint.
+    let path = cluster.path(1).join(log::Checkpoint::HighWatermark.file_name());
+    let checkpoint = std::fs::read(&path).unwrap();
+    cluster.stop_node(1).await;
+    std::fs::write(&path, checkpoint).unwrap();
+    // An unclean election.
+    cluster.elect(2, &[2]).await;
+    cluster.start_node(2).await;
+    cluster.start_node(1).await;
+    cluster.until("1 is in sync", || cluster.isr().contains(&1)).await;
+    assert!(problem_kinds(&cluster, 1).contains(&"records_set_aside".to_owned()));
+    cluster.until_same(1, 2).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_without_a_leader_epoch_truncates_to_its_high_watermark() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
