@@ -74,7 +74,18 @@ impl Partition {
         (self.log.log_start_offset()..self.log.log_end_offset()).contains(&last)
             // Otherwise the remote log has the log start offset.
             && self.tier().is_none_or(|tier| tier.log.load().state.offsets.is_none())
-            && self.log.epoch_at(last).is_some_and(|epoch| epoch <= deletion.leader_epoch)
-            && self.log.writer_at(last).zip(deletion.writer_id).is_none_or(|(own, recorded)| own == recorded)
+            && self.log.epoch_at(last).is_some_and(|epoch| self.is_last_deleted_record(deletion, epoch))
+    }
+
+    /// Whether this replica's record before the deletion's offset, which is of `epoch`, is the one that was deleted.
+    pub(crate) fn is_last_deleted_record(&self, deletion: RecordedDeletion, epoch: i32) -> bool {
+        let writer_id = self.log.writer_at(deletion.offset.saturating_sub(1));
+        epoch <= deletion.leader_epoch
+            && writer_id.zip(deletion.writer_id).is_none_or(|(own, recorded)| own == recorded)
+    }
+
+    /// The deletion that this leader keeps in the partition state. Its offset is at most the local log start offset.
+    pub(crate) fn recorded_deletion(&self) -> Option<RecordedDeletion> {
+        self.leadership.read().deletion
     }
 }

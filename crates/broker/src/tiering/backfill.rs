@@ -172,7 +172,14 @@ impl Tiering {
         if let Some(last) = run.last().copied()
             && (remote.state.offsets.is_some() || self.continues_upload(partition, last).await?)
         {
-            self.adopt(partitions, partition, fence, remote.state.generation, run).await?;
+            match self.deleted_below(partition, &run).await?.filter(|offset| *offset > gap.start) {
+                // The next step commits the remaining uploads.
+                Some(offset) => {
+                    let written = self.controller.raise_remote_start(fence, gap.start..offset).await?;
+                    until_applied(partitions, fence, written).await?;
+                }
+                None => self.adopt(partitions, partition, fence, remote.state.generation, run).await?,
+            }
             return Ok(true);
         }
         if !is_own_bucket? {
@@ -206,6 +213,20 @@ impl Tiering {
             Ok(!diverges && !have_different_batches(&uploaded.producers, &log.producers_at(end)?))
         })
         .await
+    }
+
+    /// The offset below which DeleteRecords has deleted the records of these uploads. A leader that had all records on its disk
+    /// did not know of the uploads, and recorded the deletion only in the partition state.
+    async fn deleted_below(&self, partition: &Partition, run: &[SegmentId]) -> Result<Option<i64>, TieringError> {
+        let Some(deletion) = partition.recorded_deletion() else { return Ok(None) };
+        let last = deletion.offset.saturating_sub(1);
+        let Some(id) = run.iter().find(|id| (id.base_offset..id.end_offset).contains(&last)) else {
+            return Ok(None);
+        };
+        let epochs = self.store.metadata(partition.id(), *id).await?.segment.epochs;
+        let span = epochs.iter().rfind(|(_, start_offset)| *start_offset <= last);
+        let is_deleted = span.is_some_and(|(epoch, _)| partition.is_last_deleted_record(deletion, *epoch));
+        Ok(is_deleted.then_some(deletion.offset))
     }
 
     /// Commits uploads that have no znode.

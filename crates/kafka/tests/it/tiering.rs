@@ -5,6 +5,7 @@ use crate::fetching::{base_offsets, fetch};
 use crate::live_settings::set;
 use crate::transactions::Writer;
 use broker::{Cursor, CursorError, Partition, RemoteMetrics, RequiredRole};
+use controller::evidence::RecordedDeletion;
 use controller::layout;
 use controller::tiering::{RemoteLog, znodes};
 use ensemble::{Coordinator, Write};
@@ -513,6 +514,32 @@ async fn clients_wait_until_the_leader_has_found_the_uploads_that_the_tree_has_l
         fs::rename(intact, object).unwrap();
         assert_reads(&node, start..6).await;
         assert_eq!(list_offset(&node, EARLIEST).await, Ok(start));
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn recovered_uploads_do_not_undo_a_recorded_deletion() {
+    // The records are of epoch 0, so the last deletion was of other records.
+    for (offset, leader_epoch, start) in [(3, 0, 3), (6, 0, 6), (3, -1, 0)] {
+        let bucket = Bucket::new();
+        let node = bucket.node().await;
+        segments(&node, 3).await;
+        let log = offload(&node).await;
+        // What a previous leader writes if it has all records on its disk, and the znodes are from before tiering.
+        let path = layout::state_path("t", 0);
+        let (data, _) = node.tree.get(&path).await.unwrap().unwrap();
+        let mut state: layout::PartitionState = layout::decode("state", &path, &data.unwrap()).unwrap();
+        state.evidence.deletion = Some(RecordedDeletion { offset, leader_epoch, writer_id: None });
+        let data = Some(layout::encode(&state));
+        node.tree.multi(vec![Write::Set { path, data, version: -1 }]).await.unwrap();
+        revert_config(&node).await;
+        revert_uploads(&node, &log).await;
+        let node = node.restart(&bucket.settings()).await;
+        until(async || list_offset(&node, -1).await == Ok(6)).await;
+        until(async || list_offset(&node, EARLIEST).await.is_ok()).await;
+        assert_eq!(list_offset(&node, EARLIEST).await, Ok(start));
+        assert_reads(&node, start..6).await;
         node.stop().await;
     }
 }
