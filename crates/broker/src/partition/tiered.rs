@@ -456,9 +456,15 @@ impl Partition {
         if !is_due || leadership.role.leader_epoch != leader_epoch || self.gone.load(Ordering::Acquire) {
             return Ok(false);
         }
-        let has_other_records = restart.keeps_records
+        let bucket_lacks_records = restart.keeps_records
+            || self.tier().is_some_and(|tier| self.has_records_in_gap(&tier.log.load()));
+        if bucket_lacks_records && leadership.is_leader() {
+            // They may be the last copy, and without a report the files would expire.
+            self.log
+                .report_diverging("the leader restarts its log, and the bucket lacks some of its records");
+        }
+        let has_other_records = bucket_lacks_records
             || self.log.log_end_offset() > offset
-            || self.tier().is_some_and(|tier| self.has_records_in_gap(&tier.log.load()))
             || self.tier().is_some_and(|tier| self.diverges_from(&tier.log.load()));
         if self.is_corrupt() {
             self.mark_damaged();

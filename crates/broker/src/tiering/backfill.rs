@@ -217,7 +217,11 @@ impl Tiering {
 
     /// The offset below which DeleteRecords has deleted the records of these uploads. A leader that had all records on its disk
     /// did not know of the uploads, and recorded the deletion only in the partition state.
-    async fn deleted_below(&self, partition: &Partition, run: &[SegmentId]) -> Result<Option<i64>, TieringError> {
+    async fn deleted_below(
+        &self,
+        partition: &Partition,
+        run: &[SegmentId],
+    ) -> Result<Option<i64>, TieringError> {
         let Some(deletion) = partition.recorded_deletion() else { return Ok(None) };
         let last = deletion.offset.saturating_sub(1);
         let Some(id) = run.iter().find(|id| (id.base_offset..id.end_offset).contains(&last)) else {

@@ -621,6 +621,12 @@ fn replace_log(data: &std::path::Path, records: &[u8]) {
     fs::write(data.join("t-0/00000000000000000000.log"), records).unwrap();
 }
 
+fn assert_set_aside_and_reported(node: &Node, records: &[u8]) {
+    let files = partition(node).log().set_aside_files().unwrap();
+    assert!(files.iter().any(|file| fs::read(&file.path).unwrap() == records));
+    assert!(node.broker.world().problems.list().iter().any(|it| it.kind == "records_set_aside"));
+}
+
 #[tokio::test]
 async fn a_leader_that_lost_uploaded_records_sets_aside_those_whose_object_is_missing() {
     let bucket = Bucket::new();
@@ -647,8 +653,7 @@ async fn a_leader_that_lost_uploaded_records_sets_aside_those_whose_object_is_mi
     assert!(remote(&node).unwrap().contains(log.segments[0].id), "the segment can still be restored");
     fs::rename(moved, producers).unwrap();
     until(async || list_offset(&node, -1).await == Ok(4)).await;
-    let files = partition(&node).log().set_aside_files().unwrap();
-    assert!(files.iter().any(|file| fs::read(&file.path).unwrap() == records));
+    assert_set_aside_and_reported(&node, &records);
     node.stop().await;
 }
 
@@ -669,8 +674,7 @@ async fn a_leader_that_lost_uploaded_records_sets_aside_those_in_a_gap() {
     let lose = |data: &std::path::Path| replace_log(data, &records);
     let node = node.reopen_after(&settings, lose).await.serve().await;
     until(async || list_offset(&node, -1).await == Ok(4)).await;
-    let files = partition(&node).log().set_aside_files().unwrap();
-    assert!(files.iter().any(|file| fs::read(&file.path).unwrap() == records));
+    assert_set_aside_and_reported(&node, &records);
     node.stop().await;
 }
 
