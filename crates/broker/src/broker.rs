@@ -577,7 +577,7 @@ impl Broker {
     }
 
     /// Deletes records from the start of partitions, and waits up to `timeout_ms` until all live replicas have done so and the
-    /// partition state records it.
+    /// deletion is durable.
     pub async fn delete_records(
         self: &Arc<Self>,
         mut wanted: Vec<DeleteRecords>,
@@ -590,6 +590,8 @@ impl Broker {
                 one.offset = partition.wait_for_write_back(one.offset, deadline).await;
             }
         }
+        // A lease outlasts the quorum by several seconds, so the state write must not use up the whole timeout.
+        let state_deadline = deadline - timeout / 2;
         let count = wanted.len();
         let broker = self.clone();
         let delete = move || wanted.iter().map(|one| broker.delete_records_of(one)).collect();
@@ -601,7 +603,8 @@ impl Broker {
         for deletion in deleted {
             let outcome = match deletion {
                 Ok(deletion) => {
-                    match tokio::time::timeout_at(deadline, deletion.completed(&self.partitions)).await {
+                    let completed = deletion.completed(&self.partitions, state_deadline);
+                    match tokio::time::timeout_at(deadline, completed).await {
                         Ok(outcome) => outcome,
                         Err(_) => Err(ErrorCode::REQUEST_TIMED_OUT),
                     }
@@ -681,13 +684,21 @@ impl Deletion {
     const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
     /// Waits until the deletion is durable and all live replicas have applied it, and returns their smallest log start offset.
-    async fn completed(&self, partitions: &Partitions) -> Result<i64, ErrorCode> {
+    /// After `state_deadline`, it no longer waits for the partition state if the replicas' confirmations suffice.
+    async fn completed(
+        &self,
+        partitions: &Partitions,
+        state_deadline: tokio::time::Instant,
+    ) -> Result<i64, ErrorCode> {
         tiering::delete_records(partitions, &self.partition, self.leader_epoch, self.offset).await?;
         let waiter = Waiter::new();
         let outcome = loop {
             let mark = self.partition.waiters().mark();
+            let is_overdue = tokio::time::Instant::now() >= state_deadline;
             match self.partition.low_watermark() {
-                Ok(_) if self.awaits_state && !self.partition.is_deletion_durable(self.offset) => {
+                Ok(_)
+                    if self.awaits_state && !self.partition.is_deletion_durable(self.offset, is_overdue) =>
+                {
                     self.partition.propose_deletion();
                 }
                 Ok(low_watermark) if low_watermark < self.offset => {}

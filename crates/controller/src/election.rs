@@ -197,13 +197,17 @@ impl ElectionContext<'_> {
     /// The state with the leader that the reports have led to.
     fn recovered(&self, topic: &TopicView, partition: &PartitionView, choice: Choice) -> PartitionState {
         base::mark!("controller.election_by_evidence");
-        let Choice { leader, isr, is_compared } = choice;
+        let Choice { leader, isr, is_compared, deletion } = choice;
         debug_assert!(isr.contains(&leader), "leader {leader} is not in the ISR {isr:?}");
-        match is_compared {
+        let mut state = match is_compared {
             // The other candidates stay on record: the leader may lose its disk before they have rejoined the ISR.
             true => self.successor(topic, partition, (leader, partition.leader_epoch.saturating_add(1)), isr),
             false => self.unproven(partition, leader, isr, partition.recovering),
-        }
+        };
+        // The recorded one wins among equal offsets.
+        state.evidence.deletion =
+            deletion.into_iter().chain(state.evidence.deletion).max_by_key(|it| it.offset);
+        state
     }
 
     /// The state after an unclean election: the longest reported log leads, or else any live replica. The new leader may lack

@@ -23,17 +23,18 @@ pub struct Evidence {
     /// The reports so far, by broker. Present only while the partition has no leader because all ISR members have been away.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub log_reports: Option<BTreeMap<i32, LogReport>>,
-    /// The last DeleteRecords, which a new leader repeats if it has missed it. An unclean election removes it.
+    /// The last DeleteRecords, or a later log start offset that a replica lacked when it entered the ISR. A new leader repeats the
+    /// deletion if it has missed it. An unclean election removes it.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub deletion: Option<RecordedDeletion>,
 }
 
-/// A DeleteRecords request that a leader has executed, with what distinguishes its records from others at the same offsets.
+/// A deletion that a replica has executed, with what distinguishes its records from others at the same offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedDeletion {
     /// The records below this offset are deleted.
     pub offset: i64,
-    /// The epoch of that leader. No deleted record has a higher one.
+    /// The leader epoch at that time, or a later one. No deleted record has a higher one.
     pub leader_epoch: i32,
     /// The process that appended the last deleted record, if that is known.
     #[serde(skip_serializing_if = "Option::is_none", default)]
@@ -47,6 +48,9 @@ pub struct LogReport {
     pub broker_epoch: i64,
     /// Where the log begins and ends.
     pub log: LogExtent,
+    /// Its log start offset, which the election records if a member of the new ISR has a lower one. From cluster level 5 on.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub deletion: Option<RecordedDeletion>,
     /// The replica is in the ELR, and its broker has not crashed since the replica left the ISR.
     pub is_complete: bool,
     /// The replica was the leader and ran fsync after the last ISR change, so it has what earlier ISR members had.

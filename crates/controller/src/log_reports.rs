@@ -3,7 +3,7 @@
 //! Invariant: a report is added by compare-and-set, and only to a state of the leader epoch in which the replica measured its log.
 //! Tested in `crates/controller/tests/brokers/recovery.rs`.
 use crate::controller::Controller;
-use crate::evidence::{LogExtent, LogReport};
+use crate::evidence::{LogExtent, LogReport, RecordedDeletion};
 use crate::incarnation::Incarnation;
 use crate::isr::read_state;
 use crate::layout;
@@ -22,6 +22,8 @@ pub struct ReplicaLog {
     pub leader_epoch: i32,
     /// Where the log begins and ends.
     pub log: LogExtent,
+    /// Its log start offset, if the state can record that as a deletion.
+    pub deletion: Option<RecordedDeletion>,
     /// Whether the replica is known to have lost records since it was last in the ISR.
     pub is_damaged: bool,
     /// Whether the log is known to be corrupt.
@@ -69,6 +71,7 @@ impl Controller {
             let report = LogReport {
                 broker_epoch,
                 log: replica.log.clone(),
+                deletion: replica.deletion,
                 is_complete: state.evidence.elr.contains(&own)
                     && left_at.is_some_and(|zxid| intact_since < zxid),
                 is_flushed: left_at == Some(replica.flushed_zxid),

@@ -5,7 +5,7 @@
 //!
 //! Invariant: pure. Without an unclean election, no replica is elected while one that may have more committed records has not reported.
 //! Tested in `crates/controller/src/reconcile/tests/recovery.rs`.
-use crate::evidence::LogReport;
+use crate::evidence::{LogReport, RecordedDeletion};
 use crate::level::ClusterLevel;
 use crate::view::{ClusterView, PartitionView};
 
@@ -25,6 +25,8 @@ pub(crate) struct Choice {
     pub(crate) isr: Vec<i32>,
     /// Whether the leader is known to be complete, or was compared with every candidate that can open its log.
     pub(crate) is_compared: bool,
+    /// A deletion that a member of `isr` has missed.
+    pub(crate) deletion: Option<RecordedDeletion>,
 }
 
 /// What keeps a partition from electing a leader.
@@ -50,8 +52,10 @@ impl<'a> Recovery<'a> {
     /// The leader that can be elected without losing a committed record that any replica on record still has.
     pub(crate) fn choose(&self) -> Result<Choice, Obstacle> {
         let complete = || self.eligible().filter(|(_, report)| report.is_complete);
-        if let Some((leader, _)) = longest(complete()) {
-            return Ok(Choice { leader, isr: complete().map(|(id, _)| id).collect(), is_compared: true });
+        if let Some((leader, report)) = longest(complete()) {
+            let isr: Vec<i32> = complete().map(|(id, _)| id).collect();
+            let deletion = self.missed_deletion(report, &isr);
+            return Ok(Choice { leader, isr, is_compared: true, deletion });
         }
         let pending: Vec<i32> = self.unreported_replicas().filter(|id| self.can_report(*id)).collect();
         if !pending.is_empty() {
@@ -75,7 +79,19 @@ impl<'a> Recovery<'a> {
         let (leader, best) = best.ok_or(Obstacle::Logs(unread))?;
         base::mark!("controller.election_compares_logs");
         let equals = self.reports.iter().filter(|(_, report)| report.log.position() == best.log.position());
-        Ok(Choice { leader, isr: equals.map(|(id, _)| *id).collect(), is_compared: true })
+        let isr: Vec<i32> = equals.map(|(id, _)| *id).collect();
+        // A replica outside the ISR and the ELR can lead or be among the equals, and may have missed a deletion that is not recorded.
+        let deletion =
+            self.longest_usable(self.eligible()).and_then(|(_, it)| self.missed_deletion(it, &isr));
+        Ok(Choice { leader, isr, is_compared: true, deletion })
+    }
+
+    /// The log start offset of the best eligible log, if one of `isr` has a lower one. Higher offsets of other logs do not count,
+    /// because they can be the result of a lost segment or a wrong clock.
+    fn missed_deletion(&self, best: &LogReport, isr: &[i32]) -> Option<RecordedDeletion> {
+        let deletion = best.deletion.filter(|_| !best.is_corrupt)?;
+        let mut members = isr.iter().filter_map(|id| self.report(*id));
+        members.any(|report| report.log.start_offset < deletion.offset).then_some(deletion)
     }
 
     /// The replica with the longest log of those that have reported, for an unclean election.
@@ -87,11 +103,18 @@ impl<'a> Recovery<'a> {
     /// The longest of these logs, or a log of any replica that continues it. A former leader can have a higher last epoch than the ISR
     /// although its records of that epoch were never committed, so the position alone does not let it win.
     fn best_among(&self, first: impl Iterator<Item = (i32, &'a LogReport)>) -> Option<(i32, &'a LogReport)> {
-        let has_intact = self.eligible().any(|(_, report)| !report.is_corrupt && !report.is_damaged);
-        let is_usable = |(_, report): &(i32, &LogReport)| !(report.is_corrupt && has_intact);
-        let (id, report) = longest(first.filter(is_usable))?;
+        let (id, report) = self.longest_usable(first)?;
         let longer = self.reports.iter().copied().filter(|(_, other)| other.log.extends(&report.log));
-        longest(longer.filter(is_usable)).or(Some((id, report)))
+        self.longest_usable(longer).or(Some((id, report)))
+    }
+
+    /// The longest of these logs. A corrupt one counts only if no eligible log is intact.
+    fn longest_usable(
+        &self,
+        reports: impl Iterator<Item = (i32, &'a LogReport)>,
+    ) -> Option<(i32, &'a LogReport)> {
+        let has_intact = self.eligible().any(|(_, report)| !report.is_corrupt && !report.is_damaged);
+        longest(reports.filter(|(_, report)| !(report.is_corrupt && has_intact)))
     }
 
     /// During a rolling upgrade: an ISR member of an older version never reports, so the first live member leads, as in that version.
@@ -101,7 +124,7 @@ impl<'a> Recovery<'a> {
         let is_usable =
             |id: &i32| self.is_live(*id) && self.report(*id).is_none_or(|report| !report.is_damaged);
         let isr: Vec<i32> = holders(self.partition).filter(is_member).filter(is_usable).collect();
-        Some(Choice { leader: *isr.first()?, isr, is_compared: false })
+        Some(Choice { leader: *isr.first()?, isr, is_compared: false, deletion: None })
     }
 
     /// Whether a replica can hold committed records that none of the reported logs has.

@@ -1,7 +1,9 @@
 //! Records DeleteRecords in the partition state, so that a replica that has missed it does not serve the records as leader.
 //!
 //! Invariants: a new leader repeats the recorded deletion before it serves, and only if its log has the same records. Otherwise it
-//! removes the deletion from the state. So does the leader of a mirror, whose log start offset follows the source.
+//! removes the deletion from the state. So does the leader of a mirror, whose log start offset follows the source. The write that
+//! adds a replica with a lower log start offset to the ISR records the leader's, so a deletion that the whole ISR has confirmed
+//! survives even if the leader that executed it could not record it.
 //! Tested in `crates/broker/src/tests/deletion.rs`.
 use super::{Leadership, Partition};
 use controller::ClusterLevel;
@@ -11,7 +13,7 @@ impl Partition {
     /// Has the state record that this leader has deleted the records below `offset`, the last of which `writer_id` appended.
     /// Returns false if this deletion is not to be recorded. The log start offset of a tiered partition is in the tree anyway.
     pub(crate) fn record_deletion(&self, offset: i64, writer_id: Option<i64>) -> bool {
-        if offset == 0 || self.is_tiered() || self.view().level < ClusterLevel::RECORDED_DELETIONS {
+        if !self.can_record_deletion(offset) {
             return false;
         }
         let mut leadership = self.leadership.write();
@@ -28,6 +30,37 @@ impl Partition {
         true
     }
 
+    fn can_record_deletion(&self, offset: i64) -> bool {
+        offset > 0 && !self.is_tiered() && self.view().level >= ClusterLevel::RECORDED_DELETIONS
+    }
+
+    /// The log start offset as a deletion for other replicas to repeat, if the state can record it.
+    pub(crate) fn start_as_deletion(&self) -> Option<RecordedDeletion> {
+        self.deletion_of_start(&self.leadership.read())
+    }
+
+    fn deletion_of_start(&self, leadership: &Leadership) -> Option<RecordedDeletion> {
+        let (offset, leader_epoch) = (self.log.log_start_offset(), leadership.role.leader_epoch);
+        (self.can_record_deletion(offset) && leadership.terms.link.is_writable()).then(|| RecordedDeletion {
+            offset,
+            leader_epoch,
+            writer_id: self.log.writer_at(offset - 1),
+        })
+    }
+
+    /// Adds the log start offset to a proposed ISR expansion if the new member has not confirmed it. The role lock is held.
+    pub(super) fn record_start_for_new_member(&self, leadership: &mut Leadership) {
+        let Some(start) = self.deletion_of_start(leadership) else { return };
+        let is_missed = leadership.followers.iter().any(|(id, follower)| {
+            follower.log_start < start.offset
+                && leadership.may_be_in_sync(*id)
+                && !leadership.role.isr.contains(id)
+        });
+        if is_missed && leadership.deletion.is_none_or(|earlier| earlier.offset < start.offset) {
+            leadership.deletion = Some(start);
+        }
+    }
+
     /// Proposes to change the recorded deletion, if it is outdated and no other proposal is pending.
     pub(crate) fn propose_deletion(&self) {
         let registered = |id| self.peer_brokers.epoch_of(id);
@@ -37,14 +70,18 @@ impl Partition {
         }
     }
 
-    /// Whether no later leader serves the records below `offset`. Without a quorum the state cannot be written, so it suffices that
-    /// every replica has confirmed the deletion.
-    pub(crate) fn is_deletion_durable(&self, offset: i64) -> bool {
+    /// Whether no later leader serves the records below `offset`. Without a lease, or if the state write `is_overdue`, it suffices
+    /// that every replica that can be elected has confirmed the deletion.
+    pub(crate) fn is_deletion_durable(&self, offset: i64, is_overdue: bool) -> bool {
         let leadership = self.leadership.read();
         let covering = offset..=self.log.log_start_offset();
-        leadership.role.deletion.is_some_and(|recorded| covering.contains(&recorded.offset))
-            || (!self.peer_brokers.lease.holds()
-                && leadership.followers.values().all(|it| it.log_start >= offset))
+        if leadership.role.deletion.is_some_and(|recorded| covering.contains(&recorded.offset)) {
+            return true;
+        }
+        // The role does not list the members of the ELR, so any replica may be one.
+        let is_candidate = |id: i32| leadership.role.has_elr || leadership.may_be_in_sync(id);
+        (is_overdue || !self.peer_brokers.lease.holds())
+            && leadership.followers.iter().all(|(id, it)| it.log_start >= offset || !is_candidate(*id))
     }
 
     /// Repeats the recorded deletion on a leader that has missed it, and decides whether it stays recorded. The role lock is held.

@@ -89,6 +89,9 @@ impl Partition {
         let registered = |id| self.peer_brokers.epoch_of(id);
         let expands =
             ids.into_iter().any(|id| leadership.propose_expansion(id, high_watermark, may_join, registered));
+        if expands {
+            self.record_start_for_new_member(&mut leadership);
+        }
         drop(leadership);
         if expands {
             self.propose();
@@ -112,6 +115,9 @@ impl Partition {
         let may_join = |id, follower: &_| self.peer_brokers.may_join(id, follower);
         let registered = |id| self.peer_brokers.epoch_of(id);
         let expands = leadership.propose_expansion(id, self.log.high_watermark(), may_join, registered);
+        if expands {
+            self.record_start_for_new_member(&mut leadership);
+        }
         let lost = leadership.role.isr.contains(&id) && fetch.offset < self.log.high_watermark();
         let must_wait = leadership.counts_on_withdrawn_records(id, self.log.high_watermark());
         drop(leadership);

@@ -65,6 +65,7 @@ impl Partitions {
                     partition: partition.index(),
                     leader_epoch: state.leader_epoch,
                     log: partition.extent(),
+                    deletion: partition.start_as_deletion(),
                     is_damaged: partition.is_damaged(),
                     is_corrupt: partition.is_corrupt(),
                     flushed_zxid: partition.flushed_zxid(),

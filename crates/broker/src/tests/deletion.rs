@@ -69,14 +69,50 @@ async fn a_recorded_deletion_of_other_records_deletes_nothing_and_is_removed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deletion_that_cannot_be_recorded_takes_effect_but_is_not_acknowledged() {
+async fn a_deletion_succeeds_if_the_state_write_is_overdue_and_is_recorded_later() {
     let cluster = with_records().await;
     *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
-    assert_eq!(delete(&cluster, 2).await, ErrorCode::REQUEST_TIMED_OUT);
+    assert_eq!((delete(&cluster, 2).await, recorded(&cluster)), (ErrorCode::NONE, None));
     assert_eq!([1, 2, 3].map(|id| cluster.log_start(id)), [2; 3]);
     *cluster.shared.keeper.lock() = IsrOutcome::Kept;
     cluster.until("it is recorded", || recorded(&cluster).is_some()).await;
-    assert_eq!(delete(&cluster, 2).await, ErrorCode::NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_that_an_eligible_replica_has_missed_is_not_acknowledged_until_it_is_recorded() {
+    let cluster = with_records().await;
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    cluster.stop_node(3).await;
+    cluster.deregister(3).await;
+    cluster.shared.change_partition("t", 0, |state| {
+        (state.isr, state.evidence.elr) = (vec![1, 2], vec![3]);
+        state.partition_epoch += 1;
+    });
+    cluster.settle().await;
+    assert_eq!(delete(&cluster, 2).await, ErrorCode::REQUEST_TIMED_OUT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_quorum_the_isr_confirms_a_deletion_and_a_later_leader_records_it_for_a_new_member() {
+    let mut cluster = with_records().await;
+    cluster.stop_node(3).await;
+    cluster.deregister(3).await;
+    cluster.elect(1, &[1, 2]).await;
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    let leases = watch::Sender::new(Lease::None);
+    cluster.broker(1).require_lease(leases.subscribe());
+    let partition = cluster.broker(1).partition_for_test("t", 0);
+    cluster.until("the follower confirms the leader", || partition.may_serve()).await;
+    drop(partition);
+    assert_eq!((delete(&cluster, 2).await, recorded(&cluster)), (ErrorCode::NONE, None));
+
+    cluster.stop_node(1).await;
+    cluster.deregister(1).await;
+    cluster.elect(2, &[2]).await;
+    *cluster.shared.keeper.lock() = IsrOutcome::Kept;
+    cluster.start_node(3).await;
+    cluster.until("the replica that was down joins the ISR", || cluster.isr().contains(&3)).await;
+    assert_eq!(recorded(&cluster).map(|it| it.offset), Some(2));
 }
 
 #[tokio::test(start_paused = true)]

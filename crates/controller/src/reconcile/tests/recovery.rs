@@ -185,6 +185,22 @@ fn only_an_unclean_election_removes_the_recorded_deletion() {
 }
 
 #[test]
+fn an_election_records_a_deletion_that_a_member_of_the_new_isr_has_missed() {
+    let deletion = Some(RecordedDeletion { offset: 4, leader_epoch: 3, writer_id: Some(7) });
+    let mut member = LogReport { deletion, ..crashed(&[(3, 9)]) };
+    member.log.start_offset = 4;
+    let elect = |first: &LogReport, former_member: LogReport| {
+        let reports = [(0, first.clone()), (1, first.clone()), (2, former_member)];
+        let state = next(&restarted(&ALL, without_leader(&[0, 1], &[], &reports))).expect("an election");
+        (state.isr, state.evidence.deletion)
+    };
+    assert_eq!(elect(&member, crashed(&[(3, 12)])), (vec![2], deletion));
+    assert_eq!(elect(&member, crashed(&[(3, 9)])), (vec![0, 1, 2], deletion));
+    assert_eq!(elect(&member, crashed(&[(3, 7)])), (vec![0, 1], None));
+    assert_eq!(elect(&crashed(&[(3, 9)]), member), (vec![0, 1, 2], None), "only eligible logs count");
+}
+
+#[test]
 fn replicas_that_leave_a_small_isr_become_eligible() {
     let elr = |brokers: &[(i32, i64)], level: ClusterLevel| {
         let view = ClusterView { level, ..view(brokers, &[("t", vec![led(0, &ALL, &ALL)])]) };
