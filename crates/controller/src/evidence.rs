@@ -53,7 +53,7 @@ pub struct LogReport {
     pub deletion: Option<RecordedDeletion>,
     /// The replica is in the ELR, and its broker has not crashed since the replica left the ISR.
     pub is_complete: bool,
-    /// The replica was the leader and ran fsync after the last ISR change, so it has what earlier ISR members had.
+    /// The replica was the leader and ran fsync after the earlier ISR members had left, so it has what they had.
     pub is_flushed: bool,
     /// The replica is known to have lost records.
     pub is_damaged: bool,
@@ -126,6 +126,14 @@ impl Evidence {
         self.elr.contains(&broker)
             && !self.last_known_elr.contains(&broker)
             && report.is_none_or(|report| report.is_complete)
+    }
+
+    /// Whether a leader's fsync under the state `flushed_zxid` came after every replica had left the ISR that had left it by the
+    /// state `state_zxid`. Other state writes in between, such as those of DeleteRecords, do not matter.
+    pub fn is_covered_by_fsync(&self, flushed_zxid: i64, state_zxid: i64) -> bool {
+        // A later zxid is from before a restore of the znodes.
+        (0..=state_zxid).contains(&flushed_zxid)
+            && !self.former_isr.values().any(|left_at| (flushed_zxid..state_zxid).contains(left_at))
     }
 
     /// The record of a partition that has lost its last ISR member. `zxid` is that of the state with this ISR.

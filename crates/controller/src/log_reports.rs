@@ -74,7 +74,8 @@ impl Controller {
                 deletion: replica.deletion,
                 is_complete: state.evidence.elr.contains(&own)
                     && left_at.is_some_and(|zxid| intact_since < zxid),
-                is_flushed: left_at == Some(replica.flushed_zxid),
+                is_flushed: left_at
+                    .is_some_and(|zxid| state.evidence.is_covered_by_fsync(replica.flushed_zxid, zxid)),
                 is_damaged: replica.is_damaged,
                 is_corrupt: replica.is_corrupt,
             };

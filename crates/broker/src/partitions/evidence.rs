@@ -77,7 +77,9 @@ impl Partitions {
             partition.set_served_without_lease(false);
             // An election waits for members of the ELR in any case.
             let has_former_member = evidence.former_isr.keys().any(|id| !evidence.elr.contains(id));
-            if state.leader == node_id && has_former_member && partition.flushed_zxid() != state.state_zxid {
+            // An fsync under an earlier registration may belong to a history that a restore of the znodes has undone.
+            let is_flushed = |zxid: i64| epoch < zxid && evidence.is_covered_by_fsync(zxid, state.state_zxid);
+            if state.leader == node_id && has_former_member && !is_flushed(partition.flushed_zxid()) {
                 self.due_flushes.put(partition, (Arc::downgrade(partition), state.state_zxid));
             }
         }

@@ -57,6 +57,10 @@ async fn a_leader_runs_fsync_when_a_replica_leaves_and_reports_it_unless_records
         (cluster.shared.partition("t").state_zxid, cluster.broker(1).partition_for_test("t", 0));
     cluster.until("the leader runs fsync", || leader.flushed_zxid() == zxid).await;
     assert_eq!(leader.log().flushed_offset(), 3);
+    cluster.shared.change_partition("t", 0, |partition| partition.partition_epoch += 1);
+    cluster.settle().await;
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(leader.flushed_zxid(), zxid, "a state with the same ISR needs no fsync");
     drop(leader);
     cluster.stop_node(1).await;
     cluster.start_node(1).await;

@@ -131,6 +131,17 @@ fn a_former_member_is_awaited_unless_the_leader_ran_fsync_after_it_left() {
 }
 
 #[test]
+fn an_fsync_counts_until_another_replica_leaves_the_isr() {
+    // The last states that list the replicas are 10, 20 and 40. The last one is the leader's.
+    let evidence = Evidence { former_isr: [(2, 10), (1, 20), (0, 40)].into(), ..Evidence::default() };
+    for (flushed_zxid, expected) in
+        [(-1, false), (15, false), (20, false), (21, true), (40, true), (41, false)]
+    {
+        assert_eq!(evidence.is_covered_by_fsync(flushed_zxid, 40), expected, "{flushed_zxid}");
+    }
+}
+
+#[test]
 fn a_missing_log_does_not_block_the_others_but_is_not_replaced_by_an_incomplete_one() {
     let reports = [(1, crashed(&[(3, 22)])), (2, crashed(&[(3, 20)]))];
     let lost = |partition: PartitionView| PartitionView { offline: vec![0], ..partition };
