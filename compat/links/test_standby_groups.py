@@ -4,13 +4,14 @@ from contextlib import ExitStack, closing
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka.admin import AdminClient
 
 from harness import topics
 from harness.waiting import wait_until
 from links import logs
 from links.clusters import SECONDS
 from links.steps import cli, commit, committed, eventually, write
-from moving.clients import QUICK
+from moving.clients import QUICK, results
 from transactions import clients as transactions
 
 pytestmark = pytest.mark.timeout(900)
@@ -155,6 +156,23 @@ def test_the_offsets_in_a_topic_that_a_fail_back_leaves_out_return_to_the_first_
     east.link("failover", "--yes")
     offsets = [("billing", "orders"), ("billing", "equal"), ("shipping", "orders"), ("audit", "orders")]
     eventually(lambda: [committed(east, *it) for it in offsets], [1, 2, 2, 2])
+
+
+def test_a_fail_back_names_the_partitions_that_it_leaves_out_without_a_common_record(cluster):
+    east, west = cluster(), cluster()
+    names = ("trimmed", "equal", "selected")
+    for topic in names:
+        topics.create(east.kafka, topic, 1, 1)
+        write(east, topic, "a", "b")
+    commit(east, "billing", "trimmed", 2)
+    west.link("start", "--from", east.kafka, "--no-tree")
+    logs.wait_equal(east.kafka, west.kafka, *names, "__consumer_offsets")
+    west.link("failover", "--yes")
+    write(west, "trimmed", "c", "d")
+    admin = AdminClient({"bootstrap.servers": west.kafka})
+    results(admin.delete_records([TopicPartition("trimmed", 0, 3)]))
+    report = east.cli.json("link", "start", "--from", west.kafka, "--no-tree", "--failback", "--yes", "--topics", "selected")
+    assert any(it.endswith("rewinds their groups to the beginning: trimmed-0") for it in report["warnings"]), report
 
 
 def test_update_changes_which_groups_consume_on_the_standby(cluster):

@@ -262,7 +262,8 @@ impl Driver {
             if planned.copies_coordinators
                 && self.context.controller.view().level < ClusterLevel::VERIFIED_LINKS
             {
-                Box::pin(self.rewind_share_groups(&source, &planned)).await?;
+                let rewind = self.rewind_share_groups(&source, &planned, &cluster, options.accept_data_loss);
+                warnings.extend(Box::pin(rewind).await?);
             }
         }
         if let Some(link) = existing {
@@ -303,7 +304,7 @@ impl Driver {
         })
     }
 
-    /// Stores up to where the source's group offsets are valid in the copies that a fail-back leaves out. Returns a warning about
+    /// Stores up to where the source's group offsets are valid in the copies that a fail-back leaves out. Returns warnings about
     /// those that it cannot compare.
     async fn compare_unselected(
         &self,
@@ -311,7 +312,7 @@ impl Driver {
         planned: &LinkView,
         cluster: &Cluster,
         record: &mut LinkRecord,
-    ) -> Option<String> {
+    ) -> Vec<String> {
         let view = self.context.controller.view();
         let (mut copies, mut compared, mut bytes) = (Vec::new(), Vec::<&TopicView>::new(), 0);
         for topic in view.topics.values() {
@@ -327,17 +328,40 @@ impl Driver {
                 }
             }
         }
+        let mut unknown = Vec::new();
         match Box::pin(crate::verify::common_ends(&self.context.local, source, &compared)).await {
-            Ok(ends) => record.common_ends = ends,
+            Ok(ends) => {
+                for (topic, ends) in ends {
+                    for (partition, end) in ends.iter().enumerate().filter(|(_, end)| !end.is_known) {
+                        tracing::warn!(
+                            topic = topic.as_str(),
+                            partition,
+                            offset = end.offset,
+                            "no common record was found in a partition that the fail-back leaves out, so a switch rewinds its groups"
+                        );
+                        unknown.push(format!("{topic}-{partition}"));
+                    }
+                    record.common_ends.insert(topic, ends.iter().map(|it| it.offset).collect());
+                }
+            }
             Err(error) => tracing::warn!(%error, "cannot compare the topics that a fail-back leaves out"),
         }
         let names = takeover::examples(copies.into_iter().filter(|it| !record.common_ends.contains_key(*it)));
-        (!names.is_empty()).then(|| {
-            format!(
+        let mut warnings = Vec::new();
+        if !names.is_empty() {
+            warnings.push(format!(
                 "these topics were not compared with the source's, so groups can skip records in them after a switch to this cluster \
                  unless their offsets are reset: {names}"
-            )
-        })
+            ));
+        }
+        if !unknown.is_empty() {
+            warnings.push(format!(
+                "these partitions are unreadable in one of the clusters or have no record in common, so a switch to this cluster \
+                 rewinds their groups to the beginning: {}",
+                listed(&unknown)
+            ));
+        }
+        warnings
     }
 
     /// A warning about the topics that only this cluster has in a fail-back. The copy of the source's offsets replaces theirs.

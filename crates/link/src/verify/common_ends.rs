@@ -1,6 +1,6 @@
 //! Finds the offset below which both clusters have the same records, in topics that no link copies at the moment.
 //!
-//! Invariant: without evidence, the result is the local log start offset, or 0 if that cannot be read.
+//! Invariant: without evidence, the result is the local log start offset, or 0 if that cannot be read, and is marked as unknown.
 //! Tested in `compat/links/test_standby_groups.py`.
 use super::side::{Query, Side};
 use crate::follower::{Target, may_be_written_back};
@@ -15,8 +15,19 @@ use std::ops::Range;
 /// The most leader epochs that are compared in a partition.
 const EPOCH_ROUNDS_MAX: usize = 16;
 
-/// An offset for each partition, by topic.
-type Ends = BTreeMap<String, Vec<i64>>;
+/// The result for each partition, by topic.
+pub(crate) type Ends = BTreeMap<String, Vec<CommonEnd>>;
+
+/// The result for one partition.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CommonEnd {
+    /// The local log has no record below this offset that differs from the source's.
+    pub(crate) offset: i64,
+    /// False if `offset` is only a lower bound, because a log is unreadable or no common record was found.
+    pub(crate) is_known: bool,
+    /// The local high watermark, if it can be read.
+    pub(crate) local_end: Option<i64>,
+}
 
 /// A partition whose result is not known yet.
 struct Search {
@@ -42,7 +53,7 @@ pub(crate) async fn common_ends(local: &Kafka, source: &Kafka, topics: &[&TopicV
         return Ok(ends);
     }
     for topic in topics {
-        ends.insert(topic.name.to_string(), vec![0; topic.partitions.len()]);
+        ends.insert(topic.name.to_string(), vec![CommonEnd::default(); topic.partitions.len()]);
         let is_compacted = topic.config.cleanup_policy.compact;
         for index in (0..).take(topic.partitions.len()) {
             targets.push(Target { topic: topic.name.clone(), index, leader_epoch: -1, is_compacted });
@@ -54,7 +65,10 @@ pub(crate) async fn common_ends(local: &Kafka, source: &Kafka, topics: &[&TopicV
     let mut searches = Vec::new();
     for ((target, ours), theirs) in targets.into_iter().zip(ours).zip(theirs) {
         let Some(ours) = ours else { continue };
-        raise(&mut ends, &target, ours.start);
+        if let Some(end) = entry(&mut ends, &target) {
+            let is_known = ours.is_empty() || theirs.as_ref().is_some_and(|it| it.end <= ours.start);
+            *end = CommonEnd { offset: ours.start, is_known, local_end: Some(ours.end) };
+        }
         let shared = theirs.map_or(0..0, |it| it.start.max(ours.start)..it.end.min(ours.end));
         if !shared.is_empty() {
             searches.push(Search { target, shared, epoch: -1, differs: false });
@@ -127,8 +141,12 @@ async fn compare_epochs(
 }
 
 fn raise(ends: &mut Ends, target: &Target, offset: i64) {
-    let index = usize::try_from(target.index).unwrap_or(usize::MAX);
-    if let Some(end) = ends.get_mut(&*target.topic).and_then(|it| it.get_mut(index)) {
-        *end = offset.max(*end);
+    if let Some(end) = entry(ends, target) {
+        end.offset = offset.max(end.offset);
+        end.is_known = true;
     }
+}
+
+fn entry<'a>(ends: &'a mut Ends, target: &Target) -> Option<&'a mut CommonEnd> {
+    ends.get_mut(&*target.topic)?.get_mut(usize::try_from(target.index).ok()?)
 }

@@ -16,7 +16,7 @@ mod records;
 mod rules;
 mod side;
 
-pub(crate) use common_ends::common_ends;
+pub(crate) use common_ends::{CommonEnd, Ends, common_ends};
 pub(crate) use jobs::Verifications;
 pub use records::{LocalLog, Pace, RecordCheck};
 pub(crate) use rules::{Step, is_expired};
