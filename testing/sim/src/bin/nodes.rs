@@ -79,7 +79,7 @@ struct Arguments {
     /// Reduce failing steps to a short list
     #[arg(long)]
     shrink: bool,
-    /// List the coverage marks that no seed has reached
+    /// List the coverage marks that no seed or step list has reached
     #[arg(long)]
     marks: bool,
     /// Run the seed in this very process
@@ -173,17 +173,15 @@ fn run_generated(arguments: &Arguments) -> io::Result<bool> {
         shrinks,
         lists_marks,
     };
-    let mut has_passed = true;
-    for list in &lists {
-        has_passed &= campaign.replay(list)?;
-    }
-    if arguments.replay.is_empty() {
+    let has_passed = if arguments.replay.is_empty() {
         let first = arguments.seed.unwrap_or_else(fresh_seed);
         let seeds =
             arguments.seeds.or(cpu_minutes.map(|_| u64::MAX)).or(options.mutant.map(|_| MUTANT_SEEDS));
         println!("# seeds from {first}");
-        has_passed = campaign.run_seeds(first, seeds.unwrap_or(1))?;
-    }
+        campaign.run_seeds(first, seeds.unwrap_or(1))?
+    } else {
+        campaign.replay(&lists)?
+    };
     Ok(has_passed == options.mutant.is_none())
 }
 

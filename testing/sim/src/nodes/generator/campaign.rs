@@ -81,9 +81,18 @@ impl Campaign {
         report_of(child)
     }
 
-    /// Runs a list, and prints it with the outcome of each step. Returns whether it passed.
-    pub fn replay(&self, list: &StepList) -> io::Result<bool> {
-        self.print(&self.run_list(list, self.options)?)
+    /// Runs lists, and prints them with the outcome of each step. Returns whether all passed.
+    pub fn replay(&self, lists: &[StepList]) -> io::Result<bool> {
+        let (mut coverage, mut has_passed) = (Coverage::default(), true);
+        for list in lists {
+            let report = self.run_list(list, self.options)?;
+            coverage.add(report.marks.iter().map(String::as_str));
+            has_passed &= self.print(&report)?;
+        }
+        if self.lists_marks {
+            print!("{}", coverage.report()?);
+        }
+        Ok(has_passed)
     }
 
     fn print(&self, report: &Report) -> io::Result<bool> {
