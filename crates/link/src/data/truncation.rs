@@ -2,12 +2,14 @@
 //!
 //! Invariants: the offsets are lowered before the log is truncated, so no group skips a record. A pause or a failover does not come
 //! between the two, which would make the groups repeat records that remain.
-//! Tested in `testing/sim/regressions/local-offset-in-a-fail-back-of-a-tiered-topic.steps`.
+//! Tested in `testing/sim/regressions/local-offset-in-a-fail-back-of-a-tiered-topic.steps` and
+//! `testing/sim/regressions/local-retention-during-a-fail-back.steps`.
 use super::DataLink;
 use super::comparison::note_set_aside;
 use super::replica::{Assigned, Problem};
 use crate::LinkContext;
 use broker::MirrorPosition;
+use std::ops::Range;
 use std::time::Duration;
 
 const REASON: &str = "the source of the cluster link does not have these records";
@@ -59,11 +61,16 @@ async fn download(
 ) -> Result<(), Problem> {
     let partition = &assigned.partition;
     let only_uploaded = from.max(partition.log_start_offset())..partition.log().log_start_offset();
-    let downloaded = assigned.progress.lock().downloaded.clone();
-    let start = if downloaded.contains(&only_uploaded.start) { downloaded.end } else { only_uploaded.start };
-    context.broker.partitions().copy_aside(partition, at, start..only_uploaded.end).await?;
+    let remaining = remaining(&only_uploaded, &assigned.progress.lock().downloaded);
+    context.broker.partitions().copy_aside(partition, at, remaining).await?;
     assigned.progress.lock().downloaded = only_uploaded;
     Ok(())
+}
+
+/// The offsets of `wanted` that still have to be downloaded.
+fn remaining(wanted: &Range<i64>, downloaded: &Range<i64>) -> Range<i64> {
+    let start = if downloaded.contains(&wanted.start) { downloaded.end } else { wanted.start };
+    start..wanted.end
 }
 
 async fn lower_and_truncate(
@@ -79,7 +86,7 @@ async fn lower_and_truncate(
     let lowered =
         crate::local_groups::lower(context, &link, partition.topic(), partition.index(), replaced_from);
     lowered.await.map_err(Problem::Transient)?;
-    // Local retention may have deleted further segments since the download began.
+    // Local retention pauses in a released topic, but the bucket may have replaced a corrupt segment since the download began.
     download(context, assigned, at, from).await?;
     {
         let mut progress = assigned.progress.lock();
@@ -90,4 +97,24 @@ async fn lower_and_truncate(
     assigned.progress.lock().downloaded = 0..0;
     note_set_aside(assigned, removed, REASON);
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_download_has_only_the_segments_that_have_left_the_disk_since() {
+        assert_eq!(remaining(&(2..10), &(0..0)), 2..10);
+        assert!(remaining(&(2..10), &(2..10)).is_empty());
+        assert_eq!(remaining(&(2..15), &(2..10)), 10..15);
+        // The log start offset has risen too.
+        assert_eq!(remaining(&(5..15), &(2..10)), 10..15);
+        assert_eq!(remaining(&(12..15), &(2..10)), 12..15);
+    }
+
+    #[test]
+    fn an_earlier_divergence_is_downloaded_from_its_start() {
+        assert_eq!(remaining(&(0..10), &(2..10)), 0..10);
+    }
 }

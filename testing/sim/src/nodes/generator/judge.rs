@@ -448,12 +448,8 @@ impl Model {
         let mut lost = BTreeMap::new();
         for incarnation in self.history.current.values() {
             let topic = &self.history.topics[incarnation];
-            // Uploaded records stay in the bucket, and a topic that was never copied stays as it is.
-            let Some(found) =
-                self.find(observation, *incarnation).filter(|_| topic.name != TopicName::Tiered)
-            else {
-                continue;
-            };
+            // A topic that was never copied stays as it is.
+            let Some(found) = self.find(observation, *incarnation) else { continue };
             for (partition, observed) in topic.partitions.iter().zip(&found.partitions) {
                 let missing = self.missing(topic, partition, Some(observed), now_ms).into_iter();
                 let kept = missing.filter(|(_, id)| !topic.is_uncertain && !self.has_unknown_successor(*id));
