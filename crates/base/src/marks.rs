@@ -28,3 +28,14 @@ pub fn record(first: &Once, name: &'static str) {
 pub fn reached() -> BTreeSet<&'static str> {
     REACHED.lock().clone()
 }
+
+/// Asserts in a test that this process has reached a mark. `cargo xtask test` runs each test in its own process.
+///
+/// # Panics
+/// The mark was not reached, in a build that records marks.
+#[track_caller]
+pub fn assert_reached(name: &str) {
+    if cfg!(debug_assertions) {
+        assert!(reached().contains(name), "the coverage mark {name} was not reached");
+    }
+}

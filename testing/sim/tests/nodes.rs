@@ -83,6 +83,21 @@ fn the_step_lists_of_fixed_faults_pass_part_4() {
     replay_regressions(4);
 }
 
+/// A change of timing can make a list pass without reaching its branch.
+#[test]
+fn step_lists_reach_their_coverage_marks() {
+    for (list, mark) in [
+        ("last-copy-in-an-open-transaction", "broker.transaction_outcome_is_lost"),
+        ("retention-during-a-demotion", "link.cut_found_later_start"),
+    ] {
+        let file = format!("{}/regressions/{list}.steps", env!("CARGO_MANIFEST_DIR"));
+        // The output is the report of the run, which lists its marks.
+        let output = nodes(&["--here", "--replay", &file]);
+        let report = String::from_utf8_lossy(&output.stdout);
+        assert!(report.contains(mark) || !cfg!(debug_assertions), "{list} misses {mark}: {report}");
+    }
+}
+
 #[test]
 fn generated_seeds_pass() {
     let output = nodes(&["--generate", "--seed", "30000", "--seeds", "6", "--jobs", "1"]);

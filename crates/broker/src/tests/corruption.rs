@@ -185,6 +185,7 @@ async fn a_raised_leader_epoch_in_a_batch_is_repaired_and_not_reported_as_a_loss
         let ahead = tokio::time::timeout(Duration::from_millis(1), broker.partitions().epochs_ahead()).await;
         assert!(ahead.is_err());
     }
+    base::marks::assert_reached("broker.follower_has_raised_epoch");
 }
 
 #[tokio::test(start_paused = true)]

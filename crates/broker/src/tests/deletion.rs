@@ -40,6 +40,7 @@ async fn a_replica_that_was_down_repeats_the_deletion_as_leader() {
     cluster.elect(3, &[3]).await;
     assert_eq!((cluster.log_start(3), cluster.log_end(3)), (2, 3));
     assert_eq!(recorded(&cluster).map(|it| it.offset), Some(2));
+    base::marks::assert_reached("broker.leader_repeats_deletion");
 }
 
 #[tokio::test(start_paused = true)]

@@ -58,6 +58,7 @@ async fn a_follower_with_other_records_in_the_same_epoch_sets_them_aside() {
             assert_eq!(problem_kinds(&cluster, 2), ["records_set_aside"]);
         }
     }
+    base::marks::assert_reached("broker.follower_has_another_history");
 }
 
 #[tokio::test(start_paused = true)]
@@ -93,6 +94,24 @@ async fn truncating_an_unacknowledged_tail_is_no_problem() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_unacknowledged_tail_below_the_leaders_log_start_offset_is_not_reported() {
+    let cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "30000")]).await;
+    cluster.create(&[1, 2], &[]).await;
+    produce(&cluster, 1, &["a"]).await;
+    cluster.shared.cut(1, 2, true);
+    cluster.produce(1, Acks::Leader, record("tail")).await;
+    cluster.elect(2, &[2]).await;
+    produce(&cluster, 2, &["b", "c"]).await;
+    // The leader forgets that its epoch began at offset 1, so only the samples show the divergence.
+    cluster.broker(2).partition_for_test("t", 0).log().delete_records_before(2).unwrap();
+    cluster.shared.cut(1, 2, false);
+    cluster.until_same(1, 2).await;
+    assert_eq!((cluster.log_start(1), cluster.log_end(1)), (2, 3));
+    assert_eq!((cluster.problems(1), cluster.problems(2)), (vec![], vec![]));
+    base::marks::assert_reached("broker.follower_diverges_below_log_start");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_tail_from_before_the_restart_is_reported_only_after_a_revert() {
     for reverted in [None, Some(1), Some(2)] {
         let mut cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "30000")]).await;
@@ -111,6 +130,7 @@ async fn a_tail_from_before_the_restart_is_reported_only_after_a_revert() {
         assert_eq!(is_reported, reverted.is_some(), "{reverted:?}");
         assert!(!set_aside(&cluster, 1).is_empty());
     }
+    base::marks::assert_reached("broker.truncated_after_revert");
 }
 
 #[tokio::test(start_paused = true)]
@@ -135,6 +155,7 @@ async fn a_tail_above_the_high_watermark_is_reported_if_the_leader_was_restored(
     assert!(problem_kinds(&cluster, 1).contains(&"records_set_aside".to_owned()));
     let kept = set_aside(&cluster, 1);
     assert!(!kept.is_empty() && old.ends_with(&kept));
+    base::marks::assert_reached("broker.truncated_after_restore");
 }
 
 #[tokio::test(start_paused = true)]
@@ -184,6 +205,7 @@ async fn a_follower_without_a_leader_epoch_truncates_to_its_high_watermark() {
     assert_eq!((replica.log().latest_epoch(), cluster.log_end(2)), (None, 2));
     cluster.elect(1, &[1]).await;
     cluster.until("2 has truncated", || cluster.log_end(2) == 1).await;
+    base::marks::assert_reached("broker.truncates_records_without_epoch");
 }
 
 /// Each replica has three segments with two records each.

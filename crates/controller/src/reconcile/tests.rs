@@ -158,6 +158,7 @@ fn an_unclean_election_is_a_setting_of_the_topic_and_leaves_a_mark() {
     let setting = [("unclean.leader.election.enable", "true")];
     let unclean = view_with(&[(1, BEFORE), (2, BEFORE)], &[("t", partitions)], &setting);
     assert_eq!(only_state(&unclean), (1, 4, vec![1], 1));
+    base::marks::assert_reached("controller.unclean_election");
 }
 
 #[test]

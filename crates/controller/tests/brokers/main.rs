@@ -482,6 +482,8 @@ struct Held {
     reached: tokio::sync::Notify,
     /// The next read of a partition state blocks its task until the sender is dropped.
     slow_read: Mutex<Option<std::sync::mpsc::Receiver<()>>>,
+    /// A sync that begins while this is set never completes, as without a quorum.
+    hangs_syncs: Mutex<bool>,
 }
 
 impl Coordinator for FaultyCoordinator {
@@ -519,6 +521,9 @@ impl Coordinator for FaultyCoordinator {
         self.client.watch(path)
     }
     fn sync(&self) -> CoordinatorFuture<'_, ()> {
+        if self.held.as_ref().is_some_and(|held| *held.hangs_syncs.lock()) {
+            return Box::pin(std::future::pending());
+        }
         self.client.sync()
     }
     fn valid_until_ms(&self) -> u64 {

@@ -1,8 +1,10 @@
-//! Tests of the check for deleted topics, at a broker whose view lags behind its tree.
+//! Tests of the check for deleted topics, and of the delay before a name is reused.
 use super::{Cluster, TIMEOUT_MS};
 use controller::RequestKind;
 use controller::layout::{self, PartitionState, TopicAssignment};
 use ensemble::{Coordinator, Write};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -42,4 +44,48 @@ async fn a_recreated_znode_hides_offsets_only_if_it_has_another_topic_id() {
     }
     drop(release);
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_quorum_a_check_reads_the_local_tree() {
+    let cluster = Cluster::start().await;
+    let (held, isolated) = cluster.held_controller().await;
+    let _other = cluster.broker(1).await;
+    isolated.until(|view| view.brokers.len() == 2).await;
+    isolated.create("t", &[1]).await;
+    let topic = isolated.controller.view().topic("t").expect("the topic").clone();
+    let check = || isolated.controller.check_topics(RequestKind::Write, [(&topic.name, topic.id)]).deleted();
+
+    *held.hangs_syncs.lock() = true;
+    assert!(check().await.is_empty());
+    base::marks::assert_reached("controller.topic_check_without_quorum");
+    isolated.controller.delete_topic("t", None, TIMEOUT_MS).await.unwrap();
+    // A later check does not wait for the sync.
+    assert_eq!(poll_once(check()), Poll::Ready(vec![0]));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_name_is_reused_only_after_the_syncs_from_before_its_deletion_have_expired() {
+    let cluster = Cluster::start().await;
+    let (held, broker) = cluster.held_controller().await;
+    let _other = cluster.broker(1).await;
+    broker.until(|view| view.brokers.len() == 2).await;
+    broker.create("t", &[1]).await;
+    let topic = broker.controller.view().topic("t").expect("the topic").clone();
+    let check = |kind| broker.controller.check_topics(kind, [(&topic.name, topic.id)]).deleted();
+    assert!(check(RequestKind::Read).await.is_empty());
+
+    // The last successful sync is that of the first check.
+    *held.hangs_syncs.lock() = true;
+    broker.controller.delete_topic("t", None, TIMEOUT_MS).await.unwrap();
+    broker.until(|view| !view.deleting.contains("t")).await;
+    broker.create("t", &[1]).await;
+    // The view has the successor, so a check can only be waiting for a new sync.
+    assert_eq!(poll_once(check(RequestKind::Write)), Poll::Pending);
+    cluster.stop().await;
+}
+
+fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
+    pin!(future).poll(&mut Context::from_waker(Waker::noop()))
 }

@@ -654,6 +654,7 @@ async fn a_leader_that_lost_uploaded_records_sets_aside_those_whose_object_is_mi
     fs::rename(moved, producers).unwrap();
     until(async || list_offset(&node, -1).await == Ok(4)).await;
     assert_set_aside_and_reported(&node, &records);
+    base::marks::assert_reached("broker.restart_keeps_records_of_missing_objects");
     node.stop().await;
 }
 
@@ -716,6 +717,7 @@ async fn the_only_replica_replaces_a_corrupt_segment_with_the_uploaded_one() {
     wait_until(|| partition(&node).log().log_start_offset() == 4).await;
     assert_eq!(partition(&node).log().corrupt_offset(), None);
     assert_reads(&node, 0..6).await;
+    base::marks::assert_reached("broker.corrupt_segment_replaced_by_bucket");
     node.stop().await;
 }
 

@@ -224,6 +224,7 @@ fn a_missing_segment_is_corruption_in_a_gapless_log() {
     let examined =
         Log::examine(options(&bench), Trust::Nothing { needed_from: bases[3] }).expect("it can be read");
     assert_eq!((examined.damage(), examined.start_offset()), (None, bases[3]));
+    base::marks::assert_reached("log.recovery_finds_gap_between_segments");
 }
 
 /// An index only provides a starting position, so no bit flip in it may change the result of a read.

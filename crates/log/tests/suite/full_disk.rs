@@ -48,6 +48,7 @@ fn a_write_without_space_is_undone_and_the_log_stays_online() {
     assert!(!retried.duplicate && retried.first_offset == 1);
     drop(log);
     assert_eq!(values(&bench.open()), ["first", "v"]);
+    base::marks::assert_reached("log.append_is_undone");
 }
 
 #[test]
@@ -62,6 +63,7 @@ fn a_roll_without_space_leaves_no_segment_that_the_active_one_could_overlap() {
     append(&log, "second");
     drop(log);
     assert_eq!(values(&bench.open()), ["first", "second"]);
+    base::marks::assert_reached("log.roll_is_undone");
 }
 
 #[test]
