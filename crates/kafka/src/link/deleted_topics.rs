@@ -1,7 +1,8 @@
 //! Keeps a coordinator whose view lags from confusing a deleted topic with its successor, in commits and fetches of offsets.
 //!
 //! Invariant: an offset is stored with the topic ID that the request was validated with. The check only changes the response.
-//! Tested in `testing/sim/regressions/commit-at-a-coordinator-that-has-the-deleted-topic.steps`.
+//! Tested in `testing/sim/regressions/commit-at-a-coordinator-that-has-the-deleted-topic.steps` and
+//! `crates/kafka/tests/it/deleted_topics.rs`.
 use super::Destination;
 use controller::RequestKind;
 use coordinators::groups::Groups;

@@ -34,6 +34,11 @@ impl Cluster {
 
     /// Like `start`, with additional settings.
     pub(crate) async fn with(settings: &[(&str, &str)]) -> Cluster {
+        Cluster::in_worlds(settings, base::World::system).await
+    }
+
+    /// Like `with`; `world` returns the clock and disk of each node.
+    pub(crate) async fn in_worlds(settings: &[(&str, &str)], world: impl Fn() -> base::World) -> Cluster {
         let mut bound = Vec::new();
         for id in ["1", "2", "3"] {
             bound.push(Bound::new(&[SETTINGS, settings, &[("node.id", id)]].concat()).await);
@@ -41,7 +46,7 @@ impl Cluster {
         let voters: Vec<_> = bound.iter().map(Bound::voter).collect();
         let mut starting = Vec::new();
         for node in bound {
-            let opened = node.among(voters.clone()).open().await;
+            let opened = node.among(voters.clone()).open_in(world()).await;
             starting.push(tokio::spawn(opened.serve()));
         }
         let mut nodes = Vec::new();

@@ -241,7 +241,13 @@ async fn groups_are_described_listed_and_deleted() {
     node.stop().await;
 }
 
-fn commit(group: &str, topic: &str, id: Uuid, offsets: &[(i32, i64)], metadata: &str) -> OffsetCommitRequest {
+pub(crate) fn commit(
+    group: &str,
+    topic: &str,
+    id: Uuid,
+    offsets: &[(i32, i64)],
+    metadata: &str,
+) -> OffsetCommitRequest {
     let partitions = offsets.iter().map(|(partition_index, committed_offset)| OffsetCommitRequestPartition {
         partition_index: *partition_index,
         committed_offset: *committed_offset,

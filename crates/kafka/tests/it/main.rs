@@ -6,6 +6,7 @@ mod cluster;
 mod configs;
 mod connections;
 mod credentials;
+mod deleted_topics;
 mod dynamic_sasl;
 mod dynamic_tls;
 mod features;

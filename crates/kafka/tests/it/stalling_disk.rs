@@ -1,4 +1,4 @@
-//! A disk on which the reads or writes of one partition's segments hang until the test releases them.
+//! A disk on which the opens, reads or writes of one partition's segments hang until the test releases them.
 use base::test_disk::{Call, Faults, Operation, TestDisk};
 use base::{Mutex, World, page_cache};
 use std::io;
@@ -15,6 +15,7 @@ pub(crate) enum Stall {
     /// Reads miss the page cache and hang.
     Reads,
     Writes,
+    Opens,
     /// Reads miss the page cache every time, but do not hang.
     Uncached,
 }
@@ -34,7 +35,7 @@ impl Gate {
         if path.extension().is_none_or(|it| it != "log") || !path.parent().unwrap().ends_with(partition) {
             return Ok(());
         }
-        if call == Stall::Reads && kind != Stall::Writes {
+        if call == Stall::Reads && matches!(kind, Stall::Reads | Stall::Uncached) {
             page_cache::miss()?;
         }
         if call == kind {
@@ -81,6 +82,7 @@ impl Faults for Gate {
         match call.operation {
             Operation::Read => self.pass(Stall::Reads, call.path)?,
             Operation::Write { .. } => self.pass(Stall::Writes, call.path)?,
+            Operation::Open(_) => self.pass(Stall::Opens, call.path)?,
             _ => {}
         }
         call.perform()

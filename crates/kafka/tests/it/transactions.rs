@@ -134,12 +134,11 @@ impl Writer {
         coordinator: &mut Client,
         committed_offset: i64,
     ) -> ErrorCode {
-        let (transactional_id, producer_id, producer_epoch) = (self.name.clone(), self.id, self.epoch);
         if !self.is_v2 {
             let request = AddOffsetsToTxnRequest {
-                transactional_id: transactional_id.clone(),
-                producer_id,
-                producer_epoch,
+                transactional_id: self.name.clone(),
+                producer_id: self.id,
+                producer_epoch: self.epoch,
                 group_id: GROUP.into(),
             };
             with_retries(async || {
@@ -147,24 +146,26 @@ impl Writer {
             })
             .await;
         }
+        with_retries(async || (self.try_stage_offset(coordinator, committed_offset).await, ())).await.0
+    }
+
+    /// Sends one TxnOffsetCommit request for `t`.
+    pub(crate) async fn try_stage_offset(
+        &self,
+        coordinator: &mut Client,
+        committed_offset: i64,
+    ) -> ErrorCode {
         let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
         let request = TxnOffsetCommitRequest {
-            transactional_id,
+            transactional_id: self.name.clone(),
             group_id: GROUP.into(),
-            producer_id,
-            producer_epoch,
+            producer_id: self.id,
+            producer_epoch: self.epoch,
             topics: vec![TxnOffsetCommitRequestTopic { name: "t".into(), partitions }],
             ..Default::default()
         };
         let version = if self.is_v2 { 5 } else { 3 };
-        let staged = with_retries(async || {
-            (
-                call!(coordinator, TxnOffsetCommit version, request.clone()).topics[0].partitions[0]
-                    .error_code,
-                (),
-            )
-        });
-        staged.await.0
+        call!(coordinator, TxnOffsetCommit version, request).topics[0].partitions[0].error_code
     }
 
     pub(crate) async fn end(&mut self, committed: bool) -> ErrorCode {
