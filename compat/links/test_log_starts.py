@@ -1,9 +1,10 @@
 """Logs that start at different offsets: no fail-back, promotion or demotion loses the records that only one cluster has."""
 
+import time
 from concurrent.futures import wait
 
 import pytest
-from confluent_kafka import TopicPartition
+from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
 from harness import topics
@@ -95,3 +96,27 @@ def test_a_deletion_waits_for_the_write_back_and_reaches_the_source_at_the_demot
     assert len(values(source, "orders")) == 10
     target.link("demote", "--yes")
     assert values(source, "orders") == values(target, "orders") == ["8", "9"]
+
+
+@pytest.mark.parametrize("kind", ["zoolog", pytest.param("kafka-4.3.1", marks=pytest.mark.long)])
+def test_a_demotion_stops_at_unexpired_records_that_the_source_lacks_and_warns_of_the_others(cluster, kind):
+    source, target = cluster(kind), cluster()
+    topics.create(source.kafka, "sized", retention_bytes=1 << 30)
+    topics.create(source.kafka, "unordered", retention_ms=3_600_000)
+    producer, now_ms = Producer({"bootstrap.servers": source.kafka}), int(time.time() * 1000)
+    # Only the last record that the source deletes has expired.
+    for age_ms in (0, 7_200_000, 0):
+        for name in ("sized", "unordered"):
+            producer.produce(name, value="v", partition=0, timestamp=now_ms - age_ms)
+        assert producer.flush(SECONDS) == 0
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link(*PROMOTE)
+    delete_records(source, "sized", 2)
+    delete_records(source, "unordered", 2)
+    refusal = target.cli.fails(1, "link", "demote", "--yes")
+    assert "unordered-0: offsets 0 to 1 exist only in this cluster" in refusal
+    assert "sized-0" not in refusal
+    delete_records(target, "unordered", 1)
+    warnings = target.cli.run("link", "demote", "--yes").stderr.decode()
+    assert "sized-0: offsets 0 to 1 exist only in this cluster" in warnings
+    assert "unordered-0: offsets 1 to 1 exist only in this cluster" in warnings

@@ -4,15 +4,19 @@
 //! nothing was committed in between, not even by a timer of the source's coordinators. Offsets are compared only between topics
 //! with the IDs that the link has stored.
 use super::run::Run;
+use super::verification::warn_of_expired;
 use super::{Driver, DriverError, Result, listed};
-use crate::status;
+use crate::follower::Target;
 use crate::transition::can_keep_transactions;
+use crate::verify::EarlierOffsets;
+use crate::{status, verify};
 use client::kafka::list_offsets::{self, EARLIEST, LATEST, Offsets};
 use client::kafka::{Cluster, Kafka};
 use controller::link::{LinkState, LinkView, LinkedTopic, PartitionStatus};
 use controller::view::is_coordinator_topic;
 use futures_util::future::{try_join, try_join_all};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
@@ -24,8 +28,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(120);
 
 /// The end offsets of each topic's partitions.
 pub(super) type Cut = BTreeMap<Arc<str>, Vec<i64>>;
-/// The partitions that start later in the cluster that takes the writes over, as `TOPIC-NUMBER`.
-pub(super) type LaterStarts = BTreeSet<String>;
+/// The offsets below the log start offset of the cluster that takes the writes over that the other one has, by topic and partition.
+pub(super) type LaterStarts = BTreeMap<(String, i32), Range<i64>>;
 
 pub(super) fn check_pause_timeout(requested_ms: u64) -> Result<()> {
     match requested_ms > 0 && Duration::from_millis(requested_ms) <= PAUSE_MAX {
@@ -40,13 +44,17 @@ pub(super) fn name_of(partition: &PartitionStatus) -> String {
 }
 
 impl Driver {
-    /// Retries until there is a cut, or fails at a new difference between start offsets.
+    /// Retries until there is a cut, or fails at a new difference between start offsets that retention does not explain.
     pub(super) async fn find_cut(&self, source: &Kafka, run: &mut Run) -> Result<Cut> {
         let verified = (!run.options.accept_data_loss).then_some(&run.later_starts);
         loop {
             match self.try_cut(source, &run.link, verified).await {
-                Err(error) if !matches!(error, DriverError::DataLoss(_)) => run.obstacle = error.to_string(),
-                outcome => return outcome,
+                Ok((cut, warning)) => {
+                    run.warnings.extend(warning);
+                    return Ok(cut);
+                }
+                Err(error @ DriverError::DataLoss(_)) => return Err(error),
+                Err(error) => run.obstacle = error.to_string(),
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -60,7 +68,13 @@ impl Driver {
         Ok(later_starts(link, &starts, &status::collect(&self.context, link).await.partitions))
     }
 
-    async fn try_cut(&self, source: &Kafka, link: &LinkView, verified: Option<&LaterStarts>) -> Result<Cut> {
+    /// Also returns a warning about the records that retention has deleted since the verification.
+    async fn try_cut(
+        &self,
+        source: &Kafka,
+        link: &LinkView,
+        verified: Option<&LaterStarts>,
+    ) -> Result<(Cut, Option<String>)> {
         let names = compared_topics(link);
         let cluster = self.identified_topics(source, link, &names).await?;
         let read = |timestamp| source_offsets(source, &cluster, &names, timestamp);
@@ -72,21 +86,21 @@ impl Driver {
         {
             return Err(format!("{} has an open transaction", name_of(open)).into());
         }
-        if let Some(verified) = verified {
-            let later = later_starts(link, &starts, &partitions);
-            let loss =
-                |name| format!("{name} has just lost its first records in the cluster that would take over");
-            let losses: Vec<String> = later.difference(verified).map(loss).collect();
-            if !losses.is_empty() {
-                base::mark!("link.cut_found_later_start");
-                return Err(DriverError::DataLoss(losses));
+        let earlier = verified.map(|it| unverified(later_starts(link, &starts, &partitions), it));
+        let mut warning = None;
+        if let Some(earlier) = earlier.filter(|it| !it.is_empty()) {
+            base::mark!("link.cut_found_later_start");
+            let losses = Box::pin(verify::losses_at_cut(&self.context, source, link, earlier)).await?;
+            if !losses.data.is_empty() {
+                return Err(DriverError::DataLoss(losses.data));
             }
+            warning = warn_of_expired(&losses);
         }
         let cluster = self.identified_topics(source, link, &names).await?;
         let after = source_offsets(source, &cluster, &names, LATEST).await?;
         match before.iter().find(|(topic, offsets)| after.get(*topic) != Some(offsets)) {
             Some((topic, _)) => Err(format!("the source is still receiving writes to {topic}").into()),
-            None => Ok(after),
+            None => Ok((after, warning)),
         }
     }
 
@@ -149,14 +163,21 @@ fn identity_difference(entry: &LinkedTopic, state: LinkState, local: Uuid, sourc
 
 /// Compaction and demotions move the start of the coordinators' topics independently, so those are not compared.
 fn later_starts(link: &LinkView, source_starts: &Cut, partitions: &[PartitionStatus]) -> LaterStarts {
-    let is_later = |it: &&PartitionStatus| {
-        let at_source = source_starts.get(&*it.topic).and_then(|starts| starts.get(it.partition as usize));
-        it.start_offset.zip(at_source).is_some_and(|(here, at_source)| match link.state.copies() {
-            true => here > *at_source,
-            false => *at_source > here,
-        })
+    let missing = |it: &PartitionStatus| {
+        let (here, at_source) =
+            (it.start_offset?, *source_starts.get(&*it.topic)?.get(it.partition as usize)?);
+        let offsets = if link.state.copies() { at_source..here } else { here..at_source };
+        (!offsets.is_empty()).then(|| ((it.topic.clone(), it.partition), offsets))
     };
-    partitions.iter().filter(|it| !is_coordinator_topic(&it.topic)).filter(is_later).map(name_of).collect()
+    partitions.iter().filter(|it| !is_coordinator_topic(&it.topic)).filter_map(missing).collect()
+}
+
+/// The differences that are new or have grown since the verification.
+fn unverified(mut current: LaterStarts, verified: &LaterStarts) -> Vec<EarlierOffsets> {
+    current.retain(|key, new| verified.get(key).is_none_or(|old| new.start < old.start || old.end < new.end));
+    let target =
+        |topic: String, index| Target { topic: topic.into(), index, leader_epoch: -1, is_compacted: false };
+    current.into_iter().map(|((topic, index), offsets)| (target(topic, index), offsets)).collect()
 }
 
 /// The source's high watermarks or log start offsets of these topics.
@@ -261,10 +282,21 @@ mod tests {
             PartitionStatus { topic: "orders".into(), partition, start_offset, ..Default::default() }
         });
         let (local, mut link) = (Vec::from_iter(local), LinkView::default());
-        for (state, expected) in [(LinkState::Switching, "orders-2"), (LinkState::Demoting, "orders-0")] {
+        for (state, index, offsets) in [(LinkState::Switching, 2, 10..11), (LinkState::Demoting, 0, 9..10)] {
             link.record.state = state;
-            assert_eq!(later_starts(&link, &starts, &local), LaterStarts::from([expected.to_owned()]));
+            let expected = LaterStarts::from([(("orders".to_owned(), index), offsets)]);
+            assert_eq!(later_starts(&link, &starts, &local), expected);
         }
+    }
+
+    #[test]
+    fn the_cut_checks_each_difference_that_has_grown_since_the_verification() {
+        let starts = |all: &[Range<i64>]| -> LaterStarts {
+            (0..).zip(all).map(|(index, offsets)| (("orders".to_owned(), index), offsets.clone())).collect()
+        };
+        let found = unverified(starts(&[0..5, 3..5, 0..6, 0..1]), &starts(&[0..5, 0..5, 0..5]));
+        let found: Vec<_> = found.into_iter().map(|(target, offsets)| (target.index, offsets)).collect();
+        assert_eq!(found, [(2, 0..6), (3, 0..1)]);
     }
 
     #[test]

@@ -3,8 +3,8 @@
 //! Invariant: it runs before writes pause. The cut repeats only the comparison of offsets and topic IDs.
 //! Tested in `crates/link/src/transition/tests.rs`.
 use super::run::Run;
-use super::{Driver, DriverError, Result, SOURCE_TIMEOUT};
-use crate::verify::{self, Step};
+use super::{Driver, DriverError, Result, SOURCE_TIMEOUT, listed};
+use crate::verify::{self, Losses, Step};
 use client::kafka::Kafka;
 use controller::link::LinkView;
 use std::time::Duration;
@@ -26,6 +26,19 @@ async fn with_retries<T, E, F: Future<Output = Result<T, E>>>(attempt: impl Fn()
     }
 }
 
+/// Logs and returns a warning if the step gives up records that retention may have deleted in the other cluster.
+pub(super) fn warn_of_expired(losses: &Losses) -> Option<String> {
+    if losses.expired.is_empty() {
+        return None;
+    }
+    let warning = format!(
+        "the cluster that takes over the writes has already deleted these records, as the topic's retention permits: {}",
+        listed(&losses.expired)
+    );
+    tracing::warn!("{warning}");
+    Some(warning)
+}
+
 impl Driver {
     pub(super) async fn verify(&self, source: &Kafka, run: &mut Run, step: Step) -> Result<()> {
         let link = self.current(&run.link)?;
@@ -43,7 +56,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Returns a warning for each loss that the operator has accepted.
+    /// Returns a warning for each loss that the operator has accepted, and one for the records that retention explains.
     pub(super) async fn refuse_losses(
         &self,
         source: &Kafka,
@@ -59,13 +72,15 @@ impl Driver {
             let compare = || Box::pin(verify::losses(&self.context, source, link, step));
             if is_accepted { compare().await } else { with_retries(compare).await }
         };
-        let warnings = match compared.await {
-            Ok(losses) if losses.is_empty() || is_accepted => {
-                losses.iter().map(|loss| format!("accepted a loss of data: {loss}")).collect()
+        let mut expired = None;
+        let mut warnings: Vec<String> = match compared.await {
+            Ok(losses) if losses.data.is_empty() || is_accepted => {
+                expired = warn_of_expired(&losses);
+                losses.data.iter().map(|loss| format!("accepted a loss of data: {loss}")).collect()
             }
             Ok(losses) => {
                 base::mark!("link.loss_refused");
-                return Err(DriverError::DataLoss(losses));
+                return Err(DriverError::DataLoss(losses.data));
             }
             // A finalization deletes no records, and its source is often shut down.
             Err(reason) if is_accepted || step == Step::Finalize => {
@@ -80,6 +95,7 @@ impl Driver {
         for warning in &warnings {
             tracing::warn!(?step, warning, "a step of the cluster link continues without a verified copy");
         }
+        warnings.extend(expired);
         Ok(warnings)
     }
 }

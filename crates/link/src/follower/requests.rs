@@ -98,12 +98,23 @@ impl Connection {
 
     /// ListOffsets for the high watermarks or the log start offsets.
     pub(crate) async fn offsets(&self, all: &[Target], timestamp: i64) -> Result<Results<i64>, Error> {
-        let query = |it: &Target| ListOffsetsPartition {
+        let timestamps = vec![timestamp; all.len()];
+        let found = self.first_offsets(all, &timestamps).await?;
+        Ok(found.into_iter().map(|it| it?.ok_or(ErrorCode::OFFSET_NOT_AVAILABLE)).collect())
+    }
+
+    /// ListOffsets with a timestamp for each partition; `None` if all its records are older.
+    pub(crate) async fn first_offsets(
+        &self,
+        all: &[Target],
+        timestamps: &[i64],
+    ) -> Result<Results<Option<i64>>, Error> {
+        let query = |it: &Target, timestamp| ListOffsetsPartition {
             partition_index: it.index,
             current_leader_epoch: it.leader_epoch,
             timestamp,
         };
-        let queries = all.iter().map(|it| (&*it.topic, query(it)));
+        let queries = all.iter().zip(timestamps).map(|(it, timestamp)| (&*it.topic, query(it, *timestamp)));
         let topics = by_topic(queries, |name, partitions| ListOffsetsTopic { name, partitions });
         let response = self.send(ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }).await?;
         let mut found = Found::default();
@@ -111,9 +122,14 @@ impl Connection {
             for it in topic
                 .partitions
                 .iter()
-                .filter(|it| it.error_code.is_error() || (0..OFFSET_MAX).contains(&it.offset))
+                .filter(|it| it.error_code.is_error() || (-1..OFFSET_MAX).contains(&it.offset))
             {
-                found.add(&topic.name, it.partition_index, it.error_code, it.offset);
+                found.add(
+                    &topic.name,
+                    it.partition_index,
+                    it.error_code,
+                    (it.offset >= 0).then_some(it.offset),
+                );
             }
         }
         Ok(all.iter().map(|it| found.take(&it.topic, it.index)).collect())

@@ -2,7 +2,7 @@
 //!
 //! `partitions` compares topics, offsets and the outer batches through `side`, and `rules` says what the results mean. `records` reads
 //! every record for `matching`. `groups` compares polled offsets, and `jobs` runs a verification for a client.
-//! `common_ends` finds where the logs diverge before a fail-back.
+//! `starts` checks the records below the copy's log start offset, and `common_ends` finds where the logs diverge before a fail-back.
 //!
 //! Invariants: a verification changes nothing. What it cannot read is reported, and never counts as equal. A copy is behind only if
 //! it does not reach in time what the other cluster had at the start.
@@ -15,12 +15,14 @@ mod partitions;
 mod records;
 mod rules;
 mod side;
+mod starts;
 
 pub(crate) use common_ends::{CommonEnd, Ends, common_ends};
 pub(crate) use jobs::Verifications;
 pub use records::{LocalLog, Pace, RecordCheck};
 pub(crate) use rules::{Step, is_expired};
 pub(crate) use side::Side;
+pub(crate) use starts::EarlierOffsets;
 
 use crate::LinkContext;
 use crate::sync::{MetadataComparison, MetadataKind, compare_metadata};
@@ -61,13 +63,50 @@ struct Scope<'a> {
     relation: Relation,
 }
 
-/// The differences with which a step would lose data, as sentences. It does not wait for a copy that is behind.
+/// What only the cluster that a step gives up has, as sentences.
+pub(crate) struct Losses {
+    /// These stop the step.
+    pub(crate) data: Vec<String>,
+    /// The offsets that retention may have deleted in the other cluster.
+    pub(crate) expired: Vec<String>,
+}
+
+impl Losses {
+    /// Fails if nothing stops the step, but something could not be compared.
+    fn of(step: Step, differences: Vec<Difference>, expired: Vec<Difference>) -> Result<Losses, String> {
+        let (lost, others): (Vec<_>, Vec<_>) = differences.into_iter().partition(|it| step.loses(it));
+        match others.into_iter().find(|it| it.kind == Kind::Unreadable) {
+            Some(unreadable) if lost.is_empty() => Err(unreadable.message),
+            _ => Ok(Losses {
+                data: lost.into_iter().map(|it| it.message).collect(),
+                expired: expired.into_iter().filter(|it| step.loses(it)).map(|it| it.message).collect(),
+            }),
+        }
+    }
+}
+
+/// What a switch would lose with these offsets, which the cluster that takes over has deleted since the verification.
+pub(crate) async fn losses_at_cut(
+    context: &LinkContext,
+    source: &Kafka,
+    link: &LinkView,
+    earlier: Vec<EarlierOffsets>,
+) -> Result<Losses, String> {
+    let scope = Scope::new(context, source, link);
+    let is_mirror = scope.relation == Relation::Mirror;
+    let (step, kafka) = if is_mirror { (Step::Promote, source) } else { (Step::Demote, &context.local) };
+    let mut original = Side::open(kafka).await.map_err(|error| error.to_string())?;
+    let (differences, expired) = scope.compare_starts(&mut original, earlier).await;
+    Losses::of(step, differences, expired)
+}
+
+/// What a step would lose. It does not wait for a copy that is behind.
 pub(crate) async fn losses(
     context: &LinkContext,
     source: &Kafka,
     link: &LinkView,
     step: Step,
-) -> Result<Vec<String>, String> {
+) -> Result<Losses, String> {
     let mut scope = Scope::new(context, source, link);
     if step == Step::FailBack {
         // This cluster was the original so far.
@@ -85,11 +124,7 @@ pub(crate) async fn losses(
     if step == Step::Promote && link.follows_tree {
         survey.differences.extend(scope.compare_tree(ZnodePaths::None).await);
     }
-    let (lost, others): (Vec<_>, Vec<_>) = survey.differences.into_iter().partition(|it| step.loses(it));
-    match others.into_iter().find(|it| it.kind == Kind::Unreadable) {
-        Some(unreadable) if lost.is_empty() => Err(unreadable.message),
-        _ => Ok(lost.into_iter().map(|it| it.message).collect()),
-    }
+    Losses::of(step, survey.differences, survey.expired)
 }
 
 fn place(holder: Holder) -> &'static str {

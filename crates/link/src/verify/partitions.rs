@@ -2,7 +2,7 @@
 //!
 //! Invariant: the copy is read before the original, so that writes and deletions in between cannot make it appear to be ahead.
 //! Tested in `compat/links/test_verify.py`.
-use super::rules::{Relation, is_expired};
+use super::rules::Relation;
 use super::side::{Query, Side};
 use super::{Scope, place};
 use crate::follower::{Target, may_be_written_back};
@@ -12,7 +12,7 @@ use client::kafka::{Isolation, Reader, Span, Topic};
 use controller::link::{Difference, DifferenceKind as Kind, Holder, LinkState, LinkView};
 use controller::view::{is_coordinator_topic, is_internal_topic};
 use log::id::format_id;
-use log::{BatchHeader, may_be_same_batch};
+use log::may_be_same_batch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
@@ -46,6 +46,8 @@ pub(super) struct Survey {
     pub(super) topics: usize,
     pub(super) pairs: Vec<Pair>,
     pub(super) differences: Vec<Difference>,
+    /// The differences between log start offsets that the copy's retention explains.
+    pub(super) expired: Vec<Difference>,
 }
 
 pub(super) fn difference(
@@ -56,6 +58,16 @@ pub(super) fn difference(
 ) -> Difference {
     let message = format!("{}-{}: {message}", target.topic, target.index);
     Difference { kind, resource: target.topic.to_string(), partition: Some(target.index), only_in, message }
+}
+
+pub(super) fn offsets_only_in(
+    kind: Kind,
+    target: &Target,
+    holder: Holder,
+    offsets: &Range<i64>,
+) -> Difference {
+    let message = format!("offsets {} to {} exist only {}", offsets.start, offsets.end - 1, place(holder));
+    difference(kind, target, Some(holder), message)
 }
 
 pub(super) fn unreadable(target: &Target, error: impl std::fmt::Display) -> Difference {
@@ -116,8 +128,14 @@ impl Scope<'_> {
         let clusters = (original.cluster.clone(), copy.cluster.clone());
         let offsets = (read_offsets(&mut copy, &names).await, read_offsets(&mut original, &names).await);
         let (offsets, view) = ([offsets.1, offsets.0], self.context.controller.view());
-        let mut survey =
-            Survey { original, copy, topics: names.len(), pairs: Vec::new(), differences: Vec::new() };
+        let mut survey = Survey {
+            original,
+            copy,
+            topics: names.len(),
+            pairs: Vec::new(),
+            differences: Vec::new(),
+            expired: Vec::new(),
+        };
         for name in &names {
             let topics = [clusters.0.topic(name).ok(), clusters.1.topic(name).ok()];
             if let [Some(original), Some(copy)] = topics {
@@ -183,36 +201,15 @@ impl Scope<'_> {
             }
             for (kind, offsets) in self.relation.compare(&pair.original, &pair.copy) {
                 let holder = if kind == Kind::EndOffset { copy } else { original };
-                let message =
-                    format!("offsets {} to {} exist only {}", offsets.start, offsets.end - 1, place(holder));
-                let found = difference(kind, &pair.target, Some(holder), message);
                 match kind {
-                    Kind::StartOffset => earlier.push(((pair.target.clone(), offsets.end - 1, 1), found)),
-                    _ => survey.differences.push(found),
+                    Kind::StartOffset => earlier.push((pair.target.clone(), offsets)),
+                    _ => survey.differences.push(offsets_only_in(kind, &pair.target, holder, &offsets)),
                 }
             }
         }
-        let (queries, found): (Vec<Query>, Vec<Difference>) = earlier.into_iter().unzip();
-        let headers = survey.original.next_headers(&queries).await;
-        for ((header, (target, ..)), found) in headers.into_iter().zip(&queries).zip(found) {
-            match header {
-                Ok(Some(last)) if !self.may_be_deleted(&target.topic, &last) => {
-                    survey.differences.push(found)
-                }
-                Ok(_) => {}
-                Err(error) => survey.differences.push(unreadable(target, error)),
-            }
-        }
-    }
-
-    /// Whether the copy's own retention explains that it lacks the records up to this batch. A mirror applies none.
-    fn may_be_deleted(&self, topic: &str, last: &BatchHeader) -> bool {
-        let (view, now_ms) = (self.context.controller.view(), self.context.world.clock.wall_ms());
-        view.topic(topic).is_some_and(|it| {
-            let is_purged = (it.config.cleanup_policy.delete && it.config.retention_bytes >= 0)
-                || topic.ends_with("-repartition");
-            is_expired(&it.config, last, now_ms) || (is_purged && self.relation != Relation::Mirror)
-        })
+        let (differences, expired) = self.compare_starts(&mut survey.original, earlier).await;
+        survey.differences.extend(differences);
+        survey.expired = expired;
     }
 
     /// The end offset at a promotion without a write-back.

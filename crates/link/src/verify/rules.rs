@@ -4,6 +4,9 @@ use controller::link::{Difference, DifferenceKind as Kind, Holder, LinkRecord, L
 use log::BatchHeader;
 use std::ops::Range;
 
+/// How far the source's clock may be ahead of this cluster's. Kafka's protocol does not report a broker's time.
+const CLOCK_SKEW_MAX_MS: i64 = 300_000;
+
 /// A step after which only one cluster's data counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -65,18 +68,52 @@ impl Relation {
         found.retain(|(_, offsets)| !offsets.is_empty());
         found
     }
+
+    /// Whether the copy may have deleted records of any age: by size, or on request of Kafka Streams. A mirror does neither.
+    pub(super) fn may_delete_any_record(self, topic: &str, config: &TopicConfig) -> bool {
+        let is_limited = config.cleanup_policy.delete && config.retention_bytes >= 0;
+        self != Relation::Mirror && (is_limited || topic.ends_with("-repartition"))
+    }
+
+    /// The timestamp from which the copy must have the original's records; `None` if it must have all. Unless the copy is this
+    /// cluster, another clock has applied `retention.ms` to it.
+    pub(super) fn required_since_ms(self, config: &TopicConfig, now_ms: i64) -> Option<i64> {
+        let skew_ms = if self == Relation::Mirror { 0 } else { CLOCK_SKEW_MAX_MS };
+        retained_since_ms(config, now_ms.saturating_add(skew_ms))
+    }
+}
+
+/// The oldest timestamp that `retention.ms` keeps; `None` if it keeps all records.
+fn retained_since_ms(config: &TopicConfig, now_ms: i64) -> Option<i64> {
+    let since_ms = now_ms.saturating_sub(config.retention_ms);
+    (config.cleanup_policy.delete && config.retention_ms >= 0 && since_ms > 0).then_some(since_ms)
 }
 
 /// Whether `retention.ms` allows this batch to be deleted. Two clusters do that at different segment boundaries.
 pub(crate) fn is_expired(config: &TopicConfig, batch: &BatchHeader, now_ms: i64) -> bool {
-    config.cleanup_policy.delete
-        && config.retention_ms >= 0
-        && now_ms.saturating_sub(batch.max_timestamp) > config.retention_ms
+    retained_since_ms(config, now_ms).is_some_and(|since_ms| batch.max_timestamp < since_ms)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use controller::config::BrokerConfig;
+
+    #[test]
+    fn only_the_retention_of_the_source_has_a_margin_for_its_clock() {
+        let mut config = TopicConfig::defaults(&BrokerConfig::default());
+        for (delete, retention_ms, expected) in [
+            (true, 1_000, [Some(999_000), Some(1_299_000)]),
+            (true, -1, [None; 2]),
+            (true, i64::MAX, [None; 2]),
+            (false, 1_000, [None; 2]),
+        ] {
+            (config.cleanup_policy.delete, config.retention_ms) = (delete, retention_ms);
+            let found =
+                [Relation::Mirror, Relation::WriteBack].map(|it| it.required_since_ms(&config, 1_000_000));
+            assert_eq!(found, expected, "{delete} {retention_ms}");
+        }
+    }
 
     #[test]
     fn offsets_differ_where_the_relation_does_not_explain_it() {

@@ -43,6 +43,16 @@ impl Side {
         .await
     }
 
+    /// The first offset with at least the timestamp of each query; `None` if all records are older.
+    pub(super) async fn first_offsets(&mut self, queries: &[Query]) -> Vec<Result<Option<i64>, Error>> {
+        self.send(queries, |connection, queries| {
+            let targets: Vec<Target> = queries.iter().map(|it| it.0.clone()).collect();
+            let timestamps: Vec<i64> = queries.iter().map(|it| it.1).collect();
+            async move { connection.first_offsets(&targets, &timestamps).await }.boxed()
+        })
+        .await
+    }
+
     /// The latest leader epoch up to that of each query, and its end offset; `None` if the leader does not know.
     pub(super) async fn epoch_ends(&mut self, queries: &[Query]) -> Vec<Result<Option<(i32, i64)>, Error>> {
         self.send(queries, |connection, queries| {

@@ -1,0 +1,52 @@
+//! Checks the records that the original has below the copy's log start offset.
+//!
+//! Invariant: a step does not give up such records silently. It stops unless the topic's retention explains them, and otherwise warns.
+//! Tested in `compat/links/test_log_starts.py`.
+use super::Scope;
+use super::partitions::{offsets_only_in, unreadable};
+use super::side::{Query, Side};
+use crate::follower::Target;
+use client::kafka::list_offsets::EARLIEST;
+use controller::link::{Difference, DifferenceKind as Kind};
+use std::ops::Range;
+
+/// The offsets of a partition that the original has and the copy has deleted.
+pub(crate) type EarlierOffsets = (Target, Range<i64>);
+
+impl Scope<'_> {
+    /// Returns the differences, and separately those that the copy's retention explains.
+    ///
+    /// Timestamps need not rise with offsets, so it searches the original for the first record that retention must keep.
+    pub(super) async fn compare_starts(
+        &self,
+        original: &mut Side,
+        earlier: Vec<EarlierOffsets>,
+    ) -> (Vec<Difference>, Vec<Difference>) {
+        let (view, now_ms) = (self.context.controller.view(), self.context.world.clock.wall_ms());
+        let (mut differences, mut expired) = (Vec::new(), Vec::new());
+        let (mut queries, mut searched) = (Vec::<Query>::new(), Vec::new());
+        for (target, offsets) in earlier {
+            let found = offsets_only_in(Kind::StartOffset, &target, self.relation.holders().0, &offsets);
+            let config = view.topic(&target.topic).map(|it| &it.config);
+            if config.is_some_and(|it| self.relation.may_delete_any_record(&target.topic, it)) {
+                expired.push(found);
+                continue;
+            }
+            let since_ms = config.and_then(|it| self.relation.required_since_ms(it, now_ms));
+            queries.push((target, since_ms.unwrap_or(EARLIEST), 0));
+            searched.push((offsets.end, found));
+        }
+        let results = original.first_offsets(&queries).await;
+        for (((target, timestamp, _), (end, found)), first) in queries.into_iter().zip(searched).zip(results)
+        {
+            match first {
+                Ok(Some(first)) if first < end => differences.push(found),
+                // The original has deleted them too in the meantime.
+                Ok(_) if timestamp == EARLIEST => {}
+                Ok(_) => expired.push(found),
+                Err(error) => differences.push(unreadable(&target, error)),
+            }
+        }
+        (differences, expired)
+    }
+}
