@@ -65,18 +65,22 @@ impl QuorumDriver<'_> {
         request: &mut QuorumRequest,
         has_timeline: impl FnOnce() -> bool,
     ) -> Result<Option<Correction>, ErrorCode> {
-        let Some(epoch) = self.consensus.leading else { return Ok(None) };
         if let message::Request::BeginQuorumEpoch(begin) = &request.request
-            && begin.leader_epoch == epoch
+            && begin.leader_epoch == self.quorum().epoch()
+            && let Some(leader) = self.quorum().leader()
+            && begin.leader_id != leader
             && begin.leader_id != self.replica.local.id
             && begin.voter.names(self.replica.local)
         {
             // After a revert, two voter sets can elect the same epoch. Only a later epoch makes one leader follow the other.
+            // Their common voter may be a follower, and no other node hears from both leaders.
             base::mark!("ensemble.epoch_has_two_leaders");
-            tracing::warn!(epoch, other = begin.leader_id, "another node leads this epoch; ending it");
+            let epoch = begin.leader_epoch;
+            tracing::warn!(epoch, leader, other = begin.leader_id, "this epoch has two leaders; ending it");
             self.take(Event::EpochSeen(epoch.saturating_add(1)));
             return Ok(None);
         }
+        let Some(epoch) = self.consensus.leading else { return Ok(None) };
         let message::Request::Fetch(fetch) = &mut request.request else {
             // An only voter would win the next epoch at once, and the other ensemble would follow it.
             let is_rejected = self.replica.notes_second_ensemble(&self.consensus, &request.request, epoch);

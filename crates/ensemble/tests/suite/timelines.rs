@@ -2,6 +2,7 @@
 use crate::cluster::{connect, data};
 use crate::network::{Cluster, eventually};
 use ensemble::{Ensemble, Mode, Timeline};
+use kafka_wire::ErrorCode;
 use kafka_wire::messages::BeginQuorumEpochRequest;
 use kafka_wire::messages::begin_quorum_epoch::{
     BeginQuorumEpochRequestPartitionData, BeginQuorumEpochRequestTopicData,
@@ -77,6 +78,19 @@ async fn an_epoch_that_is_elected_twice_is_detected() {
     cluster.stop().await;
 }
 
+/// Sends a node a BeginQuorumEpoch. Returns the error, the leader and the epoch of the response.
+async fn announce(node: &Ensemble, leader_id: i32, leader_epoch: i32) -> (ErrorCode, i32, i32) {
+    let partition = BeginQuorumEpochRequestPartitionData { leader_id, leader_epoch, ..Default::default() };
+    let topic =
+        BeginQuorumEpochRequestTopicData { topic_name: "__znodes".into(), partitions: vec![partition] };
+    let voter_id = node.config().node_id;
+    let begin = BeginQuorumEpochRequest { voter_id, topics: vec![topic], ..Default::default() };
+    let response = node.serve_peer(kafka_wire::Request::BeginQuorumEpoch(begin), 1).await;
+    let kafka_wire::Response::BeginQuorumEpoch(response) = response else { panic!("{response:?}") };
+    let partition = &response.topics[0].partitions[0];
+    (partition.error_code, partition.leader_id, partition.leader_epoch)
+}
+
 /// The former voters of a recovered node can elect a leader in the epoch in which that node has elected itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_only_voter_fences_another_leader_of_its_epoch() {
@@ -84,16 +98,23 @@ async fn an_only_voter_fences_another_leader_of_its_epoch() {
     let node = cluster.node(0);
     create(node, "/kept").await;
     let (id, epoch) = (node.config().node_id, node.status().epoch);
-    let partition =
-        BeginQuorumEpochRequestPartitionData { leader_id: id + 1, leader_epoch: epoch, ..Default::default() };
-    let topic =
-        BeginQuorumEpochRequestTopicData { topic_name: "__znodes".into(), partitions: vec![partition] };
-    let begin = BeginQuorumEpochRequest { voter_id: id, topics: vec![topic], ..Default::default() };
-    let response = node.serve_peer(kafka_wire::Request::BeginQuorumEpoch(begin), 1).await;
-    let kafka_wire::Response::BeginQuorumEpoch(response) = response else { panic!("{response:?}") };
-    let partition = &response.topics[0].partitions[0];
-    assert_eq!(partition.error_code, kafka_wire::ErrorCode::FENCED_LEADER_EPOCH);
-    assert_eq!((partition.leader_id, partition.leader_epoch), (id, epoch + 2));
+    assert_eq!(announce(node, id + 1, epoch).await, (ErrorCode::FENCED_LEADER_EPOCH, id, epoch + 2));
+    cluster.stop().await;
+}
+
+/// Two voter sets whose common voter leads neither can elect the same epoch. Only that voter hears from both leaders.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_fences_another_leader_of_its_epoch() {
+    let cluster = Cluster::start(3).await;
+    replicate(&cluster, "/kept").await;
+    let (follower, leader) = (cluster.follower(), cluster.leader_node());
+    let (id, epoch) = (leader.config().node_id, leader.status().epoch);
+    assert_eq!(announce(&follower, id, epoch).await, (ErrorCode::NONE, id, epoch));
+    assert_eq!(announce(&follower, 99, epoch).await, (ErrorCode::FENCED_LEADER_EPOCH, -1, epoch + 1));
+    base::marks::assert_reached("ensemble.epoch_has_two_leaders");
+    let leads_later_epoch = |node: &Ensemble| node.status().mode == Mode::Leader && node.status().epoch > epoch;
+    eventually(|| cluster.nodes().any(leads_later_epoch)).await;
+    assert!(cluster.nodes().all(|node| problems(node).is_empty() && data(node, "/kept").is_some()));
     cluster.stop().await;
 }
 
