@@ -11,12 +11,14 @@ use crate::records::{RecordHeader, Scratch};
 
 /// Version 0 and the control record type 10000, which consumers skip like any unknown type.
 const KEY: [u8; 4] = [0, 0, 0x27, 0x10];
-const GAP_MIN: i64 = 1 << 31;
 
 impl Batch {
+    /// The fewest offsets that a [jump](Batch::jump) skips.
+    pub const JUMP_MIN: i64 = 1 << 31;
+
     /// The batch that moves the end of a log from `end` to an offset above `past`.
     pub fn jump(end: i64, past: i64, epoch: i32, time_ms: i64) -> Result<Batch, BuildError> {
-        let base = past.max(end.saturating_add(GAP_MIN));
+        let base = past.max(end.saturating_add(Batch::JUMP_MIN));
         let mut builder = BatchBuilder::new(base).leader_epoch(epoch).control();
         let no_headers: [RecordHeader<'_>; 0] = [];
         builder.append(

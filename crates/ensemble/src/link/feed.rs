@@ -5,7 +5,7 @@
 //! Tested in `compat/links/test_tree.py`.
 use super::{Chunk, Position, ReadStart, Rejection, StoredState};
 use crate::log::{DecodeMemory, decode_txn};
-use crate::{Ensemble, Identities, ZnodeTopic};
+use crate::{DatedZxid, Ensemble, Identities, ZnodeTopic};
 use bytes::Bytes;
 use log::{Batch, BatchBuilder, CheckedBatches, Scratch};
 use std::time::Duration;
@@ -53,7 +53,7 @@ impl Ensemble {
     }
 
     fn read_chunk(&self, auth: &[AuthId], cursor: ReadStart, private: &[String]) -> Result<Chunk, Rejection> {
-        let (end, told_from, state) = {
+        let (end, told_from, mut state) = {
             let shared = self.core.state.read();
             (shared.applied_end, shared.secrecy.told_from, StoredState::of(&shared.tree).state)
         };
@@ -76,6 +76,7 @@ impl Ensemble {
                 }
             }
         }
+        state.record_jump(self.timeline().map(DatedZxid::from), self.world().clock.wall_ms());
         let fenced_by = state.fence.filter(|it| it.is_active).map(|it| it.promotion);
         Ok(Chunk {
             batches,
@@ -84,6 +85,7 @@ impl Ensemble {
             end,
             fenced_by,
             origin: state.origin,
+            furthest_jump: state.furthest_jump,
             ..Chunk::default()
         })
     }

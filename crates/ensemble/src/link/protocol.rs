@@ -3,6 +3,7 @@
 //! A consumer's Fetch of `__znodes` would not do: it omits unreadable znodes silently, continues in a snapshot without the deletions
 //! that it has missed, and does not notice that the source was restored.
 use super::Origin;
+use crate::DatedZxid;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -73,6 +74,8 @@ pub struct Chunk {
     pub fenced_by: Option<Promotion>,
     /// What the source had copied when it was last promoted.
     pub origin: Option<Origin>,
+    /// The jump of the source's zxids that was furthest ahead of the clock. Version 0.3.0 sends none.
+    pub furthest_jump: Option<DatedZxid>,
 }
 
 /// Why the source rejects a request.

@@ -3,7 +3,7 @@
 //! Invariant: every write of a link also replaces the state by compare-and-set. The position therefore always matches the copied
 //! znodes, and a task of a former controller cannot apply anything twice. Tested in `crates/ensemble/tests/suite/link.rs`.
 use super::{Position, Promotion};
-use crate::{Ensemble, Refusal};
+use crate::{DatedZxid, Ensemble, Refusal};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tree::{Acl, AclList, Create, CreateMode, Id, NodeRef, Op, Perms, READ_ONLY, Request, Tree, Zxid};
@@ -20,6 +20,15 @@ pub struct TreeState {
     pub fence: Option<Fence>,
     /// What the tree had copied when it last became writable.
     pub origin: Option<Origin>,
+    /// The jump of the zxids that was furthest ahead of the clock, in this cluster or in one that it has copied.
+    pub furthest_jump: Option<DatedZxid>,
+}
+
+impl TreeState {
+    /// Keeps a jump if it is further ahead of the clock than the known one.
+    pub fn record_jump(&mut self, jump: Option<DatedZxid>, now_ms: i64) {
+        self.furthest_jump = DatedZxid::furthest_ahead(self.furthest_jump, jump, now_ms);
+    }
 }
 
 /// The progress of a copy.
@@ -31,7 +40,7 @@ pub struct Following {
     pub position: Option<Position>,
     /// The highest known end offset of the source.
     pub source_end: i64,
-    /// The same before the last full copy, which may have followed another history.
+    /// The same at the start of the link and before each full copy, which may have followed another history.
     pub highest_end: i64,
     /// The promotion for which the source was read-only at its last response.
     pub fenced_by: Option<Promotion>,

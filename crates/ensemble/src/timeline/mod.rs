@@ -1,15 +1,18 @@
 //! Timelines: when an operator continues from an older state, zxids and epochs jump past all that the abandoned history may have used.
 //!
-//! The older state does not know those numbers, so they are bounded by time: a cluster uses at most one epoch and about a million zxids per
-//! second on average. `begin` starts a timeline in the log of a stopped node. See docs/internals/timelines.md.
+//! The older state does not know those numbers, so they are bounded by time: a cluster uses at most one epoch and a million zxids per
+//! second on average. `begin` starts a timeline in the log of a stopped node, and `dated_zxid` bounds the zxids of a link's source.
+//! See docs/internals/timelines.md.
 //!
 //! Invariants: for the same state, a later call of [`Timeline::next`] returns higher numbers. Two nodes that `begin` a timeline get
 //! different first zxids if their IDs differ modulo 1,024.
 mod ancestry;
 mod begin;
+mod dated_zxid;
 
 pub use ancestry::{EntryId, EntryStatus};
 pub(crate) use begin::begin;
+pub use dated_zxid::DatedZxid;
 
 use crate::ensemble::Ensemble;
 use base::World;
@@ -24,8 +27,10 @@ pub const TIMELINE_ZNODE: &str = "/zookeeper/timeline";
 const ORIGIN_MS: i64 = 1_735_689_600_000;
 /// A later clock, from the year 2085 on, is ignored. This leaves 247 million epochs.
 const CLOCK_MS_MAX: i64 = 1_900_000_000_000;
-/// More than a cluster writes.
+/// The rate of the zxids that are derived from the clock.
 const ZXIDS_PER_MS: i64 = 1_024;
+/// More than a cluster writes. It is below [`ZXIDS_PER_MS`], so the clock eventually passes the bound of every state.
+const USED_ZXIDS_PER_MS: i64 = 1_000;
 /// The margin that covers bursts of elections, and clocks that differ.
 const MARGIN_MS_MIN: i64 = Timeline::EPOCH_JUMP_MIN as i64 * 1_000;
 /// One year. Data that seems to be older indicates a wrong clock.
@@ -104,7 +109,8 @@ impl Timeline {
     fn at(time_ms: i64, slot: u64, used: Used, cause: TimelineCause) -> Result<Timeline, NumbersExhausted> {
         let (clock_ms, margin_ms) = (clock_ms(time_ms), margin_ms(time_ms, used.written_ms));
         let epoch_margin = (margin_ms / 1_000) as i32;
-        let zxid = (used.end / ZXIDS_PER_MS + 1 + margin_ms).max(clock_ms).checked_mul(ZXIDS_PER_MS);
+        let bound = DatedZxid { zxid: used.end, time_ms: used.written_ms }.bound(time_ms);
+        let zxid = (bound / ZXIDS_PER_MS + 1).max(clock_ms).checked_mul(ZXIDS_PER_MS);
         let (zxid, epoch) = zxid.zip(used.epoch.checked_add(epoch_margin)).ok_or(NumbersExhausted(used))?;
         Ok(Timeline {
             zxid: zxid + (slot % ZXIDS_PER_MS as u64) as i64,

@@ -191,7 +191,7 @@ impl Driver {
             }
             Action::PlanFailover => self.plan_failover(run).await?,
             Action::ResolveFailover => self.resolve_failover(run).await?,
-            Action::BeginTree => tree.begin(&link.source_cluster_id).await?,
+            Action::BeginTree => tree.begin(&source, &link.source_cluster_id).await?,
             Action::CutTree => tree.cut(&source, link.generation).await?,
             Action::CancelTreeCut => tree.cancel_cut(&source, link.generation).await?,
             Action::ReleaseTree => tree.release(None).await?,

@@ -63,6 +63,7 @@ impl<'a> Follower<'a> {
     async fn apply(&mut self, from: Position, chunk: Chunk, next: Position) -> Result<bool, Rejection> {
         let (scope, mut ops, mut bytes, mut offset) = (self.scope(), Vec::new(), 0, from.offset);
         self.progress.source_end = self.progress.source_end.max(chunk.end);
+        self.stored.state.record_jump(chunk.furthest_jump, self.ensemble.world().clock.wall_ms());
         self.progress.fenced_by = chunk.fenced_by;
         for batch in CheckedBatches::new(chunk.batches) {
             let batch = batch.map_err(invalid)?;

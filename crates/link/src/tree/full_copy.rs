@@ -41,6 +41,7 @@ pub(super) async fn run(follower: &mut Follower<'_>, source: &mut Source<'_>) ->
         }
     }
     follower.stored.state.fence.iter_mut().for_each(|fence| fence.is_active = false);
+    follower.stored.state.record_jump(last.furthest_jump, ensemble.world().clock.wall_ms());
     let count = ops.len();
     follower.progress.highest_end = follower.progress.highest_end.max(follower.progress.source_end);
     (follower.progress.position, follower.progress.source_end) = (None, last.end);

@@ -15,9 +15,10 @@ use client::kafka::Kafka;
 use controller::layout;
 use controller::link::{LinkRecord, LinkState, TreeStatus, epoch_range};
 use ensemble::link::{Following, Origin, Promotion, ReadStart, Rejection, StoredState, TreeRequest};
-use ensemble::{Ensemble, Timeline, TimelineCause, Used};
+use ensemble::{DatedZxid, Ensemble};
 use follower::Follower;
 use history::link::{Scope, kafka_chroot};
+use log::Batch;
 use source::Source;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -66,14 +67,22 @@ impl TreeLink {
         self.ensemble.read(|view| has_own_znodes(view.tree()))
     }
 
-    /// Makes the tree read-only for clients.
-    pub async fn begin(&self, source_cluster_id: &str) -> Result<(), String> {
+    /// Makes the tree read-only for clients, and records the source's zxids, because a failover can precede the first copy.
+    pub async fn begin(&self, source: &Kafka, source_cluster_id: &str) -> Result<(), String> {
         let ensemble = &self.ensemble;
-        let stored = StoredState::latest(ensemble).await.map_err(text)?;
+        let mut stored = StoredState::latest(ensemble).await.map_err(text)?;
         if stored.state.following.as_ref().is_none_or(|it| it.cluster_id != source_cluster_id) {
+            let (chunk, _) = Source::new(source).read(ReadStart::Start).await.map_err(text)?;
             *self.last_step.lock() = LastStep::default();
             let (cluster_id, synced_ms) = (source_cluster_id.to_owned(), ensemble.world().clock.wall_ms());
-            let progress = Following { cluster_id, synced_ms, has_own_changes: true, ..Following::default() };
+            stored.state.record_jump(chunk.furthest_jump, synced_ms);
+            let progress = Following {
+                cluster_id,
+                highest_end: chunk.end,
+                synced_ms,
+                has_own_changes: true,
+                ..Following::default()
+            };
             let mut follower = Follower { ensemble, stored, progress };
             let mut ops = StoredState::restrict_writes(Some(follower.scope().kafka_subtrees()));
             ops.push(self.check_link(LinkState::is_mirror)?);
@@ -165,12 +174,16 @@ impl TreeLink {
         ops.extend(StoredState::restrict_writes(None).into_iter().chain([check]));
         let Follower { mut stored, progress, .. } = follower;
         let progress = self.progress().unwrap_or(progress);
-        let used = Used {
-            epoch: 0,
-            end: progress.source_end.max(progress.highest_end),
-            written_ms: progress.synced_ms,
+        let now_ms = ensemble.world().clock.wall_ms();
+        let known =
+            DatedZxid { zxid: progress.source_end.max(progress.highest_end), time_ms: progress.synced_ms };
+        let after = match failover_epoch {
+            Some(_) => known.after_failover(stored.state.furthest_jump, now_ms),
+            None => known.after_promotion(now_ms),
         };
-        let after = Timeline::next(ensemble.world(), used, TimelineCause::Unknown).map_err(text)?.zxid;
+        // The log skips at least this many offsets, so the new zxids can be well above `after`.
+        let lowest = ensemble.read(|view| view.tree().last_zxid().0).saturating_add(Batch::JUMP_MIN);
+        stored.state.record_jump(Some(DatedZxid { zxid: after.max(lowest), time_ms: now_ms }), now_ms);
         let offset = progress.position.map_or(0, |it| it.offset);
         stored.state.following = None;
         stored.state.origin =

@@ -20,6 +20,11 @@ pub(super) fn invalid(cause: impl std::fmt::Display) -> Rejection {
     Rejection::Unavailable(format!("the source sent an invalid znode log: {cause}"))
 }
 
+fn has_valid_offsets(chunk: &Chunk) -> bool {
+    let is_valid = |offset: i64| (0..OFFSET_MAX).contains(&offset);
+    is_valid(chunk.end) && chunk.furthest_jump.is_none_or(|it| is_valid(it.zxid))
+}
+
 impl<'a> Source<'a> {
     pub(super) fn new(kafka: &'a Kafka) -> Source<'a> {
         Source { kafka, brokers: Vec::new() }
@@ -41,7 +46,7 @@ impl<'a> Source<'a> {
             match tokio::time::timeout(TIMEOUT, self.kafka.call(broker, &request)).await {
                 Ok(Ok(response)) if response.tree_response.is_empty() => is_unknown = true,
                 Ok(Ok(response)) => match TreeResponse::decode(&response.tree_response).map(|it| it.0) {
-                    Some(Ok(chunk)) if (0..OFFSET_MAX).contains(&chunk.end) => return Ok(Some(chunk)),
+                    Some(Ok(chunk)) if has_valid_offsets(&chunk) => return Ok(Some(chunk)),
                     Some(Err(Rejection::Unavailable(cause))) => reason = format!("{broker}: {cause}"),
                     Some(Err(rejection)) => return Err(rejection),
                     Some(Ok(_)) | None => reason = format!("{broker} sent an invalid response"),
