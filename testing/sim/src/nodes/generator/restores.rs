@@ -33,6 +33,8 @@ pub(super) struct Backup {
     disks: Vec<Medium>,
     history: History,
     taken_ms: u64,
+    /// Whether a timeline has begun since.
+    predates_timeline: bool,
 }
 
 impl Simulation {
@@ -60,14 +62,14 @@ impl Simulation {
                 return skipped();
             }
             let (history, taken_ms) = (simulation.model.borrow().history.clone(), simulation.hosts.now_ms);
-            simulation.backup = Some(Backup { cluster, disks, history, taken_ms });
+            simulation.backup = Some(Backup { cluster, disks, history, taken_ms, predates_timeline: false });
             done(cluster)
         })
     }
 
     /// Restores the first `count` nodes of the backup's cluster.
     pub(super) fn restore(&mut self, only_znodes: bool, recover: RecoveredNodes, count: usize) -> Outcome {
-        let Some(Backup { cluster, disks, history, taken_ms }) = self.backup.clone() else {
+        let Some(Backup { cluster, disks, history, taken_ms, .. }) = self.backup.clone() else {
             return skipped();
         };
         let (nodes, identity) = (self.hosts.nodes_of(cluster), Path::new(DATA).join("meta.properties"));
@@ -205,7 +207,10 @@ impl Simulation {
         model.numbers.retain(|kind, _| {
             recover != RecoveredNodes::None && matches!(kind, Number::Zxid | Number::ProducerId)
         });
-        // A timeline that began less than 100 s after another is ahead of the clock, and an older backup cannot know by how much.
+        if self.backup.as_ref().is_none_or(|it| !it.predates_timeline) {
+            return;
+        }
+        // A later timeline can be ahead of the clock, and the backup cannot know by how much.
         let skew_ms = self.hosts.plan.settings.wall_skew_ms[self.hosts.nodes_of(self.active).start];
         let by_clock = (WALL_MS + skew_ms + now_ms as i64 - ZXID_ORIGIN_MS) * ZXIDS_PER_MS;
         model.numbers.entry(Number::Zxid).or_default().retain(|zxid| *zxid <= by_clock);
@@ -235,6 +240,9 @@ impl Simulation {
             RecoveredNodes::All => &nodes[..],
         };
         recovered.iter().for_each(|node| self.hosts.all[*node].begins_timeline = true);
+        if let Some(backup) = self.backup.as_mut().filter(|it| it.cluster == cluster) {
+            backup.predates_timeline |= !recovered.is_empty();
+        }
         self.start_nodes(recovered)?;
         self.start_nodes(&nodes)?;
         self.wait(DETECTION_MS)?;
