@@ -88,8 +88,8 @@ pub use state::{
     identities_of, is_of_a_client, is_of_a_node, login_expiry_ms, proven_identities,
 };
 pub use timeline::{
-    DatedZxid, EntryId, EntryStatus, NumbersExhausted, TIMELINE_ZNODE, Timeline, TimelineCause, TimelineChanges, Used,
-    epoch_after_revert,
+    DatedZxid, EntryId, EntryStatus, NumbersExhausted, TIMELINE_ZNODE, Timeline, TimelineCause,
+    TimelineChanges, Used, epoch_after_revert,
 };
 pub use topic::{ZnodeProduceError, ZnodeProduced, ZnodeRead, ZnodeReadError, ZnodeTopic};
 pub use voters::ReplicaProgress;

@@ -112,7 +112,8 @@ async fn a_follower_fences_another_leader_of_its_epoch() {
     assert_eq!(announce(&follower, id, epoch).await, (ErrorCode::NONE, id, epoch));
     assert_eq!(announce(&follower, 99, epoch).await, (ErrorCode::FENCED_LEADER_EPOCH, -1, epoch + 1));
     base::marks::assert_reached("ensemble.epoch_has_two_leaders");
-    let leads_later_epoch = |node: &Ensemble| node.status().mode == Mode::Leader && node.status().epoch > epoch;
+    let leads_later_epoch =
+        |node: &Ensemble| node.status().mode == Mode::Leader && node.status().epoch > epoch;
     eventually(|| cluster.nodes().any(leads_later_epoch)).await;
     assert!(cluster.nodes().all(|node| problems(node).is_empty() && data(node, "/kept").is_some()));
     cluster.stop().await;
