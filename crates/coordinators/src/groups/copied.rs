@@ -80,13 +80,18 @@ impl CopiedGroups {
         if has_holds {
             let (read, now) = (partition.clone(), Now { monotonic: 0, wall: world.clock.wall_ms() });
             let history = world.workers.blocking(move || read_history(&read, Pipelines::Ignored)).await;
-            for Conclusion { key, current, applied, .. } in history.map_err(|it| it.to_string())??.0 {
+            let (conclusions, shares) = history.map_err(|it| it.to_string())??;
+            let (view, origin) = (partition.view(), RecordPosition { offset: -1, producer_id: None, now });
+            let corrections: Vec<_> = entities.iter().filter_map(|it| shares.correction(it, &view)).collect();
+            for record in corrections {
+                entities.apply(record, origin);
+            }
+            for Conclusion { key, current, applied, .. } in conclusions {
                 let applied = applied.filter(|it| it.reason == OffsetReason::HeldTopic);
                 let ((group_id, topic, partition), Some(applied)) = (key, applied) else { continue };
                 // The current commit can have the ID of the held topic's successor.
                 let current = current.map(|it| OffsetValue { identity: None, ..it });
                 let value = applied.offset.map(|offset| super::failover::moved(current, offset, now.wall));
-                let origin = RecordPosition { offset: -1, producer_id: None, now };
                 entities.apply(GroupRecord::Offset { group_id, topic, partition, value }, origin);
             }
         }

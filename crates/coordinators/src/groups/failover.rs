@@ -4,11 +4,12 @@ use super::entry::Entry;
 use super::history::{Conclusion, History, Pipelines, SafeOffset};
 use super::kind::Kind;
 use super::records::{GroupRecord, OffsetValue};
+use super::share::ShareHistory;
 use super::topic_identity::{TopicIdentity, divergence_below};
 use crate::effects::Effects;
 use crate::epoch_ends::epoch_ends;
 use crate::failover::{Copies, FailoverOptions, append_record, check_failing_over};
-use crate::machine::{Context, Machine as _, Record as _};
+use crate::machine::{Context, Machine as _, Now, Record as _, RecordPosition};
 use crate::scan::scan_from;
 use crate::shard::read_entities;
 use crate::share::PartitionId;
@@ -23,14 +24,15 @@ use std::sync::Arc;
 
 type PartitionName = (Arc<str>, i32);
 
-/// Reads a partition of `__consumer_offsets`. Also returns whether it has records of share groups. Blocks on the disk.
+/// Reads a partition of `__consumer_offsets`. Blocks on the disk.
 pub(super) fn read_history(
     partition: &Partition,
     pipelines: Pipelines<'_>,
-) -> Result<(Vec<Conclusion>, bool), String> {
+) -> Result<(Vec<Conclusion>, ShareHistory), String> {
     let (view, log) = (partition.view(), partition.log());
     let link = view.link.as_ref().ok_or("there is no cluster link")?;
     let (mut history, mut next) = (History::new(link, partition.index(), log.log_end_offset(), pipelines), 0);
+    let mut shares = ShareHistory::new(&view);
     scan_from(log, log.log_start_offset(), Entry::topic(&view.broker_config).load_bytes, |header, entry| {
         let (LogEntry::Marker { offset, .. }
         | LogEntry::Record { record: log::RecordView { offset, .. }, .. }) = entry;
@@ -47,15 +49,15 @@ pub(super) fn read_history(
             LogEntry::Record { record, producer_id } => {
                 if let Some(Ok(Some(decoded))) = record.key.map(|key| GroupRecord::decode(key, record.value))
                 {
+                    shares.record(&decoded);
                     history.record(decoded.with_header(&record), offset, header.max_timestamp, producer_id);
                 }
             }
         }
     })?;
-    let has_share_groups = history.has_share_groups;
     let mut conclusions = history.finish();
     conclusions.iter_mut().for_each(|it| rewind_if_unrelated(&view, it));
-    Ok((conclusions, has_share_groups))
+    Ok((conclusions, shares))
 }
 
 /// Returns a group to the log start offset if its commit has the ID of another topic. The copy of `__consumer_offsets` can end
@@ -119,7 +121,7 @@ impl Groups {
         let (read, evidence) = (partition.clone(), copies.clone());
         let history =
             self.world.workers.blocking(move || read_history(&read, evidence.pipelines(is_polled, options)));
-        let (conclusions, has_share_groups) = history.await.map_err(|error| error.to_string())??;
+        let (conclusions, shares) = history.await.map_err(|error| error.to_string())??;
         let names = conclusions.iter().map(|Conclusion { key, .. }| (key.1.clone(), key.2)).collect();
         let ends = self.copied_ends(&view, names, options).await?;
         for Conclusion { key: (group_id, topic, index), current, applied, doubted, .. } in conclusions {
@@ -174,10 +176,42 @@ impl Groups {
                 )?;
             }
         }
-        match has_share_groups {
-            true => self.start_share_groups(partition, options, copies, report).await,
-            false => Ok(()),
+        if shares.is_empty() {
+            return Ok(());
         }
+        let groups = self.restore_share_groups(partition, options, &shares).await?;
+        self.start_share_groups(partition, groups, options, copies, report).await
+    }
+
+    /// Adds the partitions that are missing from the copied share groups. Returns all partitions of each share group.
+    async fn restore_share_groups(
+        &self,
+        partition: &Arc<Partition>,
+        options: FailoverOptions,
+        shares: &ShareHistory,
+    ) -> Result<BTreeMap<Arc<str>, Vec<PartitionId>>, String> {
+        let mut entities = read_entities::<Entry>(&self.world, partition).await?;
+        let (view, now) = (self.partitions.view(), Now { monotonic: 0, wall: self.world.clock.wall_ms() });
+        let corrections: BTreeMap<Arc<str>, GroupRecord> =
+            entities.iter().filter_map(|it| Some((it.id.clone(), shares.correction(it, &view)?))).collect();
+        for (group, record) in corrections {
+            if !options.is_dry_run {
+                base::mark!("coordinators.share_partitions_restored");
+                tracing::info!(
+                    group = &*group,
+                    "the failover restores a share group's partitions in topics that the source has deleted or that have another ID there"
+                );
+                append_record(partition, &record, now.wall)?;
+            }
+            entities.apply(record, RecordPosition { offset: -1, producer_id: None, now });
+        }
+        let mut groups = BTreeMap::new();
+        for entry in entities.iter() {
+            if let Kind::Share(group) = &entry.kind {
+                groups.insert(entry.id.clone(), group.partitions());
+            }
+        }
+        Ok(groups)
     }
 
     /// Lets share groups read from the beginning those partitions for which no start offset was polled. They would otherwise
@@ -185,19 +219,12 @@ impl Groups {
     async fn start_share_groups(
         &self,
         partition: &Arc<Partition>,
+        groups: BTreeMap<Arc<str>, Vec<PartitionId>>,
         options: FailoverOptions,
         copies: &Copies,
         report: &mut FailoverReport,
     ) -> Result<(), String> {
-        let (view, entities) =
-            (self.partitions.view(), read_entities::<Entry>(&self.world, partition).await?);
-        let mut groups = BTreeMap::new();
-        for entry in entities.iter() {
-            if let Kind::Share(group) = &entry.kind {
-                groups.insert(entry.id.clone(), group.partitions());
-            }
-        }
-        drop(entities);
+        let view = self.partitions.view();
         let linked = |(id, index): &PartitionId| {
             let topic = view.topic_by_id(*id).filter(|it| it.partition(*index).is_some())?;
             view.link.as_ref()?.links(&topic.name).then(|| topic.name.to_string())

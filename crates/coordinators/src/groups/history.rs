@@ -72,7 +72,6 @@ pub(super) struct History<'a> {
     /// The position after the last records that compaction has removed so far, or 0. A key's first commit in the log may then
     /// have had predecessors.
     pub(super) gap_end: i64,
-    pub(super) has_share_groups: bool,
 }
 
 impl<'a> History<'a> {
@@ -92,7 +91,6 @@ impl<'a> History<'a> {
             staged,
             log_end,
             gap_end: 0,
-            has_share_groups: false,
         }
     }
 
@@ -109,7 +107,6 @@ impl<'a> History<'a> {
 
     /// Applies the record at `position`, which was written at `time_ms`.
     pub(super) fn record(&mut self, record: GroupRecord, position: i64, time_ms: i64, producer: Option<i64>) {
-        self.has_share_groups |= matches!(record, GroupRecord::Share(..));
         let GroupRecord::Offset { group_id, topic, partition, value } = record else { return };
         let Some(linked) = self.link.topics.get(&topic) else { return };
         let key = (group_id, topic, partition);

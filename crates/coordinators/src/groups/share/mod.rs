@@ -2,10 +2,11 @@
 //!
 //! `group` has the state, `records` its log format, `heartbeat` the member protocol and `assignor` the
 //! assignment. A partition is assigned once its share state is initialized: `topics` tracks that, and
-//! `requests` initializes, alters and deletes the state.
+//! `requests` initializes, alters and deletes the state. `history` serves cluster links.
 mod assignor;
 mod group;
 mod heartbeat;
+mod history;
 mod records;
 mod requests;
 #[cfg(test)]
@@ -16,6 +17,7 @@ pub use assignor::Assignment;
 pub use group::{DescribedShareGroup, ShareMember};
 pub(super) use group::{ShareGroup, apply};
 pub use heartbeat::{ShareHeartbeat, ShareHeartbeatReply};
+pub(super) use history::ShareHistory;
 pub use records::Profile;
 pub(super) use records::ShareRecord;
 pub(super) use requests::run_state_tasks;

@@ -1,14 +1,16 @@
 //! Tests of share group membership without a shard: individual rules, and that the compacted log restores the whole state.
 use super::group::{PersistedGroup, ShareGroup};
 use super::heartbeat::{ShareHeartbeat, ShareHeartbeatReply, heartbeat};
+use super::history::ShareHistory;
 use super::topics::StateTasks;
 use crate::effects::Effects;
 use crate::groups::entry::Entry;
 use crate::groups::records::GroupRecord;
 use crate::machine::{Context, Encoded, Event, Machine, Now, Record, RecordPosition};
-use crate::share::view_of;
+use crate::share::{PartitionId, view_of};
 use controller::ClusterView;
 use controller::config::BrokerConfig;
+use controller::link::{LinkView, LinkedTopic};
 use kafka_wire::ErrorCode;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -112,6 +114,23 @@ impl Bench {
         loaded.step(|entry, context, effects| entry.handle(Event::Loaded, context, effects));
         loaded
     }
+
+    /// The group's partitions after the failover of a standby that has copied its log. The standby's copy of `t` has `local_id`.
+    fn partitions_after_failover(&self, local_id: u128) -> Vec<PartitionId> {
+        let (mut view, mut link) = (view_of(&CONFIG, &[("t", local_id, 2)]), LinkView::default());
+        let linked = LinkedTopic { source_id: Some(log::id::format_id(T)), ..LinkedTopic::default() };
+        link.topics.insert("t".into(), Arc::new(linked));
+        view.link = Some(Arc::new(link));
+        let (mut history, mut entry) = (ShareHistory::new(&view), self.loaded(0, true).entry);
+        for Encoded { key, value } in &self.log {
+            history.record(&GroupRecord::decode(key, value.as_deref()).unwrap().unwrap());
+        }
+        if let Some(record) = history.correction(&entry, &view) {
+            entry.apply(record, RecordPosition { offset: 0, producer_id: None, now: self.now });
+        }
+        assert!(history.correction(&entry, &view).is_none(), "a repeated attempt writes nothing");
+        ShareGroup::of(&mut entry, false).unwrap().existing_partitions(&view)
+    }
 }
 
 #[test]
@@ -152,6 +171,30 @@ fn a_copied_group_forgets_the_partitions_that_this_cluster_lacks() {
     bench.finish_state_tasks();
     bench.wait(1000);
     assert_eq!(bench.reads("a", 0).1, [0, 1]);
+}
+
+#[test]
+fn a_failover_restores_the_partitions_of_a_topic_that_the_source_has_recreated() {
+    let mut bench = Bench::new();
+    bench.reads("a", 0);
+    bench.finish_state_tasks();
+    bench.view = view_of(&CONFIG, &[("t", 3, 1)]);
+    bench.reads("a", 0);
+    bench.finish_state_tasks();
+    assert_eq!(bench.partitions_after_failover(1), [(T, 0), (T, 1)]);
+}
+
+#[test]
+fn a_failover_translates_topic_ids_and_restores_no_deleted_offsets() {
+    let (mut bench, local_id) = (Bench::new(), Uuid::from_u128(9));
+    bench.reads("a", 0);
+    bench.finish_state_tasks();
+    assert_eq!(bench.partitions_after_failover(9), [(local_id, 0), (local_id, 1)]);
+    bench.beat("a", -1, &[]).unwrap();
+    bench.administer(|group, context, effects| group.begin_deleting(|_| true, context, effects)).unwrap();
+    bench.finish_state_tasks();
+    assert!(bench.partitions_after_failover(1).is_empty());
+    assert!(bench.partitions_after_failover(9).is_empty());
 }
 
 #[test]
