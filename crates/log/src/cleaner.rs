@@ -170,8 +170,9 @@ impl Log {
             return Ok(cleaned);
         }
         let groups = self.group_segments(end, &config);
-        // A record is removed only once its successor is durable. This also removes the recorded ends of the segments.
-        self.flush_rolled()?;
+        // A record is removed only once its successor is durable, and so is the successor's commit marker, which can be in the
+        // active segment. This also removes the recorded ends of the segments.
+        self.flush()?;
         for group in groups {
             cleaned.bytes_before += group.iter().map(|segment| segment.size()).sum::<u64>();
             let mut retain = |segment: &Segment, position, batch| filter.filter(segment, position, batch);

@@ -82,16 +82,7 @@ impl<'a> History<'a> {
         pipelines: Pipelines<'a>,
     ) -> History<'a> {
         let (markers, keys, staged) = Default::default();
-        History {
-            link,
-            partition,
-            pipelines,
-            markers,
-            keys,
-            staged,
-            log_end,
-            gap_end: 0,
-        }
+        History { link, partition, pipelines, markers, keys, staged, log_end, gap_end: 0 }
     }
 
     /// The position at which the offsets are known to belong to the copy of a topic; `None` if the link has not checked that.

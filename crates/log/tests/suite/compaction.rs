@@ -561,7 +561,7 @@ fn a_segment_end_that_compaction_removed_is_not_taken_for_a_power_loss() {
     }
     assert_eq!((log.segment_offsets(), log.flushed_offset()), (vec![0, 2, 4], 0));
     assert_eq!(clean(&log).records_removed, 1);
-    assert_eq!(log.flushed_offset(), 4, "the record that replaces it is durable");
+    assert_eq!(log.flushed_offset(), 5, "the record that replaces it is durable");
     let before = records(&log);
     drop(log);
     assert_eq!(records(&bench.open_with(false, 0)), before);

@@ -321,6 +321,24 @@ fn compaction_stops_at_an_open_transaction() {
 }
 
 #[test]
+fn compaction_flushes_a_commit_marker_in_the_active_segment() {
+    let bench = compacted();
+    let log = bench.open();
+    write_plain(&log, 1);
+    write(&log, 1, 1);
+    log.roll().expect("roll");
+    let commit = end(&log, 1, true, false);
+    commit_all(&log);
+    assert!(log.flushed_offset() <= commit);
+    let cleaned = log.clean(&log.cleanable(None).expect("cleanable"), 1 << 20).expect("clean");
+    assert_eq!(cleaned.records_removed, 1);
+    assert!(
+        log.flushed_offset() > commit,
+        "after a power loss, an abort would leave the key without a value"
+    );
+}
+
+#[test]
 fn a_crash_anywhere_in_a_compaction_shows_no_aborted_record() {
     for changes in 0.. {
         let bench = compacted();
