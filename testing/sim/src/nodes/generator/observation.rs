@@ -15,7 +15,7 @@ const EMPTY_RESPONSES_MAX: u32 = 4;
 /// How much longer the reader of a tiered topic waits. A full cache of remote reads can delay a download for 2 s.
 const REMOTE_WAIT_MS: u64 = 2_000;
 
-/// What the markers say about a record.
+/// What its marker says about a record, or a `read_committed` fetch if the marker may be lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Visibility {
     /// It is committed, or not transactional.
@@ -150,8 +150,9 @@ impl Client {
         let mut observed = ObservedPartition::default();
         let (mut offset, mut empty_responses, mut remote_waited_ms) = (0, 0, 0);
         let mut open = BTreeMap::<i64, Vec<i64>>::new();
-        // The offsets and producers of the records whose marker may have been in a lost object.
-        let mut before_gaps = BTreeMap::<i64, i64>::new();
+        let is_tiered = name == TopicName::Tiered.as_str();
+        // The offsets of the records whose marker may have been in a lost object.
+        let mut before_gaps = BTreeSet::<i64>::new();
         loop {
             let data = match self.fetch(name, index, offset, false).await {
                 Err(it)
@@ -169,10 +170,8 @@ impl Client {
             for entry in
                 entries(data.records.unwrap_or_default().to_bytes()).iter().filter(|it| it.offset >= first)
             {
-                if entry.offset > offset && name == TopicName::Tiered.as_str() {
-                    for (producer_id, offsets) in &open {
-                        before_gaps.extend(offsets.iter().map(|it| (*it, *producer_id)));
-                    }
+                if entry.offset > offset && is_tiered {
+                    before_gaps.extend(open.values().flatten());
                 }
                 offset = entry.offset + 1;
                 observed.batches.insert(entry.offset, *entry);
@@ -201,7 +200,7 @@ impl Client {
             } else if empty_responses < EMPTY_RESPONSES_MAX {
                 empty_responses += 1;
                 self.backs_off().await;
-            } else if name == TopicName::Tiered.as_str() && remote_waited_ms < REMOTE_WAIT_MS {
+            } else if is_tiered && remote_waited_ms < REMOTE_WAIT_MS {
                 let began_ms = self.now_ms();
                 self.backs_off().await;
                 let waited_ms = self.now_ms() - began_ms;
@@ -212,15 +211,44 @@ impl Client {
                 break;
             }
         }
-        for (offset, producer_id) in before_gaps {
-            let aborted = self.fetch(name, index, offset, true).await?.aborted_transactions;
-            if aborted.iter().flatten().any(|it| it.producer_id == producer_id && it.first_offset <= offset) {
-                observed.records.entry(offset).and_modify(|record| record.1 = Visibility::Aborted);
+        if offset < observed.end && is_tiered {
+            before_gaps.extend(open.values().flatten());
+        }
+        for offset in before_gaps {
+            if let Some(visibility) = self.fetch_visibility(name, index, offset).await? {
+                observed.records.entry(offset).and_modify(|record| record.1 = visibility);
             }
         }
         for group in groups {
             observed.committed.insert(*group, self.committed_offset(*group, name, index, false).await?);
         }
         Ok(observed)
+    }
+
+    /// Whether a `read_committed` consumer delivers or skips a transactional record. `None` if its offset is not stable yet.
+    async fn fetch_visibility(
+        &mut self,
+        name: &'static str,
+        index: usize,
+        offset: i64,
+    ) -> Result<Option<Visibility>, Failure> {
+        loop {
+            let data = self.fetch(name, index, offset, true).await?;
+            if data.last_stable_offset <= offset {
+                return Ok(None);
+            }
+            let batches = entries(data.records.unwrap_or_default().to_bytes());
+            // A response without the record, as during a download, does not list its transaction either.
+            if let Some(entry) = batches.iter().find(|it| it.offset == offset) {
+                let aborted = data.aborted_transactions.unwrap_or_default();
+                let is_aborted =
+                    aborted.iter().any(|it| it.producer_id == entry.producer_id && it.first_offset <= offset);
+                return Ok(Some(if is_aborted { Visibility::Aborted } else { Visibility::Visible }));
+            }
+            if !batches.is_empty() || !self.backs_off().await {
+                let what = format!("a read_committed fetch of {name}-{index} lacks offset {offset}, and");
+                return Err(Failure::new(what, Some(data.error_code)));
+            }
+        }
     }
 }
