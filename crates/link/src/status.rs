@@ -168,6 +168,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
         status.tree = status.tree.or(report.tree);
         status.direct_clients.extend(report.direct_clients);
         status.watched_ms = status.watched_ms.into_iter().chain(report.watched_ms).min();
+        status.scan_age_ms = status.scan_age_ms.max(report.scan_age_ms);
         status.errors.extend(report.errors);
         status.warnings.extend(report.warnings);
     }

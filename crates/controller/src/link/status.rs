@@ -23,6 +23,9 @@ pub struct LinkStatus {
     pub direct_clients: Vec<DirectClient>,
     /// Direct writes that are older than this can be missing from that list, because a partition has a new leader.
     pub watched_ms: Option<u64>,
+    /// The highest [`NodeStatus::scan_age_ms`].
+    #[serde(default)]
+    pub scan_age_ms: u64,
     /// Current failures, such as an unreachable source.
     pub errors: Vec<String>,
     /// What is not copied, and why.
@@ -46,6 +49,8 @@ pub struct NodeStatus {
     pub direct_clients: Vec<DirectClient>,
     /// The shortest time for which it has looked for direct writes in a partition that had earlier records.
     pub watched_ms: Option<u64>,
+    /// The time since its last complete scan for direct writes began. A node of 0.3.0 does not report it.
+    pub scan_age_ms: u64,
     /// The Java hash codes of the member IDs for which this node has recently forwarded a request.
     pub forwarded_members: Vec<i32>,
     /// Current failures.
@@ -133,7 +138,7 @@ pub struct DirectClient {
     /// Its client ID or transactional ID.
     pub client_id: Option<String>,
     pub host: Option<String>,
-    /// The time since its last write; 0 for a current group member.
+    /// The time from its last write to the start of the last complete scan; 0 for a current group member.
     pub idle_ms: u64,
 }
 

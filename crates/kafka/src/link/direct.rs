@@ -136,6 +136,7 @@ impl Activity {
                 }
             });
         status.watched_ms = watched.min();
+        status.scan_age_ms = now_ms.saturating_sub(self.scanned_ms);
         status.forwarded_members.extend(self.members.keys());
         status.direct_clients.extend(self.writers.iter().map(|(writer, at_ms)| {
             let client = DirectClient {

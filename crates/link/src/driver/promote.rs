@@ -12,8 +12,11 @@ use tokio::time::Instant;
 
 /// The highest lag at which writes are paused for a promotion or a demotion.
 const LAG_MAX_MS: i64 = 5_000;
-/// How long a promotion waits for new partition leaders. It exceeds the default quiet period.
+/// How long a promotion waits for new partition leaders and for scans. It exceeds the default quiet period.
 const WATCH_WAIT_MAX: Duration = Duration::from_secs(70);
+/// Nodes scan for direct writes every second. If the last scan is older than this, the next one is waiting for a request to the
+/// source. A switch would wait for that request too, but with writes paused.
+const SCAN_AGE_MAX_MS: u64 = 3_000;
 /// The states of a transaction whose markers have not all been written.
 const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
 
@@ -91,12 +94,19 @@ impl Driver {
         mut link: Arc<LinkView>,
         quiet_ms: u64,
     ) -> Result<Arc<LinkView>> {
-        let deadline = Instant::now() + WATCH_WAIT_MAX;
+        let began = Instant::now();
         loop {
-            let watched = require_watched(&status::collect(&self.context, &link).await, quiet_ms);
-            refuse_recent(&status::direct_clients(&self.context, &link).await?, quiet_ms)?;
-            if watched.is_ok() || Instant::now() >= deadline {
-                return watched.map(|()| link);
+            let waited_ms = began.elapsed().as_millis() as u64;
+            let status = status::collect(&self.context, &link).await;
+            let clients = status::direct_clients(&self.context, &link).await?;
+            let ready = if needs_newer_scan(&clients, quiet_ms, status.scan_age_ms, waited_ms) {
+                Err(outdated_scan(status.scan_age_ms).into())
+            } else {
+                refuse_recent(&clients, quiet_ms)?;
+                require_watched(&status, quiet_ms)
+            };
+            if ready.is_ok() || began.elapsed() >= WATCH_WAIT_MAX {
+                return ready.map(|()| link);
             }
             tokio::time::sleep(Duration::from_millis(quiet_ms).min(SYNC_INTERVAL)).await;
             link = self.copy_metadata(&link).await?;
@@ -140,6 +150,25 @@ fn require_watched(status: &LinkStatus, quiet_ms: u64) -> Result<()> {
     .into())
 }
 
+/// Whether the last scan for direct writes is too old for a promotion that began `waited_ms` ago. A client's idle time ends at
+/// that scan, so the client can have been idle for up to `scan_age_ms` longer.
+fn needs_newer_scan(clients: &[DirectClient], quiet_ms: u64, scan_age_ms: u64, waited_ms: u64) -> bool {
+    if quiet_ms == 0 || scan_age_ms <= waited_ms {
+        return false;
+    }
+    match clients.iter().map(|it| it.idle_ms).min() {
+        Some(idle_ms) if idle_ms < quiet_ms => idle_ms.saturating_add(scan_age_ms) >= quiet_ms,
+        _ => scan_age_ms > SCAN_AGE_MAX_MS,
+    }
+}
+
+fn outdated_scan(scan_age_ms: u64) -> String {
+    format!(
+        "a node has not completed a check for direct clients for {:?}; see `zoolog link status`, and retry when the source responds",
+        Duration::from_millis(scan_age_ms)
+    )
+}
+
 fn refuse_recent(clients: &[DirectClient], quiet_ms: u64) -> Result<()> {
     let recent: Vec<String> = clients.iter().filter(|it| it.idle_ms < quiet_ms).map(describe).collect();
     if recent.is_empty() {
@@ -162,4 +191,35 @@ fn describe(client: &DirectClient) -> String {
         client.host.as_ref().map(|host| format!("on {host}")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_promotion_waits_for_a_scan_that_is_overdue_or_can_end_the_quiet_period() {
+        for (idle_ms, quiet_ms, scan_age_ms, waited_ms, expected) in [
+            // The client was within the quiet period, whatever it has done since the scan.
+            (Some(0), 60_000, 20_000, 0, false),
+            // It may have been idle for long enough.
+            (Some(0), 300, 900, 0, true),
+            (Some(50_000), 60_000, 20_000, 5_000, true),
+            // The scan is newer than the command.
+            (Some(0), 300, 900, 1_000, false),
+            (None, 300, 5_000, 6_000, false),
+            // Without recent clients, only an overdue scan delays the promotion.
+            (Some(300), 300, 900, 0, false),
+            (None, 60_000, 900, 0, false),
+            (None, 60_000, 5_000, 0, true),
+            (Some(0), 0, 20_000, 0, false),
+        ] {
+            let clients = Vec::from_iter(idle_ms.map(|idle_ms| DirectClient { idle_ms, ..Default::default() }));
+            assert_eq!(
+                needs_newer_scan(&clients, quiet_ms, scan_age_ms, waited_ms),
+                expected,
+                "{idle_ms:?}, {quiet_ms}, {scan_age_ms}, {waited_ms}"
+            );
+        }
+    }
 }
