@@ -81,6 +81,7 @@ impl Simulation {
             RegisterSchema { node } => self.register_schema(of_cluster(node)),
             ConsumeLocally { topic, records } => self.consume_locally(cluster, topic, records),
             StartApplications { topic } => self.start_applications(topic),
+            MoveApplications { to } if step.is_repeated => self.move_applications_until_done(to),
             MoveApplications { to } => self.move_applications(to),
             StopApplications {} => self.stop_applications(),
 

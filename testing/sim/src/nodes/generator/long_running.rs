@@ -318,16 +318,20 @@ impl Simulation {
     ) -> Result<(), Ended> {
         let began_ms = self.hosts.now_ms;
         while self.applications.as_ref().is_some_and(|it| !is_done(it)) {
-            if self.hosts.now_ms > began_ms + TIMEOUT_MS {
-                return Err(self
-                    .fail(Check::NoProgress, format!("without any fault, the applications do not {what}")));
-            }
-            if self.hosts.now_ms > began_ms + FAULTS_MS && !self.is_all_calm() {
-                self.heal_all()?;
-            }
-            self.wait(20)?;
+            self.wait_for_progress(began_ms, what, 20)?;
         }
         Ok(())
+    }
+
+    /// One interval of a wait that began at `began_ms`. A long wait ends all faults, and finally the run.
+    fn wait_for_progress(&mut self, began_ms: u64, what: &str, interval_ms: u64) -> Result<(), Ended> {
+        if self.hosts.now_ms > began_ms + TIMEOUT_MS {
+            return Err(self.fail(Check::NoProgress, format!("without any fault, the applications do not {what}")));
+        }
+        if self.hosts.now_ms > began_ms + FAULTS_MS && !self.is_all_calm() {
+            self.heal_all()?;
+        }
+        self.wait(interval_ms)
     }
 
     /// Waits until each has begun and completed a round.
@@ -374,10 +378,26 @@ impl Simulation {
         Ok(())
     }
 
+    /// Moves them once the status permits it. During faults, a status can get no response, or show a partition or the tree as stopped.
+    pub(super) fn move_applications_until_done(&mut self, to: Placement) -> Outcome {
+        let began_ms = self.hosts.now_ms;
+        loop {
+            let outcome = self.move_applications(to)?;
+            if outcome != SKIPPED || self.applications.is_none() || !self.forwards_without_accident() {
+                return Ok(outcome);
+            }
+            self.wait_for_progress(began_ms, "move to the standby", 100)?;
+        }
+    }
+
+    fn forwards_without_accident(&self) -> bool {
+        self.standby() == Some(LinkState::Forwarding) && !self.link.has_accident
+    }
+
     /// Whether the standby forwards the requests for their topic.
     fn can_move_applications(&mut self) -> Result<bool, Ended> {
         let Some(name) = self.applications.as_ref().map(|it| it.topic.as_str()) else { return Ok(false) };
-        if self.standby() != Some(LinkState::Forwarding) || self.link.has_accident {
+        if !self.forwards_without_accident() {
             return Ok(false);
         }
         let status = self.link_status(1 - self.active)?.flatten();

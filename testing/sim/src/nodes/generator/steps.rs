@@ -401,7 +401,7 @@ pub(super) struct Step {
     pub(super) action: Action,
     /// Applications and faults usually meet the cluster that orders the writes, and a link command the cluster for which it is meant.
     pub(super) is_at_other_cluster: bool,
-    /// The operator repeats a link command, and ends the faults if necessary. It must then take effect.
+    /// The operator repeats a link command or a move of the applications, and ends the faults if necessary. It must then take effect.
     pub(super) is_repeated: bool,
 }
 
