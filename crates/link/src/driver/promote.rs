@@ -214,7 +214,8 @@ mod tests {
             (None, 60_000, 5_000, 0, true),
             (Some(0), 0, 20_000, 0, false),
         ] {
-            let clients = Vec::from_iter(idle_ms.map(|idle_ms| DirectClient { idle_ms, ..Default::default() }));
+            let clients =
+                Vec::from_iter(idle_ms.map(|idle_ms| DirectClient { idle_ms, ..Default::default() }));
             assert_eq!(
                 needs_newer_scan(&clients, quiet_ms, scan_age_ms, waited_ms),
                 expected,

@@ -405,6 +405,17 @@ impl Network {
         }
     }
 
+    /// Whether a call of a cluster link can only time out, because its connection has lost bytes or its server has ended unnoticed.
+    pub(super) fn has_lost_link_call(&self) -> bool {
+        let state = self.state.lock();
+        state.calls.values().filter(|call| matches!(call.line.lane, Lane::Link(_))).any(|call| {
+            let Line { from, to, lane, .. } = call.line;
+            state.lines.get(&(from, to, lane)).is_some_and(|it| {
+                it.broken || it.accepted_by.is_some_and(|run| state.up.get(&to) != Some(&run))
+            })
+        })
+    }
+
     /// The incarnation that made a pending call.
     pub(super) fn caller(&self, call: u64) -> Option<Run> {
         self.state.lock().calls.get(&call).map(|call| call.line.from)

@@ -86,8 +86,12 @@ impl Simulation {
         self.wait((as_of_ms + STATUS_AGE_MS).saturating_sub(self.hosts.now_ms))?;
         let must_catch_up = self.is_all_calm() && !self.link.is_paused && !self.link.is_throttled;
         let is_outdated = self.level_of(cluster) < ClusterLevel::VERIFIED_LINKS;
-        let end_ms = self.hosts.now_ms + TIMEOUT_MS;
+        let began_ms = self.hosts.now_ms;
+        let mut end_ms = began_ms + TIMEOUT_MS;
         let status = loop {
+            if self.awaits_lost_request(cluster, began_ms) {
+                end_ms = self.hosts.now_ms + TIMEOUT_MS;
+            }
             let status = self.link_status(cluster)?.flatten();
             let is_waiting = status.as_ref().is_some_and(waits_for_operator);
             self.link.has_accident = is_waiting;

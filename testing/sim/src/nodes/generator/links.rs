@@ -26,6 +26,8 @@ pub(super) const TIMEOUT_MS: u64 = 60_000;
 /// How often the operator tries a command during faults, and in all.
 const ATTEMPTS_WITH_FAULTS: u32 = 3;
 const ATTEMPTS: u32 = 10;
+/// How long the operator waits for a lost request of the write-back. A pipeline with markers has a timeout of 120 s.
+const LOST_REQUEST_MS: u64 = 180_000;
 
 pub(super) enum Reply {
     Done(Value),
@@ -136,7 +138,7 @@ impl Simulation {
             _ => self.standby().is_none(),
         };
         let cluster = self.active ^ usize::from(is_for_active == is_at_other_cluster);
-        let mut attempt = 0;
+        let (mut attempt, began_ms) = (0, self.hosts.now_ms);
         loop {
             attempt += 1;
             let outcome = self.try_link_command(action, cluster)?;
@@ -144,11 +146,24 @@ impl Simulation {
                 return Ok(outcome);
             }
             match attempt {
+                _ if attempt > ATTEMPTS_WITH_FAULTS && self.awaits_lost_request(cluster, began_ms) => {
+                    attempt -= 1;
+                    self.wait(500)?
+                }
                 ATTEMPTS => return Err(self.fail(Check::NoProgress, format!("without any fault, {outcome}"))),
                 ATTEMPTS_WITH_FAULTS => self.heal_all()?,
                 _ => self.wait(500)?,
             }
         }
+    }
+
+    /// Whether a promoted cluster still waits for the timeout of a request that a fault has lost. Its write-back cannot repeat the
+    /// request earlier, because the source may still execute it. `began_ms` is when the operator began to wait.
+    pub(super) fn awaits_lost_request(&self, cluster: usize, began_ms: u64) -> bool {
+        self.clusters[cluster].link == Some(LinkState::Promoted)
+            && self.link.writes_back
+            && self.hosts.now_ms < began_ms + LOST_REQUEST_MS
+            && self.hosts.network.has_lost_link_call()
     }
 
     fn has_effect(&self, action: Action, cluster: usize) -> bool {

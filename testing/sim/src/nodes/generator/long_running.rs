@@ -326,7 +326,9 @@ impl Simulation {
     /// One interval of a wait that began at `began_ms`. A long wait ends all faults, and finally the run.
     fn wait_for_progress(&mut self, began_ms: u64, what: &str, interval_ms: u64) -> Result<(), Ended> {
         if self.hosts.now_ms > began_ms + TIMEOUT_MS {
-            return Err(self.fail(Check::NoProgress, format!("without any fault, the applications do not {what}")));
+            return Err(
+                self.fail(Check::NoProgress, format!("without any fault, the applications do not {what}"))
+            );
         }
         if self.hosts.now_ms > began_ms + FAULTS_MS && !self.is_all_calm() {
             self.heal_all()?;
