@@ -2,7 +2,7 @@
 //! when the link replaces records.
 //!
 //! Invariant: clients cannot reach these groups during a move, so it can be repeated.
-//! Tested in `compat/links/test_standby_groups.py`.
+//! Tested in `compat/links/test_standby_groups.py` and `crates/coordinators/src/tests/recreated_topics.rs`.
 use super::coordinator::Groups;
 use super::entry::Entry;
 use super::failover::moved;
@@ -88,14 +88,19 @@ impl Groups {
     }
 
     /// Replaces all offsets of those groups that this node coordinates, and returns their IDs once that is committed.
+    ///
+    /// Offsets of deleted topics are omitted, because an export can precede their tombstones. They would get no topic ID here, and so
+    /// would apply to the next topic of that name.
     pub async fn import_local(
         &self,
         groups: BTreeMap<String, Vec<MovedOffset>>,
     ) -> Result<Vec<String>, ErrorCode> {
         let mut started = Vec::new();
-        for (id, offsets) in groups {
+        for (id, mut offsets) in groups {
             let Ok(shard) = self.shards.shard(self.partition_of(&id)) else { continue };
             let step = shard.step(&Arc::from(id.as_str()), |entry, context, effects| {
+                let view = context.view;
+                offsets.retain(|it| view.topic(&it.topic).is_some() || view.unreadable.contains(it.topic.as_str()));
                 let kept: BTreeSet<_> = offsets.iter().map(|it| (it.topic.as_str(), it.partition)).collect();
                 for (topic, partition) in entry.offsets.partitions(|_| true) {
                     if !kept.contains(&(&**topic, partition)) {
@@ -112,10 +117,10 @@ impl Groups {
                         metadata: it.metadata.as_str().into(),
                         committed_at: context.now.wall,
                         expires_at: None,
-                        identity: TopicIdentity::current(context.view, &it.topic),
+                        identity: TopicIdentity::current(view, &it.topic),
                     }),
                 }));
-                fit_batch(&mut effects.records, context.view);
+                fit_batch(&mut effects.records, view);
             });
             started.push((id, step?));
         }

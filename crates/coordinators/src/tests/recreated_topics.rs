@@ -1,8 +1,10 @@
 //! Tests that a committed offset applies only to the topic in which it was committed.
 use super::groups::{commit_request, offset_fetch};
 use super::{Node, Setup, loaded};
+use controller::link::MovedOffset;
 use controller::view::PartitionView;
 use kafka_wire::ErrorCode;
+use std::collections::BTreeMap;
 use uuid::Uuid;
 
 async fn start(setup: &Setup) -> Node {
@@ -74,6 +76,22 @@ async fn a_commit_that_precedes_the_removal_of_its_predecessors_offsets_is_kept(
     commit(&node, "old", Uuid::nil()).await;
     node.groups().topics_gone(&["early".into(), "old".into()]);
     assert_eq!(topics_with_offsets(&node).await, ["early"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_of_local_groups_omits_the_offsets_of_deleted_topics() {
+    let setup = setup(&["kept"]);
+    let node = start(&setup).await;
+    let moved = |topic: &str| MovedOffset {
+        topic: topic.to_owned(),
+        partition: 0,
+        offset: 7,
+        leader_epoch: -1,
+        metadata: String::new(),
+    };
+    let groups = BTreeMap::from([("g".to_owned(), vec![moved("deleted"), moved("kept")])]);
+    assert_eq!(node.groups().import_local(groups).await.expect("loaded"), ["g"]);
+    assert_eq!(topics_with_offsets(&node).await, ["kept"]);
 }
 
 #[tokio::test(start_paused = true)]
