@@ -100,7 +100,9 @@ impl Groups {
             let Ok(shard) = self.shards.shard(self.partition_of(&id)) else { continue };
             let step = shard.step(&Arc::from(id.as_str()), |entry, context, effects| {
                 let view = context.view;
-                offsets.retain(|it| view.topic(&it.topic).is_some() || view.unreadable.contains(it.topic.as_str()));
+                offsets.retain(|it| {
+                    view.topic(&it.topic).is_some() || view.unreadable.contains(it.topic.as_str())
+                });
                 let kept: BTreeSet<_> = offsets.iter().map(|it| (it.topic.as_str(), it.partition)).collect();
                 for (topic, partition) in entry.offsets.partitions(|_| true) {
                     if !kept.contains(&(&**topic, partition)) {

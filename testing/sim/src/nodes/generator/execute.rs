@@ -232,6 +232,9 @@ impl Simulation {
             }
             DeleteTopic { .. } | RecreateTopic { .. } => {
                 self.producer = None;
+                // A standby that forwards the request deletes its copy too.
+                model.borrow_mut().allow_absent_local_offsets(cluster, name);
+                model.borrow_mut().allow_absent_local_offsets(self.active, name);
                 self.attempt(cluster, true, async |it| {
                     it.delete_topic(id).await?;
                     if action == (DeleteTopic { topic: name })

@@ -192,6 +192,9 @@ impl Simulation {
         if matches!(action, LinkStart { .. } | LinkPromote { .. } | LinkFailover { .. }) {
             self.sessions.iter_mut().for_each(|session| session.since_ms = None);
         }
+        if let LinkRelease { topic } = action {
+            self.note_release(cluster, topic);
+        }
         let (known, mut model) = (&mut self.clusters[cluster], self.model.borrow_mut());
         self.link.late_topics.extend(match action {
             LinkRelease { topic } => Some(topic),

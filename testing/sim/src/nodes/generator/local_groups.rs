@@ -3,7 +3,7 @@
 //! Invariant: its progress is judged by the identity of the records, because a fail-back gives its offsets to other records.
 use super::client::{Client, Failure};
 use super::execute::{ATTEMPT_MS, Outcome, PROGRESS_MS, done, skipped};
-use super::model::{Check, Model, WriteId};
+use super::model::{Check, Model, NO_OFFSET, WriteId};
 use super::observation::Observation;
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
 use super::steps::{Group, TopicName};
@@ -16,9 +16,32 @@ impl Model {
         self.highest_deletions.get(&(incarnation, index)).is_some_and(|highest| offset < *highest)
             || self.history.topics.get(&incarnation).is_some_and(|topic| self.expiry_ms(topic, id) <= now_ms)
     }
+
+    /// A cluster that deletes a topic removes its offsets. They stay absent if a link copies the same records again.
+    pub(super) fn allow_absent_local_offsets(&mut self, cluster: usize, name: TopicName) {
+        let local = &mut self.local_groups[cluster];
+        let deleted = local.committed.iter().filter(|((topic, _), _)| *topic == name);
+        local.committed_at_deletion.extend(deleted.map(|(_, (_, id))| *id));
+    }
 }
 
 impl Simulation {
+    /// Notes a `link release`, which deletes the standby's copy of a held topic.
+    pub(super) fn note_release(&self, cluster: usize, name: TopicName) {
+        let is_held = self.hosts.nodes_of(cluster).any(|node| {
+            let controller = self.serving(node).and_then(|it| it.controller());
+            controller.is_some_and(|it| it.view().link.as_ref().is_some_and(|link| link.holds(name.as_str())))
+        });
+        let mut model = self.model.borrow_mut();
+        // The link can find a deletion at the source while the command is in transit.
+        let is_deleted = model.local_groups[cluster].committed.iter().any(|((topic, _), (_, id))| {
+            *topic == name && model.history.current.get(&name) != Some(&model.writes[id].topic)
+        });
+        if is_held || is_deleted {
+            model.allow_absent_local_offsets(cluster, name);
+        }
+    }
+
     /// Whether a cluster coordinates its local group.
     fn serves_local_group(&self, cluster: usize) -> bool {
         let is_named = self.standby().is_some() && self.link.has_local_groups;
@@ -75,8 +98,13 @@ impl Simulation {
                         && known.committed_at_release.contains(&id)
                         && model.may_have_been_deleted(id, index, offset, self.hosts.now_ms)
                 };
+                let is_removed =
+                    |id: WriteId| found == NO_OFFSET && known.committed_at_deletion.contains(&id);
                 if let Some((offset, _)) = last.filter(|(offset, id)| {
-                    found <= *offset && !known.has_delayed_commit && !is_rewound(*offset, *id)
+                    found <= *offset
+                        && !known.has_delayed_commit
+                        && !is_rewound(*offset, *id)
+                        && !is_removed(*id)
                 }) {
                     findings.push((Check::OffsetLost, format!("{text}, but has committed {}", offset + 1)));
                 }
@@ -153,6 +181,7 @@ impl Client {
             local.has_delayed_commit |= self.unknown_outcomes > 0;
             result?;
             local.committed.insert((name, index), (last, id));
+            local.committed_at_deletion.remove(&id);
         }
         Ok(())
     }

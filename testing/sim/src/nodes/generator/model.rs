@@ -167,6 +167,8 @@ pub(super) struct LocalGroup {
     pub(super) committed: BTreeMap<(TopicName, usize), (i64, WriteId)>,
     /// The records that were in `committed` at a fail-back, or at a release of their topic.
     pub(super) committed_at_release: BTreeSet<WriteId>,
+    /// The records that were in `committed` when this cluster was asked to delete their topic, and were not committed again since.
+    pub(super) committed_at_deletion: BTreeSet<WriteId>,
     /// Whether one of its commits may still arrive.
     pub(super) has_delayed_commit: bool,
 }
