@@ -41,11 +41,12 @@ impl Partition {
 
     fn deletion_of_start(&self, leadership: &Leadership) -> Option<RecordedDeletion> {
         let (offset, leader_epoch) = (self.log.log_start_offset(), leadership.role.leader_epoch);
-        (self.can_record_deletion(offset) && leadership.terms.link.is_writable()).then(|| RecordedDeletion {
-            offset,
-            leader_epoch,
-            writer_id: self.log.writer_at(offset - 1),
-        })
+        // Earlier records may be in the bucket, even if this node has none configured.
+        let may_be_uploaded = self.log.uploaded_end().is_some() || self.log.config().local_retention.is_some();
+        if may_be_uploaded || !self.can_record_deletion(offset) || !leadership.terms.link.is_writable() {
+            return None;
+        }
+        Some(RecordedDeletion { offset, leader_epoch, writer_id: self.log.writer_at(offset - 1) })
     }
 
     /// Adds the log start offset to a proposed ISR expansion if the new member has not confirmed it. The role lock is held.

@@ -130,6 +130,16 @@ async fn without_a_quorum_all_replicas_confirm_a_deletion_instead() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_node_without_a_bucket_does_not_report_uploaded_records_as_deleted() {
+    let cluster = with_records().await;
+    let partition = cluster.broker(1).partition_for_test("t", 0);
+    partition.log().delete_records_before(2).unwrap();
+    assert_eq!(partition.start_as_deletion().map(|it| it.offset), Some(2));
+    partition.log().set_uploaded_end(Some(log::UploadedEnd { generation: 0, offset: 2 })).unwrap();
+    assert_eq!(partition.start_as_deletion(), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_older_cluster_level_records_no_deletion() {
     let cluster = with_records().await;
     cluster.shared.change(|view| view.level = ClusterLevel::TIMELINES);
