@@ -2,7 +2,7 @@
 //!
 //! Invariants: the dirtiest eligible log is compacted first. An uncleanable log is skipped until the next
 //! start and blocks no other. The cleaner offset is written before the next compaction starts, so a crash
-//! repeats at most one. The high watermarks are checkpointed before each compaction.
+//! repeats at most one. A checkpointed high watermark covers the records that a compaction uses.
 //! Tested in `crates/broker/src/tests/partitions.rs` and `crates/broker/src/tests/histories.rs`.
 use super::log_dirs::LogDirectory;
 use super::maintenance::millis;
@@ -54,15 +54,22 @@ impl Partitions {
     /// Cleans logs until none is due. Each round scans all logs once, and cleans the dirtiest first.
     pub(crate) fn clean_all_due(&self, dedupe_bytes: u64) {
         loop {
-            let with_share = |replica: Arc<Replica>| Some((self.due(&replica)?.ratio(), replica));
-            let mut due: Vec<_> = self.replicas().iter().cloned().filter_map(with_share).collect();
+            let with_range = |replica: Arc<Replica>| Some((self.due(&replica)?, replica));
+            let mut due: Vec<_> = self.replicas().iter().cloned().filter_map(with_range).collect();
             if due.is_empty() {
                 return;
             }
-            due.sort_by(|(one, _), (other, _)| other.total_cmp(one));
-            for (_, replica) in due {
+            due.sort_by(|(one, _), (other, _)| other.ratio().total_cmp(&one.ratio()));
+            // A follower fetches a compacted log again only if it truncates below its high watermark. After a crash, that must
+            // still cover the records and markers that compaction has used. The checkpoint lists all partitions, so it is
+            // written again only for a log whose range has changed since.
+            self.checkpoint_high_watermarks();
+            for (planned, replica) in due {
                 // Another cleaner thread may have cleaned it meanwhile.
                 let Some(dirty) = self.due(&replica) else { continue };
+                if dirty.first_uncleanable != planned.first_uncleanable {
+                    self.checkpoint_high_watermarks();
+                }
                 let name = replica.partition.log().partition();
                 if self.cleaner.busy.lock().insert(name.clone()) {
                     self.clean(&replica, &dirty, dedupe_bytes);
@@ -100,9 +107,6 @@ impl Partitions {
     }
 
     fn clean(&self, replica: &Replica, dirty: &Cleanable, dedupe_bytes: u64) {
-        // A follower fetches a compacted log again only if it truncates below its high watermark. After a crash, that must
-        // still cover the records and markers that compaction has used.
-        self.checkpoint_high_watermarks();
         let partition = &replica.partition;
         match partition.log().clean(dirty, dedupe_bytes) {
             Ok(cleaned) => {
