@@ -42,7 +42,8 @@ impl Partition {
     fn deletion_of_start(&self, leadership: &Leadership) -> Option<RecordedDeletion> {
         let (offset, leader_epoch) = (self.log.log_start_offset(), leadership.role.leader_epoch);
         // Earlier records may be in the bucket, even if this node has none configured.
-        let may_be_uploaded = self.log.uploaded_end().is_some() || self.log.config().local_retention.is_some();
+        let may_be_uploaded =
+            self.log.uploaded_end().is_some() || self.log.config().local_retention.is_some();
         if may_be_uploaded || !self.can_record_deletion(offset) || !leadership.terms.link.is_writable() {
             return None;
         }

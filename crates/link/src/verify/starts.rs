@@ -41,6 +41,9 @@ impl Scope<'_> {
         {
             match first {
                 Ok(Some(first)) if first < end => differences.push(found),
+                Ok(None) if timestamp == EARLIEST => {
+                    differences.push(unreadable(&target, "its leader has reported no log start offset"));
+                }
                 // The original has deleted them too in the meantime.
                 Ok(_) if timestamp == EARLIEST => {}
                 Ok(_) => expired.push(found),
