@@ -39,6 +39,16 @@ pub struct RecordedDeletion {
     /// The process that appended the last deleted record, if that is known.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub writer_id: Option<i64>,
+    /// A DeleteRecords request had this offset. Otherwise it is a replica's log start offset, and earlier records may be in a bucket.
+    #[serde(default)]
+    pub is_requested: bool,
+}
+
+impl RecordedDeletion {
+    /// Of two deletions, the state keeps the one for which this is greater.
+    pub fn precedence(&self) -> (i64, bool) {
+        (self.offset, self.is_requested)
+    }
 }
 
 /// What a replica found in its log after the partition lost its leader.

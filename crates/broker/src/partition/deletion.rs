@@ -17,13 +17,14 @@ impl Partition {
             return false;
         }
         let mut leadership = self.leadership.write();
+        let leader_epoch = leadership.role.leader_epoch;
+        let deletion = RecordedDeletion { offset, leader_epoch, writer_id, is_requested: true };
         if leadership.is_leader()
             && leadership.terms.link.is_writable()
             && offset <= self.log.log_start_offset()
-            && leadership.deletion.is_none_or(|earlier| earlier.offset < offset)
+            && leadership.deletion.is_none_or(|earlier| earlier.precedence() < deletion.precedence())
         {
-            let leader_epoch = leadership.role.leader_epoch;
-            leadership.deletion = Some(RecordedDeletion { offset, leader_epoch, writer_id });
+            leadership.deletion = Some(deletion);
         }
         drop(leadership);
         self.propose_deletion();
@@ -47,7 +48,8 @@ impl Partition {
         if may_be_uploaded || !self.can_record_deletion(offset) || !leadership.terms.link.is_writable() {
             return None;
         }
-        Some(RecordedDeletion { offset, leader_epoch, writer_id: self.log.writer_at(offset - 1) })
+        let writer_id = self.log.writer_at(offset - 1);
+        Some(RecordedDeletion { offset, leader_epoch, writer_id, is_requested: false })
     }
 
     /// Adds the log start offset to a proposed ISR expansion if the new member has not confirmed it. The role lock is held.
@@ -104,7 +106,8 @@ impl Partition {
         }
         let is_applied = |deletion: &RecordedDeletion| deletion.offset <= self.log.log_start_offset();
         let known = [leadership.deletion, Some(recorded)];
-        leadership.deletion = known.into_iter().flatten().filter(is_applied).max_by_key(|it| it.offset);
+        leadership.deletion =
+            known.into_iter().flatten().filter(is_applied).max_by_key(RecordedDeletion::precedence);
     }
 
     /// Whether this log still has the last record that was deleted, and not another one at its offset.
@@ -123,8 +126,8 @@ impl Partition {
             && writer_id.zip(deletion.writer_id).is_none_or(|(own, recorded)| own == recorded)
     }
 
-    /// The deletion that this leader keeps in the partition state. Its offset is at most the local log start offset.
-    pub(crate) fn recorded_deletion(&self) -> Option<RecordedDeletion> {
-        self.leadership.read().deletion
+    /// The DeleteRecords that this leader keeps in the partition state. Its offset is at most the local log start offset.
+    pub(crate) fn requested_deletion(&self) -> Option<RecordedDeletion> {
+        self.leadership.read().deletion.filter(|it| it.is_requested)
     }
 }

@@ -48,7 +48,7 @@ async fn a_recorded_deletion_of_other_records_deletes_nothing_and_is_removed() {
     let cluster = with_records().await;
     let writer_id = cluster.broker(1).partition_for_test("t", 0).log().writer_at(1);
     assert!(writer_id.is_some());
-    let same = RecordedDeletion { offset: 2, leader_epoch: 0, writer_id };
+    let same = RecordedDeletion { offset: 2, leader_epoch: 0, writer_id, is_requested: true };
     let others = [
         RecordedDeletion { offset: 4, ..same },
         RecordedDeletion { leader_epoch: -1, ..same },
@@ -113,7 +113,20 @@ async fn without_a_quorum_the_isr_confirms_a_deletion_and_a_later_leader_records
     *cluster.shared.keeper.lock() = IsrOutcome::Kept;
     cluster.start_node(3).await;
     cluster.until("the replica that was down joins the ISR", || cluster.isr().contains(&3)).await;
-    assert_eq!(recorded(&cluster).map(|it| it.offset), Some(2));
+    assert_eq!(recorded(&cluster).map(|it| (it.offset, it.is_requested)), Some((2, false)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_replaces_a_recorded_log_start_offset_that_equals_its_offset() {
+    let cluster = with_records().await;
+    let start = RecordedDeletion { offset: 2, leader_epoch: 0, writer_id: None, is_requested: false };
+    cluster.shared.change_partition("t", 0, |state| {
+        state.evidence.deletion = Some(start);
+        state.partition_epoch += 1;
+    });
+    cluster.until("the leader deletes the records", || cluster.log_start(1) == 2).await;
+    assert_eq!(delete(&cluster, 2).await, ErrorCode::NONE);
+    cluster.until("the request is recorded", || recorded(&cluster).is_some_and(|it| it.is_requested)).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -222,7 +222,7 @@ impl Tiering {
         partition: &Partition,
         run: &[SegmentId],
     ) -> Result<Option<i64>, TieringError> {
-        let Some(deletion) = partition.recorded_deletion() else { return Ok(None) };
+        let Some(deletion) = partition.requested_deletion() else { return Ok(None) };
         let last = deletion.offset.saturating_sub(1);
         let Some(id) = run.iter().find(|id| (id.base_offset..id.end_offset).contains(&last)) else {
             return Ok(None);

@@ -519,9 +519,15 @@ async fn clients_wait_until_the_leader_has_found_the_uploads_that_the_tree_has_l
 }
 
 #[tokio::test]
-async fn recovered_uploads_do_not_undo_a_recorded_deletion() {
-    // The records are of epoch 0, so the last deletion was of other records.
-    for (offset, leader_epoch, start) in [(3, 0, 3), (6, 0, 6), (3, -1, 0)] {
+async fn recovered_uploads_lack_only_the_records_that_a_client_has_deleted() {
+    for (offset, leader_epoch, is_requested, start) in [
+        (3, 0, true, 3),
+        (6, 0, true, 6),
+        // The records are of epoch 0, so this deletion was of other records.
+        (3, -1, true, 0),
+        // An ISR expansion or an election has recorded a replica's local log start offset.
+        (3, 0, false, 0),
+    ] {
         let bucket = Bucket::new();
         let node = bucket.node().await;
         segments(&node, 3).await;
@@ -530,7 +536,8 @@ async fn recovered_uploads_do_not_undo_a_recorded_deletion() {
         let path = layout::state_path("t", 0);
         let (data, _) = node.tree.get(&path).await.unwrap().unwrap();
         let mut state: layout::PartitionState = layout::decode("state", &path, &data.unwrap()).unwrap();
-        state.evidence.deletion = Some(RecordedDeletion { offset, leader_epoch, writer_id: None });
+        state.evidence.deletion =
+            Some(RecordedDeletion { offset, leader_epoch, writer_id: None, is_requested });
         let data = Some(layout::encode(&state));
         node.tree.multi(vec![Write::Set { path, data, version: -1 }]).await.unwrap();
         revert_config(&node).await;

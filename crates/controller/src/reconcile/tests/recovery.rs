@@ -175,7 +175,8 @@ fn an_unclean_election_takes_the_longest_reported_log_and_the_warning_names_it()
 
 #[test]
 fn only_an_unclean_election_removes_the_recorded_deletion() {
-    let deletion = Some(RecordedDeletion { offset: 4, leader_epoch: 3, writer_id: Some(7) });
+    let deletion =
+        Some(RecordedDeletion { offset: 4, leader_epoch: 3, writer_id: Some(7), is_requested: false });
     let with_deletion = |mut partition: PartitionView| {
         partition.evidence.deletion = deletion;
         partition
@@ -197,7 +198,8 @@ fn only_an_unclean_election_removes_the_recorded_deletion() {
 
 #[test]
 fn an_election_records_a_deletion_that_a_member_of_the_new_isr_has_missed() {
-    let deletion = Some(RecordedDeletion { offset: 4, leader_epoch: 3, writer_id: Some(7) });
+    let deletion =
+        Some(RecordedDeletion { offset: 4, leader_epoch: 3, writer_id: Some(7), is_requested: false });
     let mut member = LogReport { deletion, ..crashed(&[(3, 9)]) };
     member.log.start_offset = 4;
     let elect = |first: &LogReport, former_member: LogReport| {
