@@ -120,3 +120,33 @@ def test_a_demotion_stops_at_unexpired_records_that_the_source_lacks_and_warns_o
     warnings = target.cli.run("link", "demote", "--yes").stderr.decode()
     assert "sized-0: offsets 0 to 1 exist only in this cluster" in warnings
     assert "unordered-0: offsets 1 to 1 exist only in this cluster" in warnings
+
+
+def test_records_that_expire_soon_are_shown_by_a_verification_and_logged_by_a_demotion(cluster):
+    source, target, partitions = cluster(), cluster(), range(12)
+    topics.create(source.kafka, "recent", partitions=len(partitions), retention_ms=3_600_000)
+    # These records expire in five minutes, which is within the margin for the source's clock.
+    producer, timestamp = Producer({"bootstrap.servers": source.kafka}), int(time.time() * 1000) - 3_300_000
+    for partition in partitions:
+        producer.produce("recent", value="old", partition=partition, timestamp=timestamp)
+        producer.produce("recent", value="new", partition=partition)
+    assert producer.flush(SECONDS) == 0
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link(*PROMOTE)
+    admin = AdminClient({"bootstrap.servers": source.kafka})
+    results(admin.delete_records([TopicPartition("recent", it, 1) for it in partitions]))
+    reason = "they are older than retention.ms, or will be within five minutes"
+    expected = [f"recent-{it}: offsets 0 to 0 exist only in this cluster ({reason})" for it in partitions]
+
+    report = target.cli.json("link", "verify")
+    assert (report["difference_count"], report["tolerated_count"]) == (0, len(partitions))
+    assert [it["message"] for it in report["tolerated"]] == expected
+    printed = target.link("verify")
+    assert f"tolerated: {expected[0]}" in printed
+    assert "No other difference" in printed
+
+    warnings = target.cli.run("link", "demote", "--yes").stderr.decode()
+    assert "retention or a DeleteRecords request may have deleted" in warnings
+    assert "and 2 more (the controller's log has all of them)" in warnings
+    log = (target.nodes[1].folder / "stderr.txt").read_text()
+    assert [it for it in expected if it not in log] == []

@@ -75,6 +75,14 @@ fn progress_line(report: &Value) -> String {
 }
 
 fn print(out: &mut Output, report: &Value, is_full: bool) -> Result<(), Failure> {
+    let tolerated = items(report, "tolerated");
+    for message in tolerated.iter().filter_map(|it| it["message"].as_str()) {
+        out.done(&format!("tolerated: {message}"), report)?;
+    }
+    match number(report, "tolerated_count").saturating_sub(tolerated.len() as u64) {
+        0 => {}
+        more => out.done(&format!("tolerated: {more} more are not listed."), report)?,
+    }
     let differences = items(report, "differences");
     for message in differences.iter().filter_map(|it| it["message"].as_str()) {
         out.done(message, report)?;
@@ -85,7 +93,8 @@ fn print(out: &mut Output, report: &Value, is_full: bool) -> Result<(), Failure>
             let depth = if is_full { "all records" } else { "the first and last batches" };
             let compared =
                 format!("{}, {} and {depth}", counted(topics, "topic"), counted(partitions, "partition"));
-            out.done(&format!("No difference was found in {compared}."), report)?;
+            let other = if tolerated.is_empty() { "" } else { " other" };
+            out.done(&format!("No{other} difference was found in {compared}."), report)?;
         }
         0 => {}
         more => out.done(&format!("{more} more are not listed."), report)?,

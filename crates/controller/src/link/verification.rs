@@ -48,6 +48,10 @@ pub struct VerifyReport {
     pub difference_count: usize,
     /// The first differences.
     pub differences: Vec<Difference>,
+    /// The number of partitions whose copy lacks earlier records that retention may have deleted. They are not in `difference_count`.
+    pub tolerated_count: usize,
+    /// The first of them.
+    pub tolerated: Vec<Difference>,
     /// What the link does not keep equal in its current state, or the source does not reveal.
     pub not_compared: Vec<String>,
 }

@@ -4,7 +4,7 @@
 //! nothing was committed in between, not even by a timer of the source's coordinators. Offsets are compared only between topics
 //! with the IDs that the link has stored.
 use super::run::Run;
-use super::verification::warn_of_expired;
+use super::verification::warn_of_tolerated;
 use super::{Driver, DriverError, Result, listed};
 use crate::follower::Target;
 use crate::transition::can_keep_transactions;
@@ -49,8 +49,8 @@ impl Driver {
         let verified = (!run.options.accept_data_loss).then_some(&run.later_starts);
         loop {
             match self.try_cut(source, &run.link, verified).await {
-                Ok((cut, warning)) => {
-                    run.warnings.extend(warning);
+                Ok((cut, tolerated)) => {
+                    run.warnings.extend(warn_of_tolerated(&tolerated));
                     return Ok(cut);
                 }
                 Err(error @ DriverError::DataLoss(_)) => return Err(error),
@@ -68,13 +68,13 @@ impl Driver {
         Ok(later_starts(link, &starts, &status::collect(&self.context, link).await.partitions))
     }
 
-    /// Also returns a warning about the records that retention has deleted since the verification.
+    /// Also returns the offsets that retention may have deleted since the verification.
     async fn try_cut(
         &self,
         source: &Kafka,
         link: &LinkView,
         verified: Option<&LaterStarts>,
-    ) -> Result<(Cut, Option<String>)> {
+    ) -> Result<(Cut, Vec<String>)> {
         let names = compared_topics(link);
         let cluster = self.identified_topics(source, link, &names).await?;
         let read = |timestamp| source_offsets(source, &cluster, &names, timestamp);
@@ -87,20 +87,20 @@ impl Driver {
             return Err(format!("{} has an open transaction", name_of(open)).into());
         }
         let earlier = verified.map(|it| unverified(later_starts(link, &starts, &partitions), it));
-        let mut warning = None;
+        let mut tolerated = Vec::new();
         if let Some(earlier) = earlier.filter(|it| !it.is_empty()) {
             base::mark!("link.cut_found_later_start");
             let losses = Box::pin(verify::losses_at_cut(&self.context, source, link, earlier)).await?;
             if !losses.data.is_empty() {
                 return Err(DriverError::DataLoss(losses.data));
             }
-            warning = warn_of_expired(&losses);
+            tolerated = losses.tolerated;
         }
         let cluster = self.identified_topics(source, link, &names).await?;
         let after = source_offsets(source, &cluster, &names, LATEST).await?;
         match before.iter().find(|(topic, offsets)| after.get(*topic) != Some(offsets)) {
             Some((topic, _)) => Err(format!("the source is still receiving writes to {topic}").into()),
-            None => Ok((after, warning)),
+            None => Ok((after, tolerated)),
         }
     }
 

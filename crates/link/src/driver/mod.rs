@@ -43,6 +43,8 @@ pub(super) const SYNC_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a release waits until all partitions of the topic have applied it, and how often it checks that.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(3);
 const RELEASE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// The most items of a list in a message.
+const LISTED_MAX: usize = 10;
 /// How long a request to the source is retried.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -339,9 +341,18 @@ fn check_throttle(bytes_per_second: Option<u64>) -> Result<()> {
     }
 }
 
+/// Like [`listed`], for items that the operator cannot look up later. It logs each of them after `text`.
+fn logged_and_listed(text: &str, items: &[String]) -> String {
+    for item in items {
+        tracing::warn!("{text}: {item}");
+    }
+    let hint = if items.len() > LISTED_MAX { " (the controller's log has all of them)" } else { "" };
+    format!("{}{hint}", listed(items))
+}
+
 /// The first items of a list for a message, and the number of the others.
 fn listed(items: &[String]) -> String {
-    let (first, others) = items.split_at(items.len().min(10));
+    let (first, others) = items.split_at(items.len().min(LISTED_MAX));
     match others.len() {
         0 => first.join(", "),
         count => format!("{} and {count} more", first.join(", ")),

@@ -3,7 +3,7 @@
 //! Invariants: it runs before the link exists, because the copy of `__consumer_offsets` replaces the list of these groups. It stops
 //! the fail-back only for a group that is known to skip records, and warns about every other group that it cannot rewind.
 //! Tested in `testing/sim/regressions/fail-back-with-a-share-group-and-copied-offsets-at-level-4.steps`.
-use super::{Driver, DriverError, Result, listed};
+use super::{Driver, DriverError, Result, listed, logged_and_listed};
 use crate::verify::{CommonEnd, Ends};
 use client::kafka::{Cluster, Kafka, ShareOffset};
 use controller::link::LinkView;
@@ -80,7 +80,7 @@ impl Report {
         if !self.losses.is_empty() {
             warnings.push(format!(
                 "these share groups can skip records after a switch to this cluster unless their offsets are reset: {}",
-                listed(&self.losses)
+                logged_and_listed("a share group can skip records after a switch", &self.losses)
             ));
         }
         let mut diverging = Vec::new();
@@ -94,14 +94,14 @@ impl Report {
                 "some share groups were not checked ({}). After a switch to this cluster, reset those that have received these \
                  records, or they skip their replacements: {}",
                 listed(&self.unread),
-                listed(&diverging)
+                logged_and_listed("share groups that were not checked can skip records after a switch", &diverging)
             ));
         }
         if !self.to_beginning.is_empty() {
             warnings.push(format!(
                 "these share groups were rewound to the beginning, because the partition is unreadable in one of the clusters or \
                  has no record in common: {}",
-                listed(&self.to_beginning)
+                logged_and_listed("a share group was rewound to the beginning", &self.to_beginning)
             ));
         }
         Ok(warnings)

@@ -3,8 +3,8 @@
 //! Invariant: it runs before writes pause. The cut repeats only the comparison of offsets and topic IDs.
 //! Tested in `crates/link/src/transition/tests.rs`.
 use super::run::Run;
-use super::{Driver, DriverError, Result, SOURCE_TIMEOUT, listed};
-use crate::verify::{self, Losses, Step};
+use super::{Driver, DriverError, Result, SOURCE_TIMEOUT, logged_and_listed};
+use crate::verify::{self, Step};
 use client::kafka::Kafka;
 use controller::link::LinkView;
 use std::time::Duration;
@@ -26,17 +26,12 @@ async fn with_retries<T, E, F: Future<Output = Result<T, E>>>(attempt: impl Fn()
     }
 }
 
-/// Logs and returns a warning if the step gives up records that retention may have deleted in the other cluster.
-pub(super) fn warn_of_expired(losses: &Losses) -> Option<String> {
-    if losses.expired.is_empty() {
-        return None;
-    }
-    let warning = format!(
-        "the cluster that takes over the writes has already deleted these records, as the topic's retention permits: {}",
-        listed(&losses.expired)
-    );
-    tracing::warn!("{warning}");
-    Some(warning)
+/// Logs the offsets that a step gives up because retention may have deleted them in the other cluster, and returns a warning.
+pub(super) fn warn_of_tolerated(offsets: &[String]) -> Option<String> {
+    (!offsets.is_empty()).then(|| {
+        let text = "the cluster that takes over the writes lacks records that retention or a DeleteRecords request may have deleted there";
+        format!("{text}: {}", logged_and_listed(text, offsets))
+    })
 }
 
 impl Driver {
@@ -56,7 +51,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Returns a warning for each loss that the operator has accepted, and one for the records that retention explains.
+    /// Returns a warning for each loss that the operator has accepted, and one for the records that retention may have deleted.
     pub(super) async fn refuse_losses(
         &self,
         source: &Kafka,
@@ -72,10 +67,10 @@ impl Driver {
             let compare = || Box::pin(verify::losses(&self.context, source, link, step));
             if is_accepted { compare().await } else { with_retries(compare).await }
         };
-        let mut expired = None;
+        let mut tolerated = None;
         let mut warnings: Vec<String> = match compared.await {
             Ok(losses) if losses.data.is_empty() || is_accepted => {
-                expired = warn_of_expired(&losses);
+                tolerated = warn_of_tolerated(&losses.tolerated);
                 losses.data.iter().map(|loss| format!("accepted a loss of data: {loss}")).collect()
             }
             Ok(losses) => {
@@ -95,7 +90,7 @@ impl Driver {
         for warning in &warnings {
             tracing::warn!(?step, warning, "a step of the cluster link continues without a verified copy");
         }
-        warnings.extend(expired);
+        warnings.extend(tolerated);
         Ok(warnings)
     }
 }

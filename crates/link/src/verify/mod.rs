@@ -68,18 +68,18 @@ pub(crate) struct Losses {
     /// These stop the step.
     pub(crate) data: Vec<String>,
     /// The offsets that retention may have deleted in the other cluster.
-    pub(crate) expired: Vec<String>,
+    pub(crate) tolerated: Vec<String>,
 }
 
 impl Losses {
     /// Fails if nothing stops the step, but something could not be compared.
-    fn of(step: Step, differences: Vec<Difference>, expired: Vec<Difference>) -> Result<Losses, String> {
+    fn of(step: Step, differences: Vec<Difference>, tolerated: Vec<Difference>) -> Result<Losses, String> {
         let (lost, others): (Vec<_>, Vec<_>) = differences.into_iter().partition(|it| step.loses(it));
         match others.into_iter().find(|it| it.kind == Kind::Unreadable) {
             Some(unreadable) if lost.is_empty() => Err(unreadable.message),
             _ => Ok(Losses {
                 data: lost.into_iter().map(|it| it.message).collect(),
-                expired: expired.into_iter().filter(|it| step.loses(it)).map(|it| it.message).collect(),
+                tolerated: tolerated.into_iter().filter(|it| step.loses(it)).map(|it| it.message).collect(),
             }),
         }
     }
@@ -96,8 +96,8 @@ pub(crate) async fn losses_at_cut(
     let is_mirror = scope.relation == Relation::Mirror;
     let (step, kafka) = if is_mirror { (Step::Promote, source) } else { (Step::Demote, &context.local) };
     let mut original = Side::open(kafka).await.map_err(|error| error.to_string())?;
-    let (differences, expired) = scope.compare_starts(&mut original, earlier).await;
-    Losses::of(step, differences, expired)
+    let (differences, tolerated) = scope.compare_starts(&mut original, earlier).await;
+    Losses::of(step, differences, tolerated)
 }
 
 /// What a step would lose. It does not wait for a copy that is behind.
@@ -124,7 +124,7 @@ pub(crate) async fn losses(
     if step == Step::Promote && link.follows_tree {
         survey.differences.extend(scope.compare_tree(ZnodePaths::None).await);
     }
-    Losses::of(step, survey.differences, survey.expired)
+    Losses::of(step, survey.differences, survey.tolerated)
 }
 
 fn place(holder: Holder) -> &'static str {
@@ -229,6 +229,9 @@ impl<'a> Scope<'a> {
         (report.difference_count, report.not_compared) = (differences.len(), not_compared);
         differences.truncate(LISTED_MAX);
         report.differences = differences;
+        report.tolerated_count = survey.tolerated.len();
+        survey.tolerated.truncate(LISTED_MAX);
+        report.tolerated = survey.tolerated;
         Ok(())
     }
 

@@ -46,8 +46,8 @@ pub(super) struct Survey {
     pub(super) topics: usize,
     pub(super) pairs: Vec<Pair>,
     pub(super) differences: Vec<Difference>,
-    /// The differences between log start offsets that the copy's retention explains.
-    pub(super) expired: Vec<Difference>,
+    /// The differences between log start offsets that the copy's retention may have caused.
+    pub(super) tolerated: Vec<Difference>,
 }
 
 pub(super) fn difference(
@@ -134,7 +134,7 @@ impl Scope<'_> {
             topics: names.len(),
             pairs: Vec::new(),
             differences: Vec::new(),
-            expired: Vec::new(),
+            tolerated: Vec::new(),
         };
         for name in &names {
             let topics = [clusters.0.topic(name).ok(), clusters.1.topic(name).ok()];
@@ -207,9 +207,9 @@ impl Scope<'_> {
                 }
             }
         }
-        let (differences, expired) = self.compare_starts(&mut survey.original, earlier).await;
+        let (differences, tolerated) = self.compare_starts(&mut survey.original, earlier).await;
         survey.differences.extend(differences);
-        survey.expired = expired;
+        survey.tolerated = tolerated;
     }
 
     /// The end offset at a promotion without a write-back.

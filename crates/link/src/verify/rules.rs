@@ -5,6 +5,7 @@ use log::BatchHeader;
 use std::ops::Range;
 
 /// How far the source's clock may be ahead of this cluster's. Kafka's protocol does not report a broker's time.
+/// [`Relation::reason_by_age`] states this value.
 const CLOCK_SKEW_MAX_MS: i64 = 300_000;
 
 /// A step after which only one cluster's data counts.
@@ -69,10 +70,23 @@ impl Relation {
         found
     }
 
-    /// Whether the copy may have deleted records of any age: by size, or on request of Kafka Streams. A mirror does neither.
-    pub(super) fn may_delete_any_record(self, topic: &str, config: &TopicConfig) -> bool {
-        let is_limited = config.cleanup_policy.delete && config.retention_bytes >= 0;
-        self != Relation::Mirror && (is_limited || topic.ends_with("-repartition"))
+    /// Why the copy may have deleted records of any age: by size, or on request of Kafka Streams. A mirror does neither.
+    pub(super) fn reason_at_any_age(self, topic: &str, config: &TopicConfig) -> Option<&'static str> {
+        if self == Relation::Mirror {
+            None
+        } else if config.cleanup_policy.delete && config.retention_bytes >= 0 {
+            Some("the topic has retention.bytes")
+        } else {
+            topic.ends_with("-repartition").then_some("the topic's name ends in -repartition")
+        }
+    }
+
+    /// Why the copy may have deleted the records before [`Relation::required_since_ms`].
+    pub(super) fn reason_by_age(self) -> &'static str {
+        match self {
+            Relation::Mirror => "they are older than retention.ms",
+            _ => "they are older than retention.ms, or will be within five minutes",
+        }
     }
 
     /// The timestamp from which the copy must have the original's records; `None` if it must have all. Unless the copy is this

@@ -1,6 +1,7 @@
 //! Checks the records that the original has below the copy's log start offset.
 //!
-//! Invariant: a step does not give up such records silently. It stops unless the topic's retention explains them, and otherwise warns.
+//! Invariant: a step does not give up such records silently. It warns if the topic's retention may have deleted them, and
+//! otherwise stops. The offsets do not show whether retention or DeleteRecords has deleted them, so no message says which.
 //! Tested in `compat/links/test_log_starts.py`.
 use super::Scope;
 use super::partitions::{offsets_only_in, unreadable};
@@ -13,8 +14,12 @@ use std::ops::Range;
 /// The offsets of a partition that the original has and the copy has deleted.
 pub(crate) type EarlierOffsets = (Target, Range<i64>);
 
+fn with_reason(found: Difference, reason: &str) -> Difference {
+    Difference { message: format!("{} ({reason})", found.message), ..found }
+}
+
 impl Scope<'_> {
-    /// Returns the differences, and separately those that the copy's retention explains.
+    /// Returns the differences, and separately those that are tolerated because the copy's retention may have caused them.
     ///
     /// Timestamps need not rise with offsets, so it searches the original for the first record that retention must keep.
     pub(super) async fn compare_starts(
@@ -23,13 +28,13 @@ impl Scope<'_> {
         earlier: Vec<EarlierOffsets>,
     ) -> (Vec<Difference>, Vec<Difference>) {
         let (view, now_ms) = (self.context.controller.view(), self.context.world.clock.wall_ms());
-        let (mut differences, mut expired) = (Vec::new(), Vec::new());
+        let (mut differences, mut tolerated) = (Vec::new(), Vec::new());
         let (mut queries, mut searched) = (Vec::<Query>::new(), Vec::new());
         for (target, offsets) in earlier {
             let found = offsets_only_in(Kind::StartOffset, &target, self.relation.holders().0, &offsets);
             let config = view.topic(&target.topic).map(|it| &it.config);
-            if config.is_some_and(|it| self.relation.may_delete_any_record(&target.topic, it)) {
-                expired.push(found);
+            if let Some(reason) = config.and_then(|it| self.relation.reason_at_any_age(&target.topic, it)) {
+                tolerated.push(with_reason(found, reason));
                 continue;
             }
             let since_ms = config.and_then(|it| self.relation.required_since_ms(it, now_ms));
@@ -46,10 +51,10 @@ impl Scope<'_> {
                 }
                 // The original has deleted them too in the meantime.
                 Ok(_) if timestamp == EARLIEST => {}
-                Ok(_) => expired.push(found),
+                Ok(_) => tolerated.push(with_reason(found, self.relation.reason_by_age())),
                 Err(error) => differences.push(unreadable(&target, error)),
             }
         }
-        (differences, expired)
+        (differences, tolerated)
     }
 }
