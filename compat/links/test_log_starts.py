@@ -80,6 +80,21 @@ def test_a_fail_back_delays_and_sets_aside_what_only_the_old_cluster_has(cluster
     assert len(values(east, "trimmed")) == 10
 
 
+def test_a_fail_back_sets_aside_an_unexpired_record_that_precedes_an_expired_one(cluster):
+    east, west = cluster(), cluster()
+    topics.create(east.kafka, "unordered", retention_ms=3_600_000)
+    producer, now_ms = Producer({"bootstrap.servers": east.kafka}), int(time.time() * 1000)
+    for value, age_ms in (("unexpired", 0), ("old", 7_200_000), ("kept", 0)):
+        producer.produce("unordered", value=value, partition=0, timestamp=now_ms - age_ms)
+        assert producer.flush(SECONDS) == 0
+    west.link("start", "--from", east.kafka, "--no-tree")
+    logs.wait_equal(east.kafka, west.kafka, "unordered")
+    west.link("failover", "--yes")
+    delete_records(west, "unordered", 2)
+    east.link("start", "--from", west.kafka, "--no-tree", "--failback", "--yes", "--accept-data-loss")
+    eventually(lambda: set_aside(east, "unordered").count(b"unexpired"), 1)
+
+
 @pytest.mark.parametrize("kind", ["zoolog", pytest.param("kafka-4.3.1", marks=pytest.mark.long)])
 def test_a_deletion_waits_for_the_write_back_and_reaches_the_source_at_the_demotion(cluster, kind):
     source, target = cluster(kind), cluster()

@@ -6,7 +6,7 @@
 use super::DataLink;
 use super::replica::{Assigned, Problem};
 use crate::follower::{Action, Connection, CopyLog, Evidence, Release};
-use broker::MirrorPosition;
+use broker::{Cursor, MirrorPosition, RequiredRole};
 use client::Error;
 use controller::link::{LinkState, LinkView};
 use controller::view::is_coordinator_topic;
@@ -18,6 +18,8 @@ use std::ops::Range;
 use uuid::Uuid;
 
 const NOT_REPLICATED: &str = "the ISR has not replicated the local log";
+/// The size of one read in the search for an unexpired batch.
+const SEARCH_BYTES: usize = 1 << 20;
 
 /// The result of one comparison of a partition.
 type Examined = Result<Evidence, Problem>;
@@ -273,7 +275,7 @@ impl DataLink {
         Ok(())
     }
 
-    /// Copies records that only this cluster has to `.set-aside` files, unless retention would delete them anyway.
+    /// Copies records that only this cluster has to `.set-aside` files, unless all of them have expired.
     async fn save(
         &self,
         assigned: &Assigned,
@@ -284,16 +286,9 @@ impl DataLink {
         if offsets.is_empty() {
             return Ok(());
         }
-        let (partition, now_ms) = (&assigned.partition, self.broker.world().clock.wall_ms());
-        let last = self.local_header(assigned, offsets.end - 1).await?;
-        let is_expired = |last: BatchHeader| {
-            let view = self.view();
-            view.topic(partition.topic())
-                .is_some_and(|it| crate::verify::is_expired(&it.config, &last, now_ms))
-        };
-        if !last.is_some_and(is_expired) {
+        if self.has_unexpired_batch(assigned, offsets.clone()).await? {
             base::mark!("link.earlier_records_saved");
-            self.broker.partitions().copy_aside(partition, at, offsets.clone()).await?;
+            self.broker.partitions().copy_aside(&assigned.partition, at, offsets.clone()).await?;
             note_set_aside(
                 assigned,
                 offsets.clone(),
@@ -302,6 +297,20 @@ impl DataLink {
         }
         assigned.progress.lock().saved_end = offsets.end;
         Ok(())
+    }
+
+    /// Whether `retention.ms` keeps a batch at these offsets. Timestamps need not rise with offsets, so it can be any of them.
+    async fn has_unexpired_batch(&self, assigned: &Assigned, offsets: Range<i64>) -> Result<bool, Problem> {
+        let (partition, world, view) = (&assigned.partition, self.broker.world(), self.view());
+        let Some(topic) = view.topic(partition.topic()) else { return Ok(true) };
+        let (role, now_ms) = (RequiredRole::Leader(assigned.conditions.leader_epoch), world.clock.wall_ms());
+        let mut cursor = Cursor::new(partition, offsets, role, world.workers);
+        while let Some(read) = cursor.read(SEARCH_BYTES).await? {
+            if read.batches.iter().any(|it| !crate::verify::is_expired(&topic.config, it.header(), now_ms)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Sets aside the whole log and continues at `offset`.
