@@ -139,6 +139,8 @@ pub struct ExportedGroups {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MovedOffset {
     pub topic: String,
+    /// The ID that the topic had at the export, if it is known.
+    pub topic_id: Option<String>,
     pub partition: i32,
     pub offset: i64,
     /// Its leader epoch, or -1.

@@ -11,12 +11,30 @@ use super::records::{GroupRecord, OffsetValue};
 use super::topic_identity::{TopicIdentity, fit_batch};
 use crate::shard::read_entities;
 use controller::link::{ExportedGroups, LinkView, MovedOffset};
+use controller::view::ClusterView;
 use kafka_wire::ErrorCode;
+use log::id::format_id;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// The ID of the topic that has this name now, if it is known.
+fn topic_id(view: &ClusterView, topic: &str) -> Option<String> {
+    view.topic(topic).filter(|it| !it.id.is_nil()).map(|it| format_id(it.id))
+}
+
+fn topic_exists(view: &ClusterView, topic: &str) -> bool {
+    view.topic(topic).is_some() || view.unreadable.contains(topic)
+}
+
+/// Whether the topic of an offset was neither deleted nor recreated since the export.
+fn is_of_current_topic(view: &ClusterView, offset: &MovedOffset) -> bool {
+    let ids = topic_id(view, &offset.topic).zip(offset.topic_id.as_deref());
+    topic_exists(view, &offset.topic) && ids.is_none_or(|(current, exported)| current == exported)
+}
+
 impl Groups {
-    /// The offsets of the local groups in the partitions that this node leads, whether or not they are loaded.
+    /// The offsets of the local groups in the partitions that this node leads, whether or not they are loaded. Those of deleted topics
+    /// are omitted, because their tombstones may not be written yet.
     pub async fn export_local(&self, link: &LinkView) -> Result<ExportedGroups, String> {
         let (topic, mut exported) = (self.shards.topic(), ExportedGroups::default());
         let count = self.partitions.view().topic(topic).map_or(0, |topic| topic.partitions.len());
@@ -27,8 +45,12 @@ impl Groups {
             let view = self.partitions.view();
             for entry in entities.iter().filter(|entry| link.is_local_group(&entry.id)) {
                 for (topic, partition, value) in entry.valid_offsets(&view) {
+                    if !topic_exists(&view, topic) {
+                        continue;
+                    }
                     exported.groups.entry(entry.id.to_string()).or_default().push(MovedOffset {
                         topic: topic.to_string(),
+                        topic_id: topic_id(&view, topic),
                         partition,
                         offset: value.offset,
                         leader_epoch: value.leader_epoch,
@@ -89,8 +111,7 @@ impl Groups {
 
     /// Replaces all offsets of those groups that this node coordinates, and returns their IDs once that is committed.
     ///
-    /// Offsets of deleted topics are omitted, because an export can precede their tombstones. They would get no topic ID here, and so
-    /// would apply to the next topic of that name.
+    /// Offsets of topics that were deleted since the export are omitted, because they would apply to the next topic of that name.
     pub async fn import_local(
         &self,
         groups: BTreeMap<String, Vec<MovedOffset>>,
@@ -100,9 +121,7 @@ impl Groups {
             let Ok(shard) = self.shards.shard(self.partition_of(&id)) else { continue };
             let step = shard.step(&Arc::from(id.as_str()), |entry, context, effects| {
                 let view = context.view;
-                offsets.retain(|it| {
-                    view.topic(&it.topic).is_some() || view.unreadable.contains(it.topic.as_str())
-                });
+                offsets.retain(|it| is_of_current_topic(view, it));
                 let kept: BTreeSet<_> = offsets.iter().map(|it| (it.topic.as_str(), it.partition)).collect();
                 for (topic, partition) in entry.offsets.partitions(|_| true) {
                     if !kept.contains(&(&**topic, partition)) {

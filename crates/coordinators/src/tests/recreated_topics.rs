@@ -79,19 +79,26 @@ async fn a_commit_that_precedes_the_removal_of_its_predecessors_offsets_is_kept(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_move_of_local_groups_omits_the_offsets_of_deleted_topics() {
-    let setup = setup(&["kept"]);
+async fn a_move_of_local_groups_omits_the_offsets_of_deleted_and_recreated_topics() {
+    let setup = setup(&["kept", "recreated", "unidentified"]);
     let node = start(&setup).await;
-    let moved = |topic: &str| MovedOffset {
+    let moved = |topic: &str, topic_id: Option<Uuid>| MovedOffset {
         topic: topic.to_owned(),
+        topic_id: topic_id.map(log::id::format_id),
         partition: 0,
         offset: 7,
         leader_epoch: -1,
         metadata: String::new(),
     };
-    let groups = BTreeMap::from([("g".to_owned(), vec![moved("deleted"), moved("kept")])]);
+    let offsets = vec![
+        moved("deleted", None),
+        moved("kept", Some(id_of(&node, "kept"))),
+        moved("recreated", Some(Uuid::from_u128(1))),
+        moved("unidentified", None),
+    ];
+    let groups = BTreeMap::from([("g".to_owned(), offsets)]);
     assert_eq!(node.groups().import_local(groups).await.expect("loaded"), ["g"]);
-    assert_eq!(topics_with_offsets(&node).await, ["kept"]);
+    assert_eq!(topics_with_offsets(&node).await, ["kept", "unidentified"]);
 }
 
 #[tokio::test(start_paused = true)]
