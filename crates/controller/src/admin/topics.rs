@@ -18,6 +18,9 @@ use std::time::Duration;
 use tree::TreeError;
 use uuid::Uuid;
 
+/// How often new partitions are written to an assignment that other writes keep changing.
+const GROW_ATTEMPTS_MAX: usize = 20;
+
 /// The coordinators' topics, each with the key that sets its replication factor.
 pub(crate) const INTERNAL_REPLICATION_KEYS: [(&str, &str); 3] = [
     ("__consumer_offsets", "offsets.topic.replication.factor"),
@@ -239,20 +242,25 @@ impl Controller {
         let coordinator = self.coordinator()?;
         let path = layout::topic_path(name);
         let unknown = || AdminError::UnknownTopic(name.to_owned());
-        let (data, stat) = coordinator.get(&path).await?.ok_or_else(unknown)?;
-        let mut assignment: TopicAssignment =
-            layout::decode("topic assignment", &path, &data.unwrap_or_default())
-                .map_err(|error| AdminError::InvalidRequest(error.to_string()))?;
-        let changed =
-            || AdminError::InvalidRequest(format!("The topic {name} was modified concurrently; try again."));
-        if !grow(&mut assignment, added) {
-            return Err(changed());
+        // The controller also writes the assignment, whenever the reassignment of a partition completes.
+        for _ in 0..GROW_ATTEMPTS_MAX {
+            let (data, stat) = coordinator.get(&path).await?.ok_or_else(unknown)?;
+            let mut assignment: TopicAssignment =
+                layout::decode("topic assignment", &path, &data.unwrap_or_default())
+                    .map_err(|error| AdminError::InvalidRequest(error.to_string()))?;
+            if !grow(&mut assignment, added.clone()) {
+                break;
+            }
+            let data = Some(layout::encode(&assignment));
+            match coordinator
+                .multi(vec![Write::Set { path: path.clone(), data, version: stat.version }])
+                .await
+            {
+                Err(CoordinatorError::Refused { error: TreeError::BadVersion, .. }) => {}
+                other => return other.map(|_| ()).map_err(AdminError::from),
+            }
         }
-        let data = Some(layout::encode(&assignment));
-        match coordinator.multi(vec![Write::Set { path, data, version: stat.version }]).await {
-            Err(CoordinatorError::Refused { error: TreeError::BadVersion, .. }) => Err(changed()),
-            other => other.map(|_| ()).map_err(AdminError::from),
-        }
+        Err(AdminError::InvalidRequest(format!("The topic {name} was modified concurrently; try again.")))
     }
 
     fn assignment_of(
