@@ -180,9 +180,9 @@ async fn a_follower_regains_a_compacted_value_if_it_truncates_its_successor_afte
     let checkpoint = std::fs::read(&path).unwrap();
     cluster.stop_node(1).await;
     std::fs::write(&path, checkpoint).unwrap();
+    cluster.start_node(2).await;
     // An unclean election.
     cluster.elect(2, &[2]).await;
-    cluster.start_node(2).await;
     cluster.start_node(1).await;
     cluster.until("1 is in sync", || cluster.isr().contains(&1)).await;
     assert!(problem_kinds(&cluster, 1).contains(&"records_set_aside".to_owned()));
