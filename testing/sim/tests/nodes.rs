@@ -35,6 +35,16 @@ fn a_power_outage_leaves_no_gap_in_a_tiered_log() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
+/// The leader commits an entry, writes its first snapshot and archives the entry's segment in one step. If a change of timing
+/// removes the event from the trace, select another seed that has it.
+#[test]
+fn the_ledger_reads_entries_that_are_archived_in_the_step_of_their_commit() {
+    let output = nodes(&["--seed", "2200143", "--seeds", "1", "--loud"]);
+    let trace = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{trace}");
+    assert!(trace.contains("from an archived segment"), "the seed no longer reads an archived segment");
+}
+
 #[test]
 fn copies_and_older_states_never_mix_histories_in_the_bucket() {
     let output = nodes(&["--scenario", "bucket-history", "--seed", "0", "--seeds", "3"]);

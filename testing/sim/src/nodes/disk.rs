@@ -23,6 +23,8 @@ const SECTOR: usize = 512;
 const TOTAL_BYTES: u64 = 1 << 40;
 /// Hosts number their first disks below this, so a new disk has an identity that no other has had.
 const HOSTS_MAX: u64 = 1_000;
+/// The suffix that a segment of the znode log gets when a snapshot replaces it.
+const ARCHIVED_SUFFIX: &str = ".log.history";
 
 /// The storage device and its files.
 #[derive(Clone, Default)]
@@ -36,6 +38,8 @@ pub(super) struct Medium {
     dirs: BTreeSet<PathBuf>,
     /// Directory changes that no `sync_dir` has covered, oldest first.
     pending_names: Vec<NameChange>,
+    /// The segments of the znode log that were archived since the last power loss, oldest first.
+    archived: Vec<u64>,
     locked: BTreeSet<PathBuf>,
     /// The incarnation that may use the disk.
     run: u64,
@@ -229,6 +233,7 @@ impl Medium {
             change.apply(&mut self.durable_names);
         }
         self.pending_names.clear();
+        self.archived.clear();
         self.names = self.durable_names.clone();
         self.dirs.extend(self.names.keys().filter_map(|path| path.parent().map(Path::to_owned)));
         let loses_all = rng.chance(300);
@@ -348,6 +353,12 @@ impl Medium {
     pub(super) fn list(&self, dir: &Path) -> Vec<(PathBuf, &[u8])> {
         let names = self.names.range(dir.to_owned()..).take_while(|(path, _)| path.starts_with(dir));
         names.filter_map(|(path, file)| Some((path.clone(), &*self.files.get(file)?.cached))).collect()
+    }
+
+    /// The content of the archived segments of the znode log, oldest first. It includes those that were deleted since: a node with
+    /// a nearly full disk deletes a segment in the step in which it archives it.
+    pub(super) fn archived_segments(&self) -> Vec<&[u8]> {
+        self.archived.iter().filter_map(|file| Some(&*self.files.get(file)?.cached)).collect()
     }
 
     fn rename_now(&mut self, change: NameChange) {
@@ -575,6 +586,10 @@ impl Disk for SimDisk {
                 let rest = dir.strip_prefix(from).expect("it was filtered by that");
                 let dir = if rest.as_os_str().is_empty() { to.to_owned() } else { to.join(rest) };
                 medium.dirs.insert(dir);
+            }
+            if to.to_string_lossy().ends_with(ARCHIVED_SUFFIX) {
+                let file = medium.names.get(from).copied();
+                medium.archived.extend(file);
             }
             medium.rename_now(NameChange::Rename(from.to_owned(), to.to_owned()));
             Ok(())

@@ -111,7 +111,7 @@ impl Simulation {
         let earlier: Vec<Medium> =
             self.machines.iter().map(|machine| machine.medium.lock().clone()).collect();
         let bases_on = |it: &Simulation, node: usize| -> Vec<i64> {
-            segments(&it.machines[node].medium.lock().list(&dir), ".log").into_keys().collect()
+            segments(&it.machines[node].medium.lock().list(&dir)).into_keys().collect()
         };
         let replicas: Vec<usize> =
             (0..earlier.len()).filter(|node| !bases_on(self, *node).is_empty()).collect();
@@ -214,7 +214,7 @@ fn delete_segment(
 /// Replaces the batches from a segment on with valid ones that have the same offsets and epochs, but other timestamps.
 fn rewrite_from(medium: &Arc<Mutex<Medium>>, dir: &Path, base: i64) -> std::io::Result<()> {
     let disk = SimDisk::mount(medium);
-    let bases: Vec<i64> = segments(&medium.lock().list(dir), ".log").into_keys().collect();
+    let bases: Vec<i64> = segments(&medium.lock().list(dir)).into_keys().collect();
     for path in bases.iter().filter(|other| **other >= base).map(|base| dir.join(format!("{base:020}.log"))) {
         let mut content = Vec::new();
         for batch in CheckedBatches::without_crc(Bytes::from(disk.read_file(&path, u64::MAX)?)) {

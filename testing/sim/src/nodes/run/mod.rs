@@ -3,6 +3,7 @@
 //! Invariant: time advances in steps of [`STEP_MS`]. Within a step, packets are delivered, then nodes run one after another, then
 //! clients act. No action is visible to another participant within the same step, so their order does not matter.
 mod balancing;
+mod committed;
 mod data_loss;
 mod episodes;
 mod faults;
@@ -640,36 +641,6 @@ impl Simulation {
         self.follow(node)
     }
 
-    /// Reads the entries that the node reports as committed.
-    fn follow(&mut self, node: usize) -> Result<(), String> {
-        let machine = &mut self.machines[node];
-        let Some(process) = &mut machine.process else { return Ok(()) };
-        let Some(topic) = process.topic().filter(|_| self.plan.scenario.has_one_history()) else {
-            return Ok(());
-        };
-        if process.followed.is_some_and(|followed| followed >= topic.high_watermark()) {
-            return Ok(());
-        }
-        let medium = machine.medium.lock();
-        let from = process.followed.unwrap_or(0);
-        let end = topic.high_watermark();
-        machine.committed_end = end;
-        let known = self.ledger.end();
-        let listed = medium.list(&Path::new(DATA).join(damage::ZNODES));
-        let (segments, removed) = (segments(&listed, ".log"), segments(&listed, ".log.deleted"));
-        let followed = self.ledger.follow(node, &segments, &removed, from, end, self.now_ms);
-        for (zxid, path, data) in self.ledger.kafka_changes(known) {
-            self.network.note(format_args!("{zxid} {path} = {}", String::from_utf8_lossy(data)));
-        }
-        let followed = match followed {
-            // The other nodes have the data that this disk has lost.
-            Err(_) if machine.disk_failed => return Ok(()),
-            followed => followed.map_err(|what| format!("{what}; its files: {}", files(&medium)))?,
-        };
-        process.followed = Some(followed);
-        Ok(())
-    }
-
     /// Runs the operator. Disks and voters are never changed at the same time.
     fn operate(&mut self) {
         let may_change = self.trouble && self.damaged_node.is_none();
@@ -780,20 +751,12 @@ fn log_of(medium: &Medium, partition: i32) -> Option<Vec<u8>> {
     (!segments.is_empty()).then(|| segments.concat())
 }
 
-/// A human-readable list of the files of a node's znode log, with their sizes.
-fn files(medium: &Medium) -> String {
-    let files = medium.list(&Path::new(DATA).join("__znodes-0")).into_iter();
-    let shown: Vec<String> =
-        files.map(|(path, content)| format!("{} ({})", path.display(), content.len())).collect();
-    shown.join(", ")
-}
-
-/// The files of a node's znode log by base offset.
-fn segments<'a>(files: &[(PathBuf, &'a [u8])], suffix: &str) -> BTreeMap<i64, &'a [u8]> {
+/// The segments among the files of a log, by base offset.
+fn segments<'a>(files: &[(PathBuf, &'a [u8])]) -> BTreeMap<i64, &'a [u8]> {
     files
         .iter()
         .filter_map(|(path, content)| {
-            let base = path.file_name()?.to_str()?.strip_suffix(suffix)?.parse().ok()?;
+            let base = path.file_name()?.to_str()?.strip_suffix(".log")?.parse().ok()?;
             Some((base, *content))
         })
         .collect()

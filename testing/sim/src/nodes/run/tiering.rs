@@ -75,7 +75,7 @@ impl Machine {
     /// The offsets of the workload's partition on this disk.
     pub(super) fn local_offsets(&self, partition: i32) -> Option<Range<i64>> {
         let medium = self.medium.lock();
-        let segments = segments(&medium.list(&Path::new(DATA).join(format!("{TOPIC}-{partition}"))), ".log");
+        let segments = segments(&medium.list(&Path::new(DATA).join(format!("{TOPIC}-{partition}"))));
         let (base, content) = segments.last_key_value()?;
         let last = CheckedBatches::without_crc(Bytes::copy_from_slice(content)).map_while(Result::ok).last();
         Some(*segments.keys().next()?..last.map_or(*base, |batch| batch.header().next_offset()))

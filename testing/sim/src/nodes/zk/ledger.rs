@@ -129,19 +129,19 @@ impl Ledger {
     }
 
     /// Reads a node's committed entries from its disk, from `from` up to `end`, and returns the offset reached. `segments` are
-    /// its log files by base offset; `removed` are those that await deletion, since a snapshot can replace them at any time.
+    /// its log files by base offset; `archived` are those that a snapshot has replaced, oldest first, which may have unread entries.
     pub(in crate::nodes) fn follow(
         &mut self,
         node: usize,
         segments: &BTreeMap<i64, &[u8]>,
-        removed: &BTreeMap<i64, &[u8]>,
+        archived: &[&[u8]],
         mut from: i64,
         end: i64,
         now_ms: u64,
     ) -> Result<i64, String> {
         let begins = segments.keys().next().copied().unwrap_or(0);
         if begins > self.end && self.end >= from {
-            self.catch_up(node, removed, begins, now_ms)?;
+            self.catch_up(node, archived, begins, now_ms)?;
         }
         while from < end {
             let segment = segments.range(..=from).next_back().or_else(|| segments.range(from..).next());
@@ -182,15 +182,9 @@ impl Ledger {
         Ok(from)
     }
 
-    /// Reads new entries up to `to` from segments that await deletion.
-    fn catch_up(
-        &mut self,
-        node: usize,
-        removed: &BTreeMap<i64, &[u8]>,
-        to: i64,
-        now_ms: u64,
-    ) -> Result<(), String> {
-        for content in removed.values() {
+    /// Reads new entries up to `to` from archived segments.
+    fn catch_up(&mut self, node: usize, archived: &[&[u8]], to: i64, now_ms: u64) -> Result<(), String> {
+        for content in archived {
             for batch in CheckedBatches::without_crc(Bytes::copy_from_slice(content)).map_while(Result::ok) {
                 if batch.header().base_offset == self.end && batch.header().next_offset() <= to {
                     self.compare(node, batch.to_bytes(), now_ms)?;
