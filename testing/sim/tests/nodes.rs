@@ -45,6 +45,13 @@ fn the_ledger_reads_entries_that_are_archived_in_the_step_of_their_commit() {
     assert!(trace.contains("from an archived segment"), "the seed no longer reads an archived segment");
 }
 
+/// In this seed, bucket requests fail when the last stage ends, which must not affect the requested run.
+#[test]
+fn a_requested_run_balances_a_tiered_topic_after_bucket_faults() {
+    let output = nodes(&["--scenario", "balancing", "--tiered", "true", "--count", "3", "--seed", "1"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
 #[test]
 fn copies_and_older_states_never_mix_histories_in_the_bucket() {
     let output = nodes(&["--scenario", "bucket-history", "--seed", "0", "--seeds", "3"]);

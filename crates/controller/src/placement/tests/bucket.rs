@@ -37,6 +37,25 @@ fn balancing_gives_such_a_node_only_replicas_of_other_topics() {
 }
 
 #[test]
+fn replicas_and_then_preferred_leaders_are_balanced_when_the_bucket_returns() {
+    let mut cluster = Cluster::new("---").with(&[[0, 1]; 2]);
+    cluster.edit("t", |topic| Arc::make_mut(&mut topic.config).remote_storage_enable = true);
+    cluster.without_bucket = vec![1, 2];
+    assert_eq!(cluster.plan(Goal::Balance), Plan::default());
+
+    cluster.without_bucket.clear();
+    let plan = cluster.plan(Goal::Balance);
+    assert_eq!((targets(&plan), plan.leaders.len()), (vec![("t", 2)], 0));
+    cluster.converge(Goal::Balance);
+    assert_eq!(cluster.view.placement.load(0).preferred_leaders, 1);
+
+    for node in 0..3 {
+        cluster.without_bucket = vec![node];
+        assert_eq!(cluster.plan(Goal::Balance), Plan::default(), "node {node} cannot use the bucket");
+    }
+}
+
+#[test]
 fn a_lost_replica_is_replaced_even_if_no_node_has_the_bucket() {
     for (without_bucket, target) in [(&[2][..], 3), (&[2, 3], 2)] {
         let mut cluster = tiered("----", without_bucket);

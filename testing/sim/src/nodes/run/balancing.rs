@@ -2,10 +2,11 @@
 //!
 //! In every stage the controller, the source or the target of a running move is killed. When the faults end, the
 //! stage's goal must be reached. No partition's replication factor may change at any step.
+use super::super::bucket::Health;
 use super::super::kafka::TOPIC;
 use super::super::node::rack;
 use super::super::process::Process;
-use super::{Simulation, TIMEOUT_MS};
+use super::{Machine, Simulation, TIMEOUT_MS};
 use controller::admin::NewTopic;
 use controller::placement::NodeState;
 use controller::view::{PartitionView, TopicView};
@@ -23,6 +24,8 @@ const THROTTLE_SHARE: u64 = 3;
 /// How often goals are checked, and how often an operator's request is repeated.
 const CHECK_MS: u64 = 10;
 const RETRY_MS: u64 = 500;
+/// How long a bucket request or a balancer round that began during a fault can take to complete after it.
+const IN_FLIGHT_MS: u64 = 1_000;
 
 impl Simulation {
     pub(super) fn run_balancing(&mut self) -> Result<(), String> {
@@ -68,6 +71,7 @@ impl Simulation {
             view.topic(TOPIC).is_some_and(|topic| count(topic, full) == 0)
         })?;
         self.machines[full as usize].medium.lock().set_usable(None);
+        self.end_bucket_faults()?;
         self.require_stable_balance()
     }
 
@@ -101,19 +105,37 @@ impl Simulation {
         self.settle("the returned node has its share", Simulation::is_balanced)
     }
 
-    /// Requests a run, which ends the cooldown of the partitions that left the full disk. Afterwards nothing may move.
+    /// Waits until every node can use the bucket, and the moves off the full disk are complete.
+    ///
+    /// A requested run skips a node that cannot use the bucket, and a partition whose cooldown starts after the request.
+    fn end_bucket_faults(&mut self) -> Result<(), String> {
+        self.hold_bucket(Health::Healthy);
+        self.wait(IN_FLIGHT_MS, |_| false)?;
+        let has_bucket = |machine: &Machine| {
+            machine.with_broker(|broker| Some(broker.bucket_status().error.is_none())).unwrap_or(false)
+        };
+        self.settle("every node can receive replicas", |it, _| {
+            it.plan.settings.tiering.is_none() || it.machines.iter().all(has_bucket)
+        })
+    }
+
+    /// Requests a run, which ends the cooldown of the partitions that left the full disk. The run must leave the
+    /// cluster balanced. Afterwards no replica or preferred leader may change, even if the bucket fails again.
     fn require_stable_balance(&mut self) -> Result<(), String> {
         let is_requested = |view: &ClusterView| view.placement.is_balance_requested();
         self.request("a run is requested", is_requested, |controller| async move {
             controller.request_balance(true, TIMEOUT_MS).await
         })?;
-        self.settle("the run is finished", |it, view| !is_requested(view) && it.is_balanced(view))?;
+        self.until_view("the run is finished", |_, view| !is_requested(view))?;
+        let view = self.controller_view().ok_or("there is no controller")?;
         let assignment =
             |view: &ClusterView| partitions(view).map(|it| it.replicas.clone()).collect::<Vec<_>>();
-        let before = self.controller_view().map(|view| assignment(&view));
-        match self
-            .wait(1_000, |it| it.controller_view().is_some_and(|view| Some(assignment(&view)) != before))?
-        {
+        let before = assignment(&view);
+        if !self.is_balanced(&view) {
+            return Err(format!("the requested run left the cluster unbalanced: {before:?}"));
+        }
+        self.tiering.next_fault_ms = self.now_ms;
+        match self.wait(1_000, |it| it.controller_view().is_some_and(|view| assignment(&view) != before))? {
             true => Err("a balanced cluster changed an assignment".to_owned()),
             false => Ok(()),
         }
@@ -152,7 +174,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Waits for a goal, with no fault in effect, no move running and every replica in the ISR.
+    /// Waits for a goal, with no paused or cut-off node, no move running and every replica in the ISR. Bucket faults continue.
     fn settle(
         &mut self,
         goal: &str,

@@ -254,7 +254,7 @@ impl Simulation {
         })
     }
 
-    fn hold_bucket(&mut self, health: Health) {
+    pub(super) fn hold_bucket(&mut self, health: Health) {
         self.tiering.bucket.set_health(health);
         self.tiering.next_fault_ms = u64::MAX;
     }
