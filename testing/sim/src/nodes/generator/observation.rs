@@ -154,6 +154,7 @@ impl Client {
         // The offsets of the records whose marker may have been in a lost object.
         let mut before_gaps = BTreeSet::<i64>::new();
         loop {
+            let (requested_ms, earlier_retries) = (self.now_ms(), self.retries);
             let data = match self.fetch(name, index, offset, false).await {
                 Err(it)
                     if it.code == Some(ErrorCode::OFFSET_OUT_OF_RANGE)
@@ -197,19 +198,22 @@ impl Client {
             }
             if offset != first {
                 (empty_responses, remote_waited_ms) = (0, 0);
-            } else if empty_responses < EMPTY_RESPONSES_MAX {
+                continue;
+            }
+            let responded_ms = self.now_ms();
+            if empty_responses < EMPTY_RESPONSES_MAX {
                 empty_responses += 1;
                 self.backs_off().await;
             } else if is_tiered && remote_waited_ms < REMOTE_WAIT_MS {
-                let began_ms = self.now_ms();
                 self.backs_off().await;
-                let waited_ms = self.now_ms() - began_ms;
-                remote_waited_ms += waited_ms;
-                // The remaining requests keep their time for retries.
-                self.deadline_ms = self.deadline_ms.saturating_add(waited_ms);
+                remote_waited_ms += self.now_ms() - responded_ms;
             } else {
                 break;
             }
+            // The remaining requests keep their time for retries. The wait includes the time for which the broker
+            // has delayed the empty response, unless the fetch had to be repeated after an error.
+            let waiting_since_ms = if self.retries == earlier_retries { requested_ms } else { responded_ms };
+            self.deadline_ms = self.deadline_ms.saturating_add(self.now_ms() - waiting_since_ms);
         }
         if offset < observed.end && is_tiered {
             before_gaps.extend(open.values().flatten());
