@@ -208,6 +208,12 @@ impl Log {
         }
     }
 
+    /// The first offset of the oldest transaction that is open or whose marker is not below the high watermark. Unlike the last
+    /// stable offset, it can be below the log start offset, so it also shows a transaction that is open in an empty log.
+    pub fn first_unstable_offset(&self) -> Option<i64> {
+        Some(self.first_unstable.load(Ordering::Acquire)).filter(|first| *first != i64::MAX)
+    }
+
     pub(crate) fn update_first_unstable(&self, writer: &mut Writer) {
         let first = writer.producers.first_unstable_offset(self.high_watermark());
         self.first_unstable.store(first.unwrap_or(i64::MAX), Ordering::Release);

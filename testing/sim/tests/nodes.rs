@@ -35,6 +35,13 @@ fn a_power_outage_leaves_no_gap_in_a_tiered_log() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
+/// The new leader restarts its log after an uploaded segment that has an aborted record, but not its marker.
+#[test]
+fn an_aborted_record_stays_aborted_after_an_unclean_election() {
+    let output = nodes(&["--seed", "2200446", "--seeds", "1"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
 /// The leader commits an entry, writes its first snapshot and archives the entry's segment in one step. If a change of timing
 /// removes the event from the trace, select another seed that has it.
 #[test]

@@ -2,7 +2,7 @@
 use crate::cluster::Cluster;
 use crate::share::GROUP;
 use crate::transactions::{Writer, aborted_below, committed, find, stable_offset, with_retries};
-use broker::TopicKey;
+use broker::{DeleteRecords, TopicKey};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::create_acls::AclCreation;
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -121,6 +121,26 @@ async fn the_next_transaction_does_not_merge_with_one_that_lost_its_marker() {
     writer.write(&mut client, "t").await;
     assert_eq!(writer.end(false).await, ErrorCode::NONE);
     assert_eq!(aborted_below(&mut client, 4).await, [2]);
+    node.stop().await;
+}
+
+/// A leader that restarts its log after the records in the bucket is in the same state.
+#[tokio::test]
+async fn the_next_transaction_does_not_merge_with_one_that_is_open_in_an_empty_log() {
+    let settings = [SETTINGS, &[(INTERVAL, "600000")]].concat();
+    let (node, _, writer) = after_one_commit(&settings, true).await;
+    let node = lose_power(node, &settings, &[("t-0", 1)]).await;
+    let deleted = with_retries(async || {
+        let all = vec![DeleteRecords { topic: "t".into(), partition: 0, offset: 1 }];
+        (node.broker.delete_records(all, 10_000).await[0].error, ())
+    });
+    assert_eq!(deleted.await.0, ErrorCode::NONE);
+    let (mut client, mut writer) = (node.client().await, writer.reconnected(node.client().await));
+    writer.write(&mut client, "t").await;
+    let partition = node.broker.partitions().get("t", 0).expect("it is here");
+    assert_eq!(partition.log().log_end_offset(), 3, "the commit marker precedes the new record");
+    wait_until(|| node.coordinators.transactions().hanging_ended() == (0, 1)).await;
+    drop(partition);
     node.stop().await;
 }
 

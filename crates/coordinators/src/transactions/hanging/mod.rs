@@ -49,7 +49,7 @@ pub(super) struct Hanging {
 /// What one check leaves for the next.
 #[derive(Default)]
 struct Memory {
-    /// The last stable offset and the high watermark of each led partition in which they differed.
+    /// The first unstable offset and the high watermark of each led partition in which the former was lower.
     offsets: BTreeMap<PartitionName, (i64, i64)>,
     /// Transactions, by partition and first offset, that only the log showed to be live, and until when that is trusted.
     live_until_ms: BTreeMap<(PartitionName, i64), u64>,
@@ -84,7 +84,7 @@ impl Transactions {
     /// A batch that was appended now would merge the two, so it has to wait for the check, which this brings forward.
     pub(super) fn has_hanging_predecessor(&self, partition: &Partition, producer: Producer) -> bool {
         let log = partition.log();
-        let is_hanging = log.last_stable_offset() < log.log_end_offset()
+        let is_hanging = log.first_unstable_offset().is_some()
             && log.producer(producer.id).is_some_and(|entry| {
                 entry.transaction_first_offset.is_some() && entry.epoch < producer.epoch
             });
@@ -123,26 +123,26 @@ impl Transactions {
         self.partitions.view().broker_config.transactions.hanging_check_enable
     }
 
-    /// The new [`Memory::offsets`], and the transactions that were already open `before` in partitions whose last stable offset has not moved.
+    /// The new [`Memory::offsets`], and the transactions that were already open `before` in partitions whose first unstable offset has not moved.
     fn suspects(
         &self,
         before: &BTreeMap<PartitionName, (i64, i64)>,
     ) -> (BTreeMap<PartitionName, (i64, i64)>, Vec<Suspect>) {
         let offsets = Mutex::new(BTreeMap::new());
         self.partitions.each_partition(|partition| {
-            let (stable, high_watermark) = (partition.log().last_stable_offset(), partition.high_watermark());
-            if stable < high_watermark
+            let (unstable, high_watermark) = (partition.log().first_unstable_offset(), partition.high_watermark());
+            if let Some(unstable) = unstable.filter(|it| *it < high_watermark)
                 && partition.check_leader(-1).is_ok()
                 && partition.link_mode().is_writable()
             {
                 offsets
                     .lock()
-                    .insert((partition.topic().clone(), partition.index()), (stable, high_watermark));
+                    .insert((partition.topic().clone(), partition.index()), (unstable, high_watermark));
             }
         });
         let (offsets, mut suspects) = (offsets.into_inner(), Vec::new());
-        for (name, (stable, _)) in &offsets {
-            let Some((_, old_end)) = before.get(name).filter(|(old, _)| old == stable) else { continue };
+        for (name, (unstable, _)) in &offsets {
+            let Some((_, old_end)) = before.get(name).filter(|(old, _)| old == unstable) else { continue };
             let Some(partition) = self.partitions.get(&name.0, name.1) else { continue };
             for (id, entry) in partition.log().producers() {
                 let Some(first_offset) = entry.transaction_first_offset.filter(|first| first < old_end)
