@@ -104,7 +104,7 @@ impl Transactions {
             }
         }
         for (one, guard) in candidates.iter().zip(&mut guards) {
-            if matches!(guard, Ok(Some(_))) && self.has_hanging_predecessor(&one.partition, producer) {
+            if matches!(guard, Ok(Some(_))) && self.hanging.has_predecessor(&one.partition, producer) {
                 *guard = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             }
         }

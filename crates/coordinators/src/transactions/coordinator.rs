@@ -35,7 +35,7 @@ pub struct Transactions {
     pub(super) shards: Shards<Transaction>,
     pub(super) markers: Arc<Markers>,
     producer_ids: Arc<ProducerIds>,
-    pub(super) hanging: Hanging,
+    pub(super) hanging: Arc<Hanging>,
 }
 
 impl Transactions {
@@ -47,20 +47,19 @@ impl Transactions {
         brokers: Brokers,
         producer_ids: Arc<ProducerIds>,
     ) -> Arc<Transactions> {
-        let markers =
-            Arc::new(Markers { partitions: partitions.clone(), groups, brokers, workers: world.workers });
+        let hanging = Arc::<Hanging>::default();
+        let markers = Arc::new(Markers {
+            partitions: partitions.clone(),
+            groups,
+            brokers,
+            workers: world.workers,
+            hanging: hanging.clone(),
+        });
         let carrier = markers.clone();
         let task_runner: TaskRunner<Transaction> =
             Arc::new(move |shard, id, decision| Box::pin(carrier.clone().deliver(shard, id, decision)));
         let shards = Shards::new(world.clone(), partitions.clone(), topics, task_runner);
-        Arc::new(Transactions {
-            world,
-            partitions,
-            shards,
-            markers,
-            producer_ids,
-            hanging: Hanging::default(),
-        })
+        Arc::new(Transactions { world, partitions, shards, markers, producer_ids, hanging })
     }
 
     /// This node leads a partition of `__transaction_state`: its ids are loaded in the background.

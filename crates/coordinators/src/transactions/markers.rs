@@ -3,8 +3,8 @@
 //! Invariant: a transaction is complete only when every existing partition has committed its marker. The
 //! coordinator retries across leader changes, and a new coordinator starts again. A partition accepts
 //! duplicate markers. Tested in `crates/kafka/tests/it/transactions.rs`.
-use super::api::PartitionName;
-use super::hanging::last_marker_before;
+use super::api::{PartitionName, Producer};
+use super::hanging::{Hanging, last_marker_before};
 use super::transaction::{COMMIT_TIMEOUT, Decision, Transaction};
 use crate::brokers::Brokers;
 use crate::groups::{Groups, OFFSETS_TOPIC};
@@ -39,6 +39,7 @@ pub(super) struct Markers {
     pub(super) groups: Arc<Groups>,
     pub(super) brokers: Brokers,
     pub(super) workers: Workers,
+    pub(super) hanging: Arc<Hanging>,
 }
 
 impl Markers {
@@ -222,6 +223,14 @@ impl Markers {
         else {
             return Err(ErrorCode::INVALID_TOPIC_EXCEPTION);
         };
+        // A marker has its transaction's epoch or the next one. It must not decide an older transaction whose own marker is lost.
+        let earliest = Producer { id: marker.producer_id, epoch: marker.producer_epoch.saturating_sub(1) };
+        if self.hanging.has_predecessor(&partition, earliest)
+            && self.partitions.view().broker_config.transactions.hanging_check_enable
+        {
+            partition.check_leader(-1)?;
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        }
         let appended = match &**topic {
             OFFSETS_TOPIC => self.groups.append_marker(*index, marker)?,
             _ => partition.append_marker(marker)?,

@@ -124,6 +124,28 @@ async fn the_next_transaction_does_not_merge_with_one_that_lost_its_marker() {
     node.stop().await;
 }
 
+#[tokio::test]
+async fn a_marker_does_not_decide_an_earlier_transaction_that_lost_its_own() {
+    // Only the waiting marker can cause a check.
+    let settings = [SETTINGS, &[(INTERVAL, "600000")]].concat();
+    for commits in [false, true] {
+        let (node, mut client, mut writer) = after_one_commit(&settings, true).await;
+        writer.write(&mut client, "t").await;
+        assert_eq!(writer.end(commits).await, ErrorCode::NONE);
+        wait_until(|| state_end(&node) == 7).await;
+        writer.write(&mut client, "t").await;
+        // The partition loses the marker and the record of the next transaction.
+        let node = lose_power(node, &settings, &[("t-0", 3)]).await;
+        let mut writer = writer.reconnected(node.client().await);
+        assert_eq!(writer.end(!commits).await, ErrorCode::NONE);
+        let (mut client, aborted) = (node.client().await, if commits { vec![] } else { vec![2] });
+        assert_eq!(aborted_below(&mut client, 4).await, aborted, "{commits}");
+        // The waiting marker is written too.
+        assert_eq!(aborted_below(&mut client, 5).await, aborted, "{commits}");
+        node.stop().await;
+    }
+}
+
 /// A leader that restarts its log after the records in the bucket is in the same state.
 #[tokio::test]
 async fn the_next_transaction_does_not_merge_with_one_that_is_open_in_an_empty_log() {

@@ -46,6 +46,22 @@ pub(super) struct Hanging {
     committed: Counter,
 }
 
+impl Hanging {
+    /// Whether a transaction of an earlier epoch of the producer is still open in the partition, although its coordinator has begun the next one.
+    /// A batch or marker that was appended now would merge the two, so it has to wait for the check, which this brings forward.
+    pub(super) fn has_predecessor(&self, partition: &Partition, producer: Producer) -> bool {
+        let log = partition.log();
+        let is_hanging = log.first_unstable_offset().is_some()
+            && log.producer(producer.id).is_some_and(|entry| {
+                entry.transaction_first_offset.is_some() && entry.epoch < producer.epoch
+            });
+        if is_hanging {
+            self.urgent.notify_one();
+        }
+        is_hanging
+    }
+}
+
 /// What one check leaves for the next.
 #[derive(Default)]
 struct Memory {
@@ -78,20 +94,6 @@ impl Transactions {
     /// How many hanging transactions this broker has aborted, and how many it has committed, counted once per partition.
     pub fn hanging_ended(&self) -> (u64, u64) {
         (self.hanging.aborted.count(), self.hanging.committed.count())
-    }
-
-    /// Whether a transaction of an earlier epoch of the producer is still open in the partition, although its coordinator has begun the next one.
-    /// A batch that was appended now would merge the two, so it has to wait for the check, which this brings forward.
-    pub(super) fn has_hanging_predecessor(&self, partition: &Partition, producer: Producer) -> bool {
-        let log = partition.log();
-        let is_hanging = log.first_unstable_offset().is_some()
-            && log.producer(producer.id).is_some_and(|entry| {
-                entry.transaction_first_offset.is_some() && entry.epoch < producer.epoch
-            });
-        if is_hanging {
-            self.hanging.urgent.notify_one();
-        }
-        is_hanging
     }
 
     /// Checks for hanging transactions at this interval, until the future is dropped.
@@ -130,7 +132,8 @@ impl Transactions {
     ) -> (BTreeMap<PartitionName, (i64, i64)>, Vec<Suspect>) {
         let offsets = Mutex::new(BTreeMap::new());
         self.partitions.each_partition(|partition| {
-            let (unstable, high_watermark) = (partition.log().first_unstable_offset(), partition.high_watermark());
+            let (unstable, high_watermark) =
+                (partition.log().first_unstable_offset(), partition.high_watermark());
             if let Some(unstable) = unstable.filter(|it| *it < high_watermark)
                 && partition.check_leader(-1).is_ok()
                 && partition.link_mode().is_writable()
