@@ -42,6 +42,13 @@ fn an_aborted_record_stays_aborted_after_an_unclean_election() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
+/// A producer's last marker is only in the bucket. It has an earlier producer epoch than the next decision, but a later timestamp.
+#[test]
+fn a_commit_marker_is_written_after_a_marker_from_a_clock_that_was_ahead() {
+    let output = nodes(&["--seed", "2200565", "--seeds", "1"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
 /// The leader commits an entry, writes its first snapshot and archives the entry's segment in one step. If a change of timing
 /// removes the event from the trace, select another seed that has it.
 #[test]

@@ -122,7 +122,7 @@ pub struct LastMarker {
     pub partition: i32,
     /// The producer epoch of the last copied batch.
     pub epoch: i16,
-    /// The timestamp of the last copied marker; `None` if there is none.
+    /// The timestamp of the last copied marker of that epoch; `None` if there is none.
     pub time_ms: Option<i64>,
 }
 

@@ -211,7 +211,7 @@ impl Markers {
         let Some(search) = search else { return Ok(false) };
         let found =
             self.workers.blocking(search).await.ok().flatten().ok_or(ErrorCode::KAFKA_STORAGE_ERROR)?;
-        Ok(found == marker.decision_time_ms)
+        Ok(found.and_then(|it| it.time_in_epoch(marker.producer_epoch)) == marker.decision_time_ms)
     }
 
     fn append(

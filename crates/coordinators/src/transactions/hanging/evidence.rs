@@ -2,6 +2,7 @@
 //!
 //! Invariant: a transaction is committed only on a recorded decision to commit it, and aborted without a decision only once its producer can no
 //! longer commit it.
+use super::PreviousMarker;
 use crate::transactions::api::{PartitionName, Producer, Status, TransactionState};
 use crate::transactions::record::TransactionRecord;
 use std::sync::Arc;
@@ -61,8 +62,8 @@ pub(super) enum Resolution {
 /// The records about one producer, folded in the order of the log.
 pub(super) struct Evidence {
     open: OpenTransaction,
-    /// When the producer's previous transaction ended in the partition; none if there was none.
-    previous_marker_ms: Option<i64>,
+    /// The marker of the producer's previous transaction in the partition; none if there was none.
+    previous_marker: Option<PreviousMarker>,
     /// The newest status of the transactional id, as long as that has this producer id.
     latest: Option<(Arc<str>, Status)>,
     /// Whether a producer has called InitProducerId since the transaction's batches were written.
@@ -75,10 +76,10 @@ pub(super) struct Evidence {
 }
 
 impl Evidence {
-    pub(super) fn new(open: OpenTransaction, previous_marker_ms: Option<i64>) -> Evidence {
+    pub(super) fn new(open: OpenTransaction, previous_marker: Option<PreviousMarker>) -> Evidence {
         Evidence {
             open,
-            previous_marker_ms,
+            previous_marker,
             latest: None,
             is_reinitialized: false,
             granted_in: None,
@@ -101,7 +102,8 @@ impl Evidence {
             TransactionState::PrepareCommit | TransactionState::CompleteCommit => true,
             TransactionState::PrepareAbort | TransactionState::CompleteAbort => false,
             TransactionState::Empty => {
-                let marker_ms = self.previous_marker_ms.filter(|ms| *ms != UNKNOWN_MARKER_MS);
+                let marker_ms =
+                    self.previous_marker.map(|it| it.time_ms).filter(|ms| *ms != UNKNOWN_MARKER_MS);
                 let written_ms = self.open.last_timestamp.max(marker_ms.unwrap_or(i64::MIN));
                 self.is_reinitialized |= status.updated_at > written_ms;
                 return;
@@ -126,9 +128,10 @@ impl Evidence {
             return open.is_next_epoch(status) && (open.is_named_by(status) || may_lack_it);
         }
         // In version 1 many transactions share an epoch, and only times tell them apart. A marker has the time of its decision.
+        let previous_ms = self.previous_marker.and_then(|it| it.time_in_epoch(open.producer.epoch));
         status.producer == open.producer
             && open.is_named_by(status)
-            && self.previous_marker_ms.is_none_or(|marker_ms| marker_ms < status.updated_at)
+            && previous_ms.is_none_or(|marker_ms| marker_ms < status.updated_at)
             && open.last_timestamp <= status.updated_at.saturating_add(CLIENT_CLOCK_SKEW_MS)
     }
 
@@ -206,15 +209,26 @@ mod tests {
             .to_vec()
     }
 
-    /// For a transaction of epoch 3 in `t-0` with a batch of time 1,000. The coordinator changes after time 2,000.
+    /// With a previous marker of the transaction's own epoch.
     fn resolution(previous_marker_ms: Option<i64>, records: &[TransactionRecord]) -> Resolution {
+        resolution_after(
+            previous_marker_ms.map(|time_ms| PreviousMarker { producer_epoch: 3, time_ms }),
+            records,
+        )
+    }
+
+    /// For a transaction of epoch 3 in `t-0` with a batch of time 1,000. The coordinator changes after time 2,000.
+    fn resolution_after(
+        previous_marker: Option<PreviousMarker>,
+        records: &[TransactionRecord],
+    ) -> Resolution {
         let open = OpenTransaction {
             partition: ("t".into(), 0),
             producer: Producer { id: 7, epoch: 3 },
             first_offset: 18,
             last_timestamp: 1_000,
         };
-        let mut evidence = Evidence::new(open, previous_marker_ms);
+        let mut evidence = Evidence::new(open, previous_marker);
         records.iter().for_each(|record| {
             evidence.note(record, i32::from(record.status.as_ref().is_some_and(|it| it.updated_at > 2_000)))
         });
@@ -271,6 +285,16 @@ mod tests {
         assert_eq!(resolution(Some(891), &ended(true, 3, V1, "t", (880, 890))), fence());
         // The partition's state of the producer has expired since that commit.
         assert_eq!(resolution(None, &ended(true, 3, V1, "t", (-90_000, -80_000))), fence());
+    }
+
+    #[test]
+    fn in_version_1_the_time_of_a_marker_of_an_earlier_epoch_is_ignored() {
+        let records = ended(true, 3, V1, "t", (990, 1_010));
+        let after = |producer_epoch| {
+            resolution_after(Some(PreviousMarker { producer_epoch, time_ms: 65_000 }), &records)
+        };
+        assert_eq!(after(2), Resolution::Decided { commits: true, raises_epoch: false });
+        assert_eq!(after(3), fence());
     }
 
     #[test]

@@ -60,8 +60,9 @@ impl Transactions {
                         last_timestamp: entry.last_timestamp,
                     };
                     let found =
-                        self.previous_marker_ms(&Suspect { partition: partition.clone(), open, entry }).await;
-                    found.map_err(|error| error.to_string())?.filter(|ms| *ms != UNKNOWN_MARKER_MS)
+                        self.previous_marker(&Suspect { partition: partition.clone(), open, entry }).await;
+                    let found = found.map_err(|error| error.to_string())?;
+                    found.and_then(|it| it.time_in_epoch(epoch)).filter(|ms| *ms != UNKNOWN_MARKER_MS)
                 }
             };
             let (topic, partition) = (partition.topic().to_string(), partition.index());
@@ -119,11 +120,9 @@ impl Transactions {
                     last_timestamp: entry.last_timestamp,
                 };
                 let suspect = Suspect { partition: partition.clone(), open: open.clone(), entry };
-                let marker_ms = self
-                    .previous_marker_ms(&suspect)
-                    .await
-                    .map_err(|error| format!("{partition}: {error}"))?;
-                by_producer.entry(id).or_default().push((suspect, Evidence::new(open, marker_ms)));
+                let previous =
+                    self.previous_marker(&suspect).await.map_err(|error| format!("{partition}: {error}"))?;
+                by_producer.entry(id).or_default().push((suspect, Evidence::new(open, previous)));
             }
         }
         if by_producer.is_empty() {

@@ -62,6 +62,21 @@ impl Hanging {
     }
 }
 
+/// A producer's marker in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct PreviousMarker {
+    pub(super) producer_epoch: i16,
+    pub(super) time_ms: i64,
+}
+
+impl PreviousMarker {
+    /// Its time, if that can be compared with the times of this producer epoch's decisions. They increase only within an epoch: a marker
+    /// of another epoch can have a timestamp from another broker's clock, or from before a clock was set back.
+    pub(super) fn time_in_epoch(self, producer_epoch: i16) -> Option<i64> {
+        (self.producer_epoch == producer_epoch).then_some(self.time_ms)
+    }
+}
+
 /// What one check leaves for the next.
 #[derive(Default)]
 struct Memory {
@@ -231,8 +246,8 @@ impl Transactions {
     ) -> Result<Vec<Resolution>, ErrorCode> {
         let mut all_evidence = Vec::with_capacity(suspects.len());
         for suspect in suspects {
-            let previous_marker_ms = self.previous_marker_ms(suspect).await?;
-            all_evidence.push(Evidence::new(suspect.open.clone(), previous_marker_ms));
+            let previous_marker = self.previous_marker(suspect).await?;
+            all_evidence.push(Evidence::new(suspect.open.clone(), previous_marker));
         }
         let producers: BTreeSet<i64> = suspects.iter().map(|it| it.open.producer.id).collect();
         let mut ids = BTreeSet::new();
@@ -320,8 +335,8 @@ impl Transactions {
         }
     }
 
-    /// When the producer's previous transaction ended in the partition.
-    async fn previous_marker_ms(&self, suspect: &Suspect) -> Result<Option<i64>, ErrorCode> {
+    /// The marker of the producer's previous transaction in the partition.
+    async fn previous_marker(&self, suspect: &Suspect) -> Result<Option<PreviousMarker>, ErrorCode> {
         if suspect.entry.coordinator_epoch < 0 {
             return Ok(None);
         }
@@ -330,20 +345,23 @@ impl Transactions {
         let has_remote_records =
             || suspect.partition.log_start_offset() < suspect.partition.log().log_start_offset();
         match self.world.workers.blocking(search).await {
-            Ok(Ok(None)) if has_remote_records() => Ok(Some(UNKNOWN_MARKER_MS)),
+            Ok(Ok(None)) if has_remote_records() => Ok(Some(PreviousMarker {
+                producer_epoch: suspect.open.producer.epoch,
+                time_ms: UNKNOWN_MARKER_MS,
+            })),
             Ok(Ok(found)) => Ok(found),
             _ => Err(ErrorCode::KAFKA_STORAGE_ERROR),
         }
     }
 }
 
-/// The timestamp of the producer's last marker below the offset `until`, of those with a timestamp up to `latest_ms`.
+/// The producer's last marker below the offset `until`, of those with a timestamp up to `latest_ms`.
 pub(super) fn last_marker_before(
     log: &Log,
     producer_id: i64,
     mut until: i64,
     latest_ms: i64,
-) -> Result<Option<i64>, LogError> {
+) -> Result<Option<PreviousMarker>, LogError> {
     let mut range = SEARCH_OFFSETS;
     while until > log.log_start_offset() {
         let from = until.saturating_sub(range).max(log.log_start_offset());
@@ -358,7 +376,10 @@ pub(super) fn last_marker_before(
                     && header.producer_id == producer_id
                     && header.max_timestamp <= latest_ms
                 {
-                    found = Some(header.max_timestamp);
+                    found = Some(PreviousMarker {
+                        producer_epoch: header.producer_epoch,
+                        time_ms: header.max_timestamp,
+                    });
                 }
                 offset = header.next_offset();
             }
@@ -376,8 +397,8 @@ pub(super) fn last_marker_before(
         return Ok(None);
     }
     // The marker may be only in the bucket. The first snapshot has its time if it was the producer's last batch.
-    // Decision times increase, so a later marker there implies the earlier ones.
+    // Decision times increase within a producer epoch, so a later marker there implies the earlier ones of its epoch.
     let entry = log.producers_at(log.segment_offsets().first().copied().unwrap_or(0))?.0.remove(&producer_id);
     let ended = entry.filter(|it| it.coordinator_epoch >= 0 && it.transaction_first_offset.is_none());
-    Ok(ended.map(|it| it.last_timestamp.min(latest_ms)))
+    Ok(ended.map(|it| PreviousMarker { producer_epoch: it.epoch, time_ms: it.last_timestamp.min(latest_ms) }))
 }
