@@ -9,6 +9,7 @@ use crate::partition_log::Log;
 use crate::segment::Segment;
 use crate::verify::VerifiedScan;
 use base::{Counter, Mutex, OpenMode};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 const NO_CORRUPTION: i64 = i64::MIN;
@@ -215,6 +216,25 @@ impl Log {
             position = position.max(first.position);
         }
         Ok(VerifiedScan::new(segment, position..segment.size(), self.end_offset_of(segment)))
+    }
+
+    /// Verifies the batches at these offsets, and keeps `reached` at the first offset that is not verified. Producer state is
+    /// replayed from headers alone, and a corrupt header would change it or end the replay without an error.
+    pub(crate) fn verify_batches(&self, offsets: Range<i64>, reached: &mut i64) -> Result<(), LogError> {
+        *reached = offsets.start.max(self.log_start_offset());
+        for segment in self.segments_from(*reached) {
+            *reached = segment.base_offset.max(*reached);
+            if *reached >= offsets.end {
+                break;
+            }
+            let mut scan = self.scan_from(&segment, *reached)?;
+            while *reached < offsets.end
+                && let Some((_, batch)) = scan.step()?
+            {
+                *reached = batch.header().next_offset().max(*reached);
+            }
+        }
+        Ok(())
     }
 
     /// Verifies about `max_bytes` from `offset` on, and at the end of a segment its transaction index.

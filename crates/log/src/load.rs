@@ -64,6 +64,7 @@ impl Log {
     pub(crate) fn load_producers(&self, writer: &mut Writer) -> Result<(), LogError> {
         let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
         writer.producers.clear();
+        writer.replayed_corruption = None;
         let expiration = self.config().producer_id_expiration_ms;
         let void = writer.snapshots.split_off(&log_end.saturating_add(1));
         void.iter().try_for_each(|offset| self.remove_file(&FileKind::Producers.path(&self.dir, *offset)))?;
@@ -73,6 +74,15 @@ impl Log {
         }
         let from = self.restore_producers(writer)?.unwrap_or(log_start);
         if from < log_end {
+            let mut reached = from;
+            match self.verify_batches(from..log_end, &mut reached) {
+                // The log stays online, because it may be the only replica. A repair truncates it and loads the producers again.
+                Err(error @ LogError::Corrupt { .. }) => {
+                    self.record_corruption(reached, &error);
+                    writer.replayed_corruption = Some(reached);
+                }
+                result => result?,
+            }
             for segment in self.segments_from(from) {
                 replay(&segment, from, &mut writer.producers, self.high_watermark(), |_| ())?;
             }
@@ -134,12 +144,14 @@ impl Log {
         let log_end = self.log_end_offset();
         self.active().seal().map_err(|error| self.fail(error))?;
         self.write_producer_snapshot(&mut writer, log_end).map_err(|error| self.fail(error))?;
-        let path = FileKind::Producers.path(&self.dir, log_end);
-        self.world
-            .disk
-            .open(&path, OpenMode::ReadWrite)
-            .and_then(|file| file.sync_data())
-            .map_err(|error| self.fail(LogError::io("flushing", &path, error)))?;
+        if writer.snapshots.contains(&log_end) {
+            let path = FileKind::Producers.path(&self.dir, log_end);
+            self.world
+                .disk
+                .open(&path, OpenMode::ReadWrite)
+                .and_then(|file| file.sync_data())
+                .map_err(|error| self.fail(LogError::io("flushing", &path, error)))?;
+        }
         drop(writer);
         self.flush()?;
         self.active().sync(true).map_err(|error| self.fail(error))?;
@@ -201,6 +213,7 @@ impl Examined {
             partition: options.partition.clone(),
             writer: Mutex::new(Writer {
                 producers: Producers::default(),
+                replayed_corruption: None,
                 snapshots,
                 jitter_ms: 0,
                 to_delete: VecDeque::new(),

@@ -76,6 +76,8 @@ pub struct AppendInfo {
 /// State that only the holder of the append lock changes.
 pub(crate) struct Writer {
     pub(crate) producers: Producers,
+    /// The offset of a corrupt batch that was replayed into `producers`, which may therefore be wrong.
+    pub(crate) replayed_corruption: Option<i64>,
     /// Offsets of the producer snapshots in the directory.
     pub(crate) snapshots: BTreeSet<i64>,
     /// Subtracted from `segment.ms` for the active segment.

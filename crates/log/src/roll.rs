@@ -126,8 +126,11 @@ impl Log {
     }
 
     /// Writes a producer snapshot at `offset`, which is the log end offset. The next flush makes it durable; a torn snapshot is
-    /// detected by its CRC.
+    /// detected by its CRC. State that was derived from a corrupt batch is not written, so that the next startup finds that batch again.
     pub(crate) fn write_producer_snapshot(&self, writer: &mut Writer, offset: i64) -> Result<(), LogError> {
+        if writer.replayed_corruption.is_some_and(|corrupt| corrupt >= self.log_start_offset()) {
+            return Ok(());
+        }
         let path = FileKind::Producers.path(&self.dir, offset);
         let content = crate::producer_snapshot::encode(writer.producers.entries());
         let write = |error| LogError::io("writing", &path, error);

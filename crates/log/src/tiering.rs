@@ -150,6 +150,7 @@ impl Log {
             }
         }
         let (from, entries) = snapshot.unwrap_or_default();
+        self.confirming(|reached| self.verify_batches(from..offset, reached))?;
         let mut producers = Producers::default();
         entries.into_iter().for_each(|(id, entry)| producers.restore(id, entry));
         for segment in segments.iter().filter(|segment| (from..offset).contains(&segment.base_offset)) {
@@ -244,6 +245,13 @@ impl Log {
             0
         };
         self.remove_segments(&mut writer, &config, count)?;
+        // No repair follows once the corrupt batch is removed. Without a snapshot, `restore_first_snapshot` loads the producers.
+        let start = self.log_start_offset();
+        if writer.replayed_corruption.is_some_and(|corrupt| corrupt < start)
+            && writer.snapshots.contains(&start)
+        {
+            self.load_producers(&mut writer).map_err(|error| self.fail(error))?;
+        }
         Ok(count)
     }
 

@@ -1,5 +1,5 @@
 //! Corruption in files that a start trusts: no read gives a wrong result, the scrub finds it, and what is truncated is set aside.
-use crate::common::{Bench, NOW, batch, contents};
+use crate::common::{Bench, NOW, batch, contents, sequenced};
 use crate::damage::{EPOCH, files, filled, flip, log_file};
 use crate::transactions::{consume, end, write, write_plain};
 use base::World;
@@ -78,6 +78,40 @@ fn no_byte_of_a_segment_gives_a_wrong_read_or_escapes_the_scrub() {
         flip(&path, position);
     }
     scrub(&reopen(&bench)).unwrap();
+}
+
+/// A closed log without producer snapshots. Producer 1 wrote offsets 0 to 19, and the batch at offset 2 has a corrupt byte.
+/// Producer 2 wrote offset 20, in a second segment.
+fn with_corrupt_producer_batch(byte: usize) -> Bench {
+    let bench = Bench::new();
+    let log = bench.open();
+    for sequence in 0..20 {
+        log.append(sequenced(1, 0, sequence, 1), 0, AppendOrigin::Client).unwrap();
+    }
+    log.roll().unwrap();
+    log.append(sequenced(2, 0, 0, 1), 0, AppendOrigin::Client).unwrap();
+    log.close().unwrap();
+    for name in bench.files().iter().filter(|name| name.ends_with(".snapshot")) {
+        std::fs::remove_file(bench.log_path().join(name)).unwrap();
+    }
+    flip(&bench.log_path().join(log_file(0)), 2 * sequenced(1, 0, 0, 1).size() + byte);
+    bench
+}
+
+#[test]
+fn a_corrupt_batch_is_found_when_producer_state_is_replayed_and_no_snapshot_hides_it() {
+    // The length, the magic byte, the producer ID, the producer epoch and the base sequence.
+    for byte in [10, 16, 50, 52, 56] {
+        let bench = with_corrupt_producer_batch(byte);
+        let log = reopen(&bench);
+        assert_eq!(log.corrupt_offset(), Some(2), "byte {byte}");
+        assert_eq!(log.refetch_offset(), Some(0), "byte {byte}");
+        assert!(matches!(log.producers_at(20), Err(LogError::Corrupt { .. })), "byte {byte}");
+        log.roll().unwrap();
+        log.close().unwrap();
+        assert!(!bench.files().iter().any(|name| name.ends_with(".snapshot")), "byte {byte}");
+        assert_eq!(reopen(&bench).corrupt_offset(), Some(2), "byte {byte}");
+    }
 }
 
 #[test]
