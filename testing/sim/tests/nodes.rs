@@ -59,6 +59,16 @@ fn the_ledger_reads_entries_that_are_archived_in_the_step_of_their_commit() {
     assert!(trace.contains("from an archived segment"), "the seed no longer reads an archived segment");
 }
 
+/// All three disks are replaced during an outage of the bucket, so the cluster records a move and keeps a failed upload until
+/// the take-over. If a change of timing removes the event from the trace, select another seed that has it.
+#[test]
+fn a_failed_upload_is_deleted_after_the_operator_confirms_a_move() {
+    let output = nodes(&["--seed", "2200953", "--seeds", "1", "--loud"]);
+    let trace = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{trace}");
+    assert!(trace.contains("the operator confirms the move"), "the seed no longer records a move");
+}
+
 /// In this seed, bucket requests fail when the last stage ends, which must not affect the requested run.
 #[test]
 fn a_requested_run_balances_a_tiered_topic_after_bucket_faults() {

@@ -7,7 +7,7 @@ use super::kafka::TOPIC;
 use super::zk::Ledger;
 use bytes::Bytes;
 use controller::layout;
-use controller::tiering::znodes::{self, PartitionZnode, TopicZnode};
+use controller::tiering::znodes::{self, Location, OwnerZnode, PartitionZnode, TopicZnode};
 use log::Batch;
 use log::id::parse_id;
 use remote::{PartitionId, SegmentId};
@@ -37,6 +37,10 @@ pub(super) struct RemoteHistory {
     /// The topics that were marked as deleted.
     deleted: BTreeSet<Uuid>,
     pub(super) uploads: u64,
+    /// Whether the tree has an unconfirmed move of the bucket's owner.
+    pub(super) has_moved: bool,
+    /// The locations that the tree had before that move, until the simulation has compared them with the disks.
+    pub(super) locations_before_move: Option<BTreeMap<i32, Location>>,
 }
 
 impl RemoteHistory {
@@ -75,6 +79,18 @@ impl RemoteHistory {
         bucket: &SimBucket,
         (zxid, path): (i64, &str),
     ) -> Result<(), Box<dyn std::error::Error>> {
+        if path == znodes::ROOT {
+            let owner_at = |zxid: i64| -> Result<Option<OwnerZnode>, _> {
+                let data = ledger.data_at(path, zxid).filter(|data| !data.is_empty());
+                data.map(|data| layout::decode("owner", path, data)).transpose()
+            };
+            let before = owner_at(zxid - 1)?.unwrap_or_default();
+            self.has_moved = owner_at(zxid)?.is_some_and(|after| after.moved_ms.is_some());
+            if self.has_moved && before.moved_ms.is_none() {
+                self.locations_before_move = Some(before.locations);
+            }
+            return Ok(());
+        }
         let mut names = path.strip_prefix(znodes::ROOT).unwrap_or_default().split('/').skip(1);
         let Some(topic_id) = names.next().and_then(parse_id) else { return Ok(()) };
         let (before, after) = (ledger.data_at(path, zxid - 1), ledger.data_at(path, zxid));

@@ -8,7 +8,7 @@ use super::super::plan::Plan;
 use super::super::remote_history::RemoteHistory;
 use super::super::scenario::Scenario;
 use super::{Machine, Simulation, TIMEOUT_MS, log_of, segments};
-use broker::Broker;
+use broker::{Broker, TakeOver};
 use bytes::Bytes;
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::{ClusterLevel, ClusterView};
@@ -33,6 +33,10 @@ pub(super) struct Tiering {
     pub(super) config: BTreeMap<&'static str, String>,
     /// The last request to set it. One runs at a time, so that an old one cannot undo a new one.
     alteration: Option<JoinHandle<()>>,
+    /// Whether no running node was on its recorded disk when the tree last recorded a move of the bucket's owner.
+    is_move_expected: bool,
+    /// The last take-over that confirms such a move.
+    take_over: Option<JoinHandle<()>>,
     pub(super) next_fault_ms: u64,
     /// The highest offset of each partition that DeleteRecords was sent for, or that retention has rightly reached.
     pub(super) deletable: BTreeMap<i32, i64>,
@@ -58,6 +62,8 @@ impl Tiering {
             history: RemoteHistory::default(),
             config,
             alteration: None,
+            is_move_expected: false,
+            take_over: None,
             next_fault_ms: 0,
             deletable: BTreeMap::new(),
             retention_bytes: None,
@@ -97,6 +103,7 @@ impl Machine {
 impl Simulation {
     pub(super) fn step_tiering(&mut self) -> Result<(), String> {
         self.tiering.history.follow(&self.ledger, &self.tiering.bucket, self.now_ms)?;
+        self.follow_move();
         (0..PARTITIONS).try_for_each(|partition| self.follow_log_start(partition))?;
         if !self.now_ms.is_multiple_of(CHECK_MS) {
             return Ok(());
@@ -173,6 +180,39 @@ impl Simulation {
         self.tiering.alteration = machine.with_broker(|_| Some(tokio::spawn(alter)));
     }
 
+    /// A cluster whose running nodes are all on other disks than the tree records cannot tell that it is not a copy.
+    fn follow_move(&mut self) {
+        let Some(locations) = self.tiering.history.locations_before_move.take() else { return };
+        let has_recorded_disk = |(machine, id): (&Machine, i32)| {
+            let disk = machine.medium.lock().identity.to_string();
+            machine.process.is_some()
+                && locations.get(&id).is_some_and(|it| it.directory.as_ref().is_none_or(|it| *it == disk))
+        };
+        self.tiering.is_move_expected = !self.machines.iter().zip(0..).any(has_recorded_disk);
+    }
+
+    /// Runs `zoolog bucket take-over` after an expected move, as the problem `bucket_owner_moved` asks the operator to.
+    fn confirm_move(&mut self) {
+        let is_idle = self.tiering.take_over.as_ref().is_none_or(JoinHandle::is_finished);
+        let is_due = is_idle && self.tiering.history.has_moved && self.tiering.is_move_expected;
+        if !is_due || !self.now_ms.is_multiple_of(CHECK_MS) {
+            return;
+        }
+        let Some(controller) = self.active_controller() else { return };
+        self.network.note(format_args!("the operator confirms the move of the bucket's owner"));
+        let take_over = |broker: Arc<Broker>| async move {
+            // On a broker that no mark covers yet, a take-over begins a new history, which keeps all earlier uploads.
+            if let Some(tiering) = broker.tiering()
+                && tiering.permit().await.is_ok()
+            {
+                // A later check repeats a failed request.
+                let _report = Box::pin(tiering.take_over(TakeOver::default())).await;
+            }
+        };
+        let machine = &self.machines[controller.node_id() as usize];
+        self.tiering.take_over = machine.with_broker(|broker| Some(tokio::spawn(take_over(broker))));
+    }
+
     /// As [`Simulation::until`], for a condition that is too expensive for every step.
     pub(super) fn eventually(
         &mut self,
@@ -241,10 +281,15 @@ impl Simulation {
                 && !it.tiering.bucket.has_late_writes()
                 && garbage(it).is_empty()
         };
-        match self.wait(TIMEOUT_MS / 2, is_clean)? {
-            true => Ok(()),
-            false => Err(format!("unused objects stay in the bucket: {:?}", garbage(self))),
+        let end_ms = self.now_ms + TIMEOUT_MS / 2;
+        while !is_clean(self) {
+            if self.now_ms >= end_ms {
+                return Err(format!("unused objects stay in the bucket: {:?}", garbage(self)));
+            }
+            self.confirm_move();
+            self.step()?;
         }
+        Ok(())
     }
 
     /// Every replica has the uploaded batches, and knows the last batch of each producer, even if it never had that batch.
