@@ -254,7 +254,7 @@ impl Persister {
             let offset = found.map(|found| {
                 let start = found.progress.start;
                 let lag = ends.get(&partition).map(|end| (end - start - i64::from(found.done_count)).max(0));
-                ShareOffset { start, leader_epoch: found.leader_epoch, lag: lag.unwrap_or(-1) }
+                ShareOffset { start, leader_epoch: found.leader_epoch.max(-1), lag: lag.unwrap_or(-1) }
             });
             (partition, offset)
         });

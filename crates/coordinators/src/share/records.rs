@@ -36,7 +36,7 @@ pub(crate) struct Snapshot {
     pub(crate) snapshot_epoch: i32,
     /// Changes when an administrator sets the start.
     pub(crate) state_epoch: i32,
-    /// The newest leader of the partition that has read it.
+    /// The newest leader of the partition that has read it. Negative if none has, or none since a reset.
     pub(crate) leader_epoch: i32,
     pub(crate) progress: Progress,
 }

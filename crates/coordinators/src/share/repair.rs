@@ -9,8 +9,9 @@ use super::PartitionId;
 use super::persister::Persister;
 use super::progress::NO_START;
 use super::records::ShareKey;
-use super::state::{ANY_EPOCH, STATE_TOPIC, StateOperation, StateResult};
+use super::state::{ANY_EPOCH, RESET, STATE_TOPIC, StateOperation, StateResult, UNREAD};
 use broker::Partition;
+use controller::ClusterLevel;
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
 
@@ -36,12 +37,15 @@ impl Persister {
             return Ok(());
         }
         // Queried second, so that the progress above is known to come from a former leader.
-        if !(0..epoch).contains(&self.execute_one(key, StateOperation::Summarize).await?.leader_epoch) {
+        let read_in_epoch = self.execute_one(key, StateOperation::Summarize).await?.leader_epoch;
+        if read_in_epoch == UNREAD || read_in_epoch >= epoch {
             return Ok(());
         }
         let (group, start) = (&*key.group, progress.start);
-        if !is_delivered_beyond && start <= partition.log().log_end_offset() {
-            // An administrator's reset looks the same and must not be undone.
+        let may_be_reset =
+            read_in_epoch == RESET || self.partitions.view().level < ClusterLevel::RECORDED_SHARE_RESETS;
+        if may_be_reset && !is_delivered_beyond && start <= partition.log().log_end_offset() {
+            // An administrator may have chosen this offset after the leader change, which must not be undone.
             tracing::warn!(
                 group, %partition, start, log_end = inherited_end,
                 "a share group's start offset is beyond the log end offset at the last leader change, \

@@ -9,6 +9,7 @@ use super::records::{ShareKey, Snapshot, StateChange, StateRecord};
 use crate::effects::Effects;
 use crate::internal_topics::NewTopic;
 use crate::machine::{Context, Event, Machine, Now, RecordPosition, StateTopic};
+use controller::ClusterLevel;
 use controller::config::BrokerConfig;
 use kafka_wire::ErrorCode;
 use log::{Codec, Compression};
@@ -25,7 +26,11 @@ const LOAD_BYTES: usize = 4 << 20;
 pub(crate) const ANY_EPOCH: i32 = -1;
 
 /// The leader epoch of a state that no leader has read yet.
-const UNREAD: i32 = -1;
+pub(super) const UNREAD: i32 = -1;
+
+/// The leader epoch of a state that was read, but not since its start offset was reset. It distinguishes that offset from
+/// one that a leader has written.
+pub(super) const RESET: i32 = -2;
 
 /// An operation on the state.
 #[derive(Clone, Debug)]
@@ -171,10 +176,14 @@ impl ShareState {
                 if state_epoch != ANY_EPOCH && before.is_some_and(|before| before.state_epoch > state_epoch) {
                     return Err(ErrorCode::FENCED_STATE_EPOCH);
                 }
+                let leader_epoch = match before.map_or(UNREAD, |before| before.leader_epoch) {
+                    0.. if context.view.level >= ClusterLevel::RECORDED_SHARE_RESETS => RESET,
+                    unchanged => unchanged,
+                };
                 let snapshot = Snapshot {
                     snapshot_epoch: before.map_or(0, |before| before.snapshot_epoch.wrapping_add(1)),
                     state_epoch: before.map_or(0, |before| before.state_epoch).max(state_epoch),
-                    leader_epoch: before.map_or(UNREAD, |before| before.leader_epoch),
+                    leader_epoch,
                     progress: Progress::of(start, []).ok_or(ErrorCode::INVALID_REQUEST)?,
                 };
                 record(StateChange::Snapshot(snapshot, context.now.wall));
@@ -187,7 +196,7 @@ impl ShareState {
             }
             (&StateOperation::Read { leader_epoch }, Some(kept)) => {
                 kept.check_leader(leader_epoch)?;
-                if leader_epoch > kept.now.leader_epoch {
+                if leader_epoch != ANY_EPOCH && leader_epoch > kept.now.leader_epoch {
                     record(kept.change(leader_epoch, &Progress::at(kept.now.progress.start), context));
                 }
                 return Ok(kept.found(kept.now.progress.clone()));
@@ -196,7 +205,7 @@ impl ShareState {
                 kept.check_leader(*leader_epoch)?;
                 // Epochs restart when a group is recreated, so they cannot identify a leader that still has the deleted group's
                 // state.
-                let is_unread = kept.now.leader_epoch == UNREAD && *leader_epoch != ANY_EPOCH;
+                let is_unread = matches!(kept.now.leader_epoch, UNREAD | RESET) && *leader_epoch != ANY_EPOCH;
                 if is_unread || ![ANY_EPOCH, kept.now.state_epoch].contains(state_epoch) {
                     return Err(ErrorCode::FENCED_STATE_EPOCH);
                 }

@@ -2,9 +2,10 @@
 use super::progress::{NO_START, Progress};
 use super::records::{ShareKey, StateRecord};
 use super::spans::Span;
-use super::state::{ANY_EPOCH, ShareState, StateOperation, StateResult};
+use super::state::{ANY_EPOCH, RESET, ShareState, StateOperation, StateResult};
 use crate::effects::Effects;
 use crate::machine::{Context, Encoded, Machine, Now, Record, RecordPosition};
+use controller::ClusterLevel;
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
 use controller::view::{ClusterView, PartitionView, TopicView};
 use kafka_wire::ErrorCode;
@@ -102,6 +103,7 @@ fn write(state_epoch: i32, leader_epoch: i32, start: i64) -> StateOperation {
 #[test]
 fn only_the_newest_leader_writes_and_only_what_it_has_read() {
     let mut bench = Bench::new();
+    bench.view.level = ClusterLevel::LATEST;
     assert_eq!(bench.apply_operation(&write(0, 0, 1)), Err(ErrorCode::INVALID_REQUEST));
     bench.apply_operation(&StateOperation::Initialize { state_epoch: 3, start: NO_START }).unwrap();
     bench.apply_operation(&StateOperation::Read { leader_epoch: 5 }).unwrap();
@@ -119,8 +121,25 @@ fn only_the_newest_leader_writes_and_only_what_it_has_read() {
     );
     bench.apply_operation(&StateOperation::Initialize { state_epoch: 4, start: 2 }).unwrap();
     assert_eq!(bench.apply_operation(&write(3, 5, 9)), Err(ErrorCode::FENCED_STATE_EPOCH));
+    assert_eq!(bench.apply_operation(&write(4, 4, 9)), Err(ErrorCode::FENCED_STATE_EPOCH));
+    bench.apply_operation(&StateOperation::Read { leader_epoch: 5 }).unwrap();
     assert_eq!(bench.apply_operation(&write(4, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
     assert_eq!(bench.read().unwrap().progress.start, 2);
+}
+
+#[test]
+fn from_level_5_a_reset_is_recorded_until_a_leader_reads_the_state() {
+    for (level, recorded) in [(ClusterLevel(4), 3), (ClusterLevel::RECORDED_SHARE_RESETS, RESET)] {
+        let mut bench = Bench::new();
+        bench.view.level = level;
+        bench.apply_operation(&StateOperation::Initialize { state_epoch: 1, start: 0 }).unwrap();
+        bench.apply_operation(&StateOperation::Read { leader_epoch: 3 }).unwrap();
+        bench.apply_operation(&StateOperation::Initialize { state_epoch: 2, start: 7 }).unwrap();
+        assert_eq!(bench.read().unwrap().leader_epoch, recorded);
+        assert_eq!(bench.loaded_from(0).read().unwrap().leader_epoch, recorded);
+        bench.apply_operation(&StateOperation::Read { leader_epoch: 4 }).unwrap();
+        assert_eq!(bench.loaded_from(0).read().unwrap().leader_epoch, 4);
+    }
 }
 
 #[test]

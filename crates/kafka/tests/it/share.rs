@@ -4,6 +4,7 @@ use crate::forwarding::{SMALL, alter, end_offset, options};
 use crate::linked_offsets::fail_over;
 use crate::power_loss::lose_power;
 use crate::stalling_disk::{Stall, Stalls};
+use controller::ClusterLevel;
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::link::{LinkRequest, OffsetReason};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
@@ -466,6 +467,42 @@ async fn a_group_that_was_ahead_of_what_the_partition_kept_skips_no_new_record()
     assert_eq!(node.client().await.produce("t", 0, batch(&["new"; 2])).await.base_offset, 5);
     assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(5, 6, 1)]);
     assert_eq!(node.coordinators.groups().inconsistent_share_states(), 1);
+    node.stop().await;
+}
+
+/// The group has accepted offsets 0 to 9. The partition then loses those from 5 on, and grows to offset 12 before the next fetch.
+async fn node_with_replaced_records() -> (Node, Uuid) {
+    let (node, topic_id) = prepared_node(&[]).await;
+    let mut a = Session::new(&node, "a", topic_id).await;
+    assert_eq!(a.take(100).await, [(0, 9, 1)]);
+    assert_eq!(a.acknowledge(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
+    assert_eq!(beat(&node, -1).await.error_code, ErrorCode::NONE);
+    let node = lose_power(node, SETTINGS, &[("t-0", 5)]).await;
+    wait_until(|| node.broker.applied().borrow().level >= ClusterLevel::RECORDED_SHARE_RESETS).await;
+    assert_eq!(node.client().await.produce("t", 0, batch(&["new"; 8])).await.base_offset, 5);
+    (node, topic_id)
+}
+
+#[tokio::test]
+async fn a_group_is_rewound_even_if_the_log_has_grown_past_its_start_offset_again() {
+    let (node, topic_id) = node_with_replaced_records().await;
+    assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(5, 12, 1)]);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_reset_after_a_leader_change_is_not_undone() {
+    use alter_share_group_offsets::{
+        AlterShareGroupOffsetsRequestPartition as Partition, AlterShareGroupOffsetsRequestTopic as Topic,
+    };
+    let (node, topic_id) = node_with_replaced_records().await;
+    until(|| async { offsets(&node).await.is_ok() }).await;
+    let partitions = vec![Partition { partition_index: 0, start_offset: 11 }];
+    let topics = vec![Topic { topic_name: "t".into(), partitions }];
+    let request = AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics };
+    let altered = call!(node.client().await, AlterShareGroupOffsets 0, request);
+    assert_eq!(altered.responses[0].partitions[0].error_code, ErrorCode::NONE);
+    assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(11, 12, 1)]);
     node.stop().await;
 }
 
