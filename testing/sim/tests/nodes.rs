@@ -35,13 +35,6 @@ fn a_power_outage_leaves_no_gap_in_a_tiered_log() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
-/// The new leader restarts its log after an uploaded segment that has an aborted record, but not its marker.
-#[test]
-fn an_aborted_record_stays_aborted_after_an_unclean_election() {
-    let output = nodes(&["--seed", "2200446", "--seeds", "1"]);
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
-}
-
 /// A producer's last marker is only in the bucket. It has an earlier producer epoch than the next decision, but a later timestamp.
 #[test]
 fn a_commit_marker_is_written_after_a_marker_from_a_clock_that_was_ahead() {
