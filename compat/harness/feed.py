@@ -2,6 +2,7 @@
 
 from confluent_kafka import Consumer, TopicPartition
 
+from harness import topics
 from harness.waiting import wait_until
 
 TOPIC = "__znodes"
@@ -55,7 +56,7 @@ class Feed:
 
     def end(self):
         """The offset behind the last committed record."""
-        return self.consumer.get_watermark_offsets(TopicPartition(TOPIC, 0), timeout=20)[1]
+        return topics.end_offset(self.consumer, TOPIC, timeout=20)
 
     def poll(self, timeout=0.1):
         """Takes what is there."""

@@ -45,6 +45,24 @@ def produce(address, name, records, partition=0, **settings):
     return offsets
 
 
+def committed(consumer, partitions, timeout=30.0):
+    """The group's offsets. A coordinator that was just elected returns NOT_COORDINATOR, which librdkafka does not retry here."""
+    def attempt():
+        try:
+            return [consumer.committed(partitions, timeout=timeout)]
+        except KafkaException as error:
+            if error.args[0].code() not in (KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_NOT_AVAILABLE):
+                raise
+            return None
+
+    return wait_until(attempt, timeout, "the group's coordinator", every=0.1)[0]
+
+
+def end_offset(consumer, name, partition=0, timeout=30.0):
+    """The partition's next offset, once it has a leader."""
+    return wait_until(lambda: _watermarks(consumer, name, partition, timeout), timeout, f"a leader of {name}-{partition}")[1]
+
+
 def _watermarks(consumer, name, partition, timeout):
     """The partition's first and next offset, or None if leadership has just moved: librdkafka does not retry this request."""
     try:
@@ -60,7 +78,7 @@ def read_all(address, name, partition=0, start=0, timeout=30.0):
     """Every message of a partition from `start` to its end as of now."""
     consumer = Consumer({"bootstrap.servers": address, "group.id": "reader", "enable.auto.commit": False})
     try:
-        _, end = wait_until(lambda: _watermarks(consumer, name, partition, timeout), timeout, f"a leader of {name}-{partition}")
+        end = end_offset(consumer, name, partition, timeout)
         consumer.assign([TopicPartition(name, partition, start)])
         messages = []
 

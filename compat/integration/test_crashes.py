@@ -171,7 +171,7 @@ def test_nothing_acknowledged_is_lost(new_node):
         values = [int(message.value()) for message in topics.read_all(node.kafka, IDEMPOTENT, partition)]
         assert values == list(range(partition, idempotent.sent, 2)), "an idempotent producer's records: each once, in order"
     group = Consumer({"bootstrap.servers": node.kafka, "group.id": "crash-group"})
-    assert group.committed([TopicPartition(PLAIN, 0)], timeout=30)[0].offset == committed
+    assert topics.committed(group, [TopicPartition(PLAIN, 0)])[0].offset == committed
     group.close()
     feed = Feed(node.kafka)
     assert_same_tree(feed.catch_up(), keeper)

@@ -129,10 +129,10 @@ def test_committed_offsets_and_their_metadata(kafka_address, name):
     settings = {"bootstrap.servers": kafka_address, "group.id": name, "enable.auto.commit": False}
     consumer = Consumer(settings)
     try:
-        before = consumer.committed([TopicPartition(name, 0), TopicPartition(name, 1)], timeout=30)
+        before = topics.committed(consumer, [TopicPartition(name, 0), TopicPartition(name, 1)])
         assert [partition.offset for partition in before] == [-1001, -1001]
         consumer.commit(offsets=[TopicPartition(name, 0, 7, "a note")], asynchronous=False)
-        after = consumer.committed([TopicPartition(name, 0), TopicPartition(name, 1)], timeout=30)
+        after = topics.committed(consumer, [TopicPartition(name, 0), TopicPartition(name, 1)])
         assert [(partition.offset, partition.metadata) for partition in after] == [(7, "a note"), (-1001, None)]
     finally:
         consumer.close()

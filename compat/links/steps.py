@@ -55,7 +55,7 @@ def commit(cluster: Any, group: str, topic: str, offset: int) -> None:
 def committed(cluster: Any, group: str, topic: str, partition: int = 0) -> int:
     """A committed offset, which is negative if there is none."""
     with closing(Consumer({"bootstrap.servers": cluster.kafka, "group.id": group, **QUICK})) as consumer:
-        return consumer.committed([TopicPartition(topic, partition)], SECONDS)[0].offset
+        return topics.committed(consumer, [TopicPartition(topic, partition)], SECONDS)[0].offset
 
 
 def eventually(read: Any, expected: object) -> None:

@@ -62,8 +62,7 @@ def test_the_source_is_killed_under_transactional_load(cluster, kind, count, opt
         payer.progress(20)
         # Twenty commits and six aborts, each with a record and a marker. A consumer might never reach the moving end.
         with closing(Consumer({"bootstrap.servers": standby.kafka, "group.id": "offsets", "log_level": 0})) as consumer:
-            partitions = [TopicPartition("payments", it) for it in range(PARTITIONS)]
-            eventually(lambda: all(consumer.get_watermark_offsets(it, SECONDS)[1] >= 52 for it in partitions), True)
+            eventually(lambda: all(topics.end_offset(consumer, "payments", it, SECONDS) >= 52 for it in range(PARTITIONS)), True)
         source.kill_all()
     finally:
         payer.ending.set()

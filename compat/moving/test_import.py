@@ -62,7 +62,7 @@ def committed(servers, group, offset=None):
     try:
         if offset is not None:
             consumer.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
-        return consumer.committed([TopicPartition("orders", 0)], TIMEOUT)[0].offset
+        return topics.committed(consumer, [TopicPartition("orders", 0)], TIMEOUT)[0].offset
     finally:
         consumer.close()
 

@@ -89,7 +89,7 @@ def read(zk_address: str, kafka_address: str) -> dict[str, Any]:
     group = Consumer({"bootstrap.servers": kafka_address, "group.id": contents.GROUP})
     try:
         partitions = [TopicPartition(name, number) for name, topic in known.items() for number in topic.partitions]
-        committed = [one for one in group.committed(partitions, timeout=30) if one.offset >= 0]
+        committed = [one for one in topics.committed(group, partitions) if one.offset >= 0]
         found = {
             "znodes": znodes(zk),
             "changes": changes(kafka_address),

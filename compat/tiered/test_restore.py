@@ -15,7 +15,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 from kazoo.security import make_digest_acl
 
-from harness import ports
+from harness import ports, topics
 from harness.bucket import Bucket
 from harness.command import Zoolog
 from harness.node import Node, NodeError
@@ -102,10 +102,10 @@ def counters(cluster: TieredCluster) -> list[int]:
         return [client.set("/", b"").mzxid, state["leader_epoch"], int(block["block_end"])]
 
 
-def committed(cluster: TieredCluster, *topics: str) -> list[int]:
+def committed(cluster: TieredCluster, *names: str) -> list[int]:
     """The offsets of the group `reader`."""
     with closing(cluster.consumer()) as consumer:
-        return [it.offset for it in consumer.committed([TopicPartition(topic, 0) for topic in topics], WAIT)]
+        return [it.offset for it in topics.committed(consumer, [TopicPartition(name, 0) for name in names], WAIT)]
 
 
 def write_transactions(cluster: TieredCluster) -> None:
