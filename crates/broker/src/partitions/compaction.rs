@@ -51,11 +51,14 @@ impl Partitions {
         }
     }
 
-    /// Cleans logs until none is due. Each round scans all logs once, and cleans the dirtiest first.
+    /// Cleans logs until none is due. Each round scans all logs once, and cleans the dirtiest first. A log directory
+    /// whose high watermarks cannot be checkpointed is skipped until the next call.
     pub(crate) fn clean_all_due(&self, dedupe_bytes: u64) {
+        let mut failed_dirs = Vec::new();
         loop {
             let with_range = |replica: Arc<Replica>| Some((self.due(&replica)?, replica));
             let mut due: Vec<_> = self.replicas().iter().cloned().filter_map(with_range).collect();
+            due.retain(|(_, replica)| !is_in_any(replica, &failed_dirs));
             if due.is_empty() {
                 return;
             }
@@ -63,12 +66,15 @@ impl Partitions {
             // A follower fetches a compacted log again only if it truncates below its high watermark. After a crash, that must
             // still cover the records and markers that compaction has used. The checkpoint lists all partitions, so it is
             // written again only for a log whose range has changed since.
-            self.checkpoint_high_watermarks();
+            failed_dirs.extend(self.try_checkpoint_high_watermarks());
             for (planned, replica) in due {
                 // Another cleaner thread may have cleaned it meanwhile.
                 let Some(dirty) = self.due(&replica) else { continue };
                 if dirty.first_uncleanable != planned.first_uncleanable {
-                    self.checkpoint_high_watermarks();
+                    failed_dirs.extend(self.try_checkpoint_high_watermarks());
+                }
+                if is_in_any(&replica, &failed_dirs) {
+                    continue;
                 }
                 let name = replica.partition.log().partition();
                 if self.cleaner.busy.lock().insert(name.clone()) {
@@ -148,6 +154,10 @@ impl Partitions {
         let key = (replica.partition.log().partition().clone(), replica.partition.topic_id());
         self.cleaner.uncleanable.lock().insert(key);
     }
+}
+
+fn is_in_any(replica: &Replica, dirs: &[Arc<LogDirectory>]) -> bool {
+    dirs.iter().any(|dir| Arc::ptr_eq(dir, &replica.dir))
 }
 
 impl LogDirectory {

@@ -3,6 +3,7 @@
 //! Each loop reads its interval from the applied view, so a changed setting takes effect in the next round. A
 //! log whose disk fails reports that once and is skipped afterwards.
 use super::follow::run_in_parallel;
+use super::log_dirs::LogDirectory;
 use super::{Partitions, Replica};
 use crate::partition::Partition;
 use base::Mutex;
@@ -213,8 +214,15 @@ impl Partitions {
     }
 
     pub(crate) fn checkpoint_high_watermarks(&self) {
-        self.checkpoint(Checkpoint::HighWatermark, |replica| Some(replica.partition.high_watermark()));
+        self.try_checkpoint_high_watermarks();
+    }
+
+    /// Returns the log directories in which the write failed.
+    pub(super) fn try_checkpoint_high_watermarks(&self) -> Vec<Arc<LogDirectory>> {
+        let failed =
+            self.checkpoint(Checkpoint::HighWatermark, |replica| Some(replica.partition.high_watermark()));
         self.record_tree_position(-1);
+        failed
     }
 
     /// Writes all checkpoints for the current partitions.
@@ -232,7 +240,8 @@ impl Partitions {
         }
     }
 
-    pub(super) fn checkpoint(&self, kind: Checkpoint, offset: impl Fn(&Replica) -> Option<i64>) {
+    /// Returns the log directories in which the write failed.
+    pub(super) fn checkpoint(&self, kind: Checkpoint, offset: impl Fn(&Replica) -> Option<i64>) -> Vec<Arc<LogDirectory>> {
         // Held throughout, so that a later caller writes newer offsets.
         let mut checkpointed = self.checkpointed.lock();
         let replicas = self.replicas_with_hanging();
@@ -240,14 +249,15 @@ impl Partitions {
             (Arc::downgrade(&replicas), replicas.iter().map(|replica| offset(replica)).collect::<Vec<_>>());
         let before = checkpointed.remove(kind.file_name());
         let is_same = before.is_some_and(|before| before.0.ptr_eq(&now.0) && before.1 == now.1);
-        if is_same || self.write_checkpoint(kind, &replicas, &now.1) {
+        let failed = if is_same { Vec::new() } else { self.write_checkpoint(kind, &replicas, &now.1) };
+        if failed.is_empty() {
             checkpointed.insert(kind.file_name(), now);
         }
+        failed
     }
 
-    /// Returns whether the write succeeded in all log directories.
-    fn write_checkpoint(&self, kind: Checkpoint, replicas: &[Arc<Replica>], offsets: &[Option<i64>]) -> bool {
-        let mut is_written = true;
+    fn write_checkpoint(&self, kind: Checkpoint, replicas: &[Arc<Replica>], offsets: &[Option<i64>]) -> Vec<Arc<LogDirectory>> {
+        let mut failed = Vec::new();
         for dir in self.dirs.all() {
             let here = replicas.iter().zip(offsets).filter(|(replica, _)| Arc::ptr_eq(&replica.dir, dir));
             let named = |(replica, offset): (&Arc<Replica>, &Option<i64>)| {
@@ -255,10 +265,10 @@ impl Partitions {
             };
             if let Err(error) = dir.checkpoint(kind, || here.filter_map(named).collect()) {
                 tracing::warn!(%error, "a checkpoint cannot be written");
-                is_written = false;
+                failed.push(dir.clone());
             }
         }
-        is_written
+        failed
     }
 
     /// Closes all logs and writes the checkpoints. Returns the log directories without failures, which may be marked clean.

@@ -190,6 +190,26 @@ async fn a_follower_regains_a_compacted_value_if_it_truncates_its_successor_afte
 }
 
 #[tokio::test(start_paused = true)]
+async fn compaction_waits_until_the_high_watermarks_can_be_checkpointed() {
+    let settings =
+        [("replica.high.watermark.checkpoint.interval.ms", "3600000"), ("log.cleaner.backoff.ms", "3600000")];
+    let cluster = TestCluster::start(1, &settings).await;
+    cluster.create(&[1], &[("cleanup.policy", "compact")]).await;
+    // A directory with the name of the temporary file makes the write fail.
+    let temporary = cluster.path(1).join(format!("{}.tmp", log::Checkpoint::HighWatermark.file_name()));
+    std::fs::create_dir(&temporary).unwrap();
+    produce(&cluster, 1, &["old", "new"]).await;
+    let partition = cluster.broker(1).partition_for_test("t", 0);
+    partition.log().roll().unwrap();
+    let uncompacted = partition.log().size();
+    cluster.broker(1).partitions().clean_all_due(1 << 20);
+    assert_eq!(partition.log().size(), uncompacted);
+    std::fs::remove_dir(&temporary).unwrap();
+    cluster.broker(1).partitions().clean_all_due(1 << 20);
+    assert!(partition.log().size() < uncompacted);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_without_a_leader_epoch_truncates_to_its_high_watermark() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
