@@ -64,6 +64,8 @@ impl Log {
             return Err(LogError::OffsetOutOfRange { offset, start, end });
         }
         self.raise_log_start(offset);
+        // This precedes the roll, which would write the wrong state to a snapshot.
+        self.reload_producers_after_corruption(&mut writer)?;
         self.roll_if_all_deleted(&mut writer, &config)?;
         self.remove_segments(&mut writer, &config, self.below_log_start())?;
         Ok(self.log_start_offset())
@@ -79,6 +81,18 @@ impl Log {
             self.epochs.write().truncate_from_start(offset);
             self.report_corruption();
         }
+    }
+
+    /// Rebuilds producer state that was derived from a corrupt batch below the log start offset, because no repair follows. A tiered
+    /// log needs a snapshot for the producers of its uploaded records; without one, [`Log::restore_first_snapshot`] loads them.
+    fn reload_producers_after_corruption(&self, writer: &mut Writer) -> Result<(), LogError> {
+        let start = self.log_start_offset();
+        if writer.replayed_corruption.is_some_and(|corrupt| corrupt < start)
+            && (self.config().local_retention.is_none() || writer.snapshots.contains(&start))
+        {
+            self.load_producers(writer).map_err(|error| self.fail(error))?;
+        }
+        Ok(())
     }
 
     /// How many of the oldest segments end at or below the log start.
@@ -220,7 +234,7 @@ impl Log {
         for segment in removed.values() {
             self.rename_segment_for_deletion(writer, segment, config).map_err(|error| self.fail(error))?;
         }
-        Ok(())
+        self.reload_producers_after_corruption(writer)
     }
 
     /// Expires idle producers without an open transaction, and guards that were never used. Idle time is based on record

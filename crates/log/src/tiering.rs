@@ -245,13 +245,6 @@ impl Log {
             0
         };
         self.remove_segments(&mut writer, &config, count)?;
-        // No repair follows once the corrupt batch is removed. Without a snapshot, `restore_first_snapshot` loads the producers.
-        let start = self.log_start_offset();
-        if writer.replayed_corruption.is_some_and(|corrupt| corrupt < start)
-            && writer.snapshots.contains(&start)
-        {
-            self.load_producers(&mut writer).map_err(|error| self.fail(error))?;
-        }
         Ok(count)
     }
 

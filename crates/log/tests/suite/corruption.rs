@@ -115,6 +115,25 @@ fn a_corrupt_batch_is_found_when_producer_state_is_replayed_and_no_snapshot_hide
 }
 
 #[test]
+fn producer_state_is_rebuilt_if_a_corrupt_batch_is_removed_before_its_repair() {
+    // Records are deleted within the first segment or up to its end, or retention removes it.
+    for deleted_before in [Some(10), Some(20), None] {
+        // The flipped bit turns producer 1 into producer 5.
+        let mut bench = with_corrupt_producer_batch(50);
+        bench.config.retention_bytes = sequenced(2, 0, 0, 1).size() as i64;
+        let log = reopen(&bench);
+        assert!(log.producer(5).is_some());
+        match deleted_before {
+            Some(offset) => assert_eq!(log.delete_records_before(offset).unwrap(), offset),
+            None => assert_eq!(log.enforce_retention().unwrap(), 1),
+        }
+        assert_eq!(log.corrupt_offset(), None, "{deleted_before:?}");
+        assert!(log.producer(5).is_none(), "{deleted_before:?}");
+        assert!(log.producer(2).is_some(), "{deleted_before:?}");
+    }
+}
+
+#[test]
 fn leader_epochs_that_went_back_with_the_metadata_are_not_corruption() {
     let bench = Bench::new();
     let log = bench.open();
