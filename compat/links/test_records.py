@@ -85,6 +85,20 @@ def test_deletions_follow_after_the_delay_even_if_they_overtake_the_copy(cluster
     logs.wait_equal(source.kafka, standby.kafka, "orders")
 
 
+def test_a_transaction_counts_as_open_after_its_records_are_deleted(cluster):
+    source, standby = cluster(), cluster()
+    topics.create(source.kafka, "orders")
+    follow(standby, source, "--delete-delay", "1s")
+    writer = transactions.producer(source.kafka, "writer", timeout_ms=600_000)
+    transactions.begin(writer, "orders", "open")
+    eventually(lambda: partition(standby, "orders").get("high_watermark"), 1)
+    delete_records(source, "orders", 1)
+    eventually(lambda: partition(standby, "orders").get("start_offset"), 1)
+    assert partition(standby, "orders")["has_open_transaction"]
+    writer.abort_transaction(SECONDS)
+    eventually(lambda: partition(standby, "orders").get("has_open_transaction"), False)
+
+
 def test_a_compacted_topic_is_copied_again_if_it_may_have_missed_a_tombstone(cluster):
     source, standby = cluster(settings={"log.cleaner.backoff.ms": 50}), cluster(count=3)
     topics.create(

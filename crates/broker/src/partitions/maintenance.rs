@@ -241,7 +241,11 @@ impl Partitions {
     }
 
     /// Returns the log directories in which the write failed.
-    pub(super) fn checkpoint(&self, kind: Checkpoint, offset: impl Fn(&Replica) -> Option<i64>) -> Vec<Arc<LogDirectory>> {
+    pub(super) fn checkpoint(
+        &self,
+        kind: Checkpoint,
+        offset: impl Fn(&Replica) -> Option<i64>,
+    ) -> Vec<Arc<LogDirectory>> {
         // Held throughout, so that a later caller writes newer offsets.
         let mut checkpointed = self.checkpointed.lock();
         let replicas = self.replicas_with_hanging();
@@ -256,7 +260,12 @@ impl Partitions {
         failed
     }
 
-    fn write_checkpoint(&self, kind: Checkpoint, replicas: &[Arc<Replica>], offsets: &[Option<i64>]) -> Vec<Arc<LogDirectory>> {
+    fn write_checkpoint(
+        &self,
+        kind: Checkpoint,
+        replicas: &[Arc<Replica>],
+        offsets: &[Option<i64>],
+    ) -> Vec<Arc<LogDirectory>> {
         let mut failed = Vec::new();
         for dir in self.dirs.all() {
             let here = replicas.iter().zip(offsets).filter(|(replica, _)| Arc::ptr_eq(&replica.dir, dir));

@@ -87,7 +87,7 @@ pub struct PartitionStatus {
     /// Whether the leader has never seen the copy complete, so that it can lack records from before `lag_ms`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_lag_estimated: bool,
-    /// Whether the local log has an open transaction.
+    /// Whether the local log has an open transaction, even if all its records have been deleted.
     pub has_open_transaction: bool,
     /// Why the partition is not copied.
     pub stopped: Option<String>,

@@ -287,7 +287,7 @@ impl Replica {
             high_watermark,
             source_end_offset: progress.source_end,
             lag_records: Some(0),
-            has_open_transaction: log.last_stable_offset() < high_watermark,
+            has_open_transaction: log.first_unstable_offset().is_some_and(|first| first < high_watermark),
             has_stray_write: progress.stray_write.is_some(),
             set_aside: progress.set_aside.clone(),
             is_release_done: progress.compared.is_some_and(|it| it.is_released),
