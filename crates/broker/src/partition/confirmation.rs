@@ -87,7 +87,7 @@ impl Partition {
         let leadership = self.leadership.read();
         let role = &leadership.role;
         // With these, the controller elects a replica outside the ISR if it cannot reach the ISR.
-        let has_other_candidates = role.has_elr
+        let has_other_candidates = !role.elr.is_empty()
             || (leadership.terms.allows_unclean && role.replicas.iter().any(|id| !role.isr.contains(id)));
         if role.isr.len() < 2 || has_other_candidates || self.check_role(&leadership, -1, true).is_err() {
             return None;

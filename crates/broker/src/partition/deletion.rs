@@ -82,8 +82,7 @@ impl Partition {
         if leadership.role.deletion.is_some_and(|recorded| covering.contains(&recorded.offset)) {
             return true;
         }
-        // The role does not list the members of the ELR, so any replica may be one.
-        let is_candidate = |id: i32| leadership.role.has_elr || leadership.may_be_in_sync(id);
+        let is_candidate = |id: i32| leadership.role.elr.contains(&id) || leadership.may_be_in_sync(id);
         (is_overdue || !self.peer_brokers.lease.holds())
             && leadership.followers.iter().all(|(id, it)| it.log_start >= offset || !is_candidate(*id))
     }

@@ -31,8 +31,8 @@ pub(crate) struct Role {
     pub(crate) state_zxid: i64,
     /// Whether the leader was elected uncleanly and has not yet reported that it has recovered (KIP-704).
     pub(crate) recovering: bool,
-    /// Whether the state has eligible leader replicas, which count as having every committed record (KIP-966).
-    pub(crate) has_elr: bool,
+    /// The eligible leader replicas, which count as having every committed record (KIP-966).
+    pub(crate) elr: Vec<i32>,
     /// The replicas that must not join the ISR even if they have caught up: offline ones, and those on full disks.
     pub(crate) excluded: Vec<i32>,
     /// The deletion that the state records.
@@ -49,7 +49,7 @@ impl Role {
         partition_epoch: -1,
         state_zxid: -1,
         recovering: false,
-        has_elr: false,
+        elr: Vec::new(),
         excluded: Vec::new(),
         deletion: None,
     };
@@ -313,7 +313,7 @@ impl Leadership {
         lag_max_ms: u64,
         may_join: impl Fn(i32, &FollowerState) -> bool,
     ) -> Option<i64> {
-        if !self.is_leader() || self.is_under_min_insync() || self.role.has_elr || self.awaits_restart {
+        if !self.is_leader() || self.is_under_min_insync() || !self.role.elr.is_empty() || self.awaits_restart {
             return None;
         }
         let mut committed = log_end;

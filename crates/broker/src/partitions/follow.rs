@@ -437,7 +437,7 @@ impl Partitions {
                 partition_epoch: state.partition_epoch,
                 state_zxid: state.state_zxid,
                 recovering: state.recovering,
-                has_elr: !state.evidence.elr.is_empty(),
+                elr: state.evidence.elr.clone(),
                 excluded: [state.excluded_from(&state.isr, topic.config.min_insync_replicas), &state.offline]
                     .concat(),
                 deletion: state.evidence.deletion,

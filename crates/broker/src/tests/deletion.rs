@@ -79,18 +79,43 @@ async fn a_deletion_succeeds_if_the_state_write_is_overdue_and_is_recorded_later
     cluster.until("it is recorded", || recorded(&cluster).is_some()).await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_deletion_that_an_eligible_replica_has_missed_is_not_acknowledged_until_it_is_recorded() {
+/// Broker 3 is down, and the partition state cannot be written.
+async fn with_elr(level: ClusterLevel, isr: &[i32], elr: &[i32]) -> TestCluster {
     let cluster = with_records().await;
+    cluster.shared.change(|view| view.level = level);
     *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
     cluster.stop_node(3).await;
     cluster.deregister(3).await;
     cluster.shared.change_partition("t", 0, |state| {
-        (state.isr, state.evidence.elr) = (vec![1, 2], vec![3]);
+        (state.isr, state.evidence.elr) = (isr.to_vec(), elr.to_vec());
         state.partition_epoch += 1;
     });
     cluster.settle().await;
-    assert_eq!(delete(&cluster, 2).await, ErrorCode::REQUEST_TIMED_OUT);
+    cluster
+}
+
+/// Cluster level 4 responds as version 0.3.0 does, with a success that the next election undoes.
+#[tokio::test(start_paused = true)]
+async fn a_deletion_that_an_eligible_replica_can_undo_is_acknowledged_only_at_an_older_cluster_level() {
+    for (level, error) in [
+        (ClusterLevel::TIMELINES, ErrorCode::NONE),
+        (ClusterLevel::RECORDED_DELETIONS, ErrorCode::REQUEST_TIMED_OUT),
+    ] {
+        let mut cluster = with_elr(level, &[1, 2], &[3]).await;
+        assert_eq!((delete(&cluster, 2).await, cluster.log_start(1)), (error, 2));
+        cluster.stop_node(1).await;
+        cluster.stop_node(2).await;
+        cluster.start_node(3).await;
+        cluster.elect(3, &[3]).await;
+        assert_eq!((cluster.log_start(3), cluster.log_end(3)), (0, 3), "the deleted records are back");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unrecorded_deletion_does_not_wait_for_a_replica_outside_the_isr_and_the_elr() {
+    let cluster = with_elr(ClusterLevel::RECORDED_DELETIONS, &[1], &[2]).await;
+    assert_eq!((delete(&cluster, 2).await, recorded(&cluster)), (ErrorCode::NONE, None));
+    assert_eq!([1, 2].map(|id| cluster.log_start(id)), [2; 2]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -12,7 +12,7 @@ fn role(leader_epoch: i32, partition_epoch: i32, isr: &[i32]) -> Role {
         partition_epoch,
         state_zxid: 50,
         recovering: false,
-        has_elr: false,
+        elr: Vec::new(),
         excluded: Vec::new(),
         deletion: None,
     }
@@ -43,7 +43,7 @@ fn alive(_: i32, follower: &FollowerState) -> bool {
 fn nothing_is_committed_until_the_leader_has_emptied_the_elr() {
     let mut leadership = Leadership::new(1);
     leadership.terms.min_insync = 2;
-    leadership.take_over(Role { has_elr: true, ..role(5, 7, &[1]) }, 10, 0);
+    leadership.take_over(Role { elr: vec![2], ..role(5, 7, &[1]) }, 10, 0);
     assert!(!leadership.propose_empty_elr(), "below min.insync.replicas the ELR stays");
     leadership.terms.min_insync = 1;
     assert_eq!(leadership.committed(10, 1, LAG, alive), None, "the ELR would miss these records");
