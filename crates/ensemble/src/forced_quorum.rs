@@ -59,14 +59,14 @@ impl ForcedQuorum {
         self.voters
     }
 
-    /// Begins a new timeline, in which this node is the only voter.
+    /// Begins a new timeline, in which this node is the only voter. Its zxids also exceed `after_zxid`.
     ///
     /// # Errors
     /// A disk operation failed. Either the old or the new quorum is then in effect, and the call can be retried.
-    pub fn force_quorum(self, cause: TimelineCause) -> Result<Timeline, StartError> {
+    pub fn force_quorum(self, cause: TimelineCause, after_zxid: Option<i64>) -> Result<Timeline, StartError> {
         let ForcedQuorum { world, config, log, .. } = self;
         drop(log);
-        timeline::begin(&world, &config, cause)
+        timeline::begin(&world, &config, cause, after_zxid)
     }
 
     fn local(&self) -> ReplicaId {

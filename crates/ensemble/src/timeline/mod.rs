@@ -122,6 +122,13 @@ impl Timeline {
         })
     }
 
+    /// Raises the first zxid above `issued` and the margin, and keeps its slot.
+    fn above(self, issued: i64) -> Timeline {
+        let bound = DatedZxid { zxid: issued, time_ms: self.time_ms }.bound(self.time_ms);
+        let zxid = (bound - bound % ZXIDS_PER_MS).saturating_add(self.zxid % ZXIDS_PER_MS);
+        Timeline { zxid: zxid.max(self.zxid), ..self }
+    }
+
     /// The epoch in this timeline of a partition or controller that had epoch `used` in the older state.
     pub fn epoch_after(&self, used: i32) -> i32 {
         self.epoch.max(used.saturating_add(self.epoch_margin))
@@ -206,6 +213,14 @@ mod tests {
         for end in [5_000, 1 << 55] {
             assert!((0..2_048).all(|ahead| begin(1, end + ahead) != begin(3, end)));
         }
+    }
+
+    #[test]
+    fn a_known_zxid_raises_a_timeline_within_its_slot_and_never_lowers_it() {
+        let timeline = next(NOW_MS, Used { epoch: 7, end: 5_000, written_ms: NOW_MS - DAY_MS });
+        assert_eq!(timeline.above(9_000), timeline);
+        let raised = timeline.above(1 << 55);
+        assert!(raised.zxid > (1 << 55) + 1_000_000 && raised.zxid % ZXIDS_PER_MS == 7, "{raised:?}");
     }
 
     #[test]

@@ -210,10 +210,10 @@ impl Simulation {
         if self.backup.as_ref().is_none_or(|it| !it.predates_timeline) {
             return;
         }
-        // A later timeline can be ahead of the clock, and the backup cannot know by how much.
+        // A later timeline can be ahead of the clock, and the backup cannot know by how much. The operator then passes it.
         let skew_ms = self.hosts.plan.settings.wall_skew_ms[self.hosts.nodes_of(self.active).start];
         let by_clock = (WALL_MS + skew_ms + now_ms as i64 - ZXID_ORIGIN_MS) * ZXIDS_PER_MS;
-        model.numbers.entry(Number::Zxid).or_default().retain(|zxid| *zxid <= by_clock);
+        self.hosts.plan.settings.after_zxid = model.highest(Number::Zxid).filter(|zxid| *zxid > by_clock);
     }
 
     /// Forces a new quorum although no data is lost.
@@ -247,6 +247,7 @@ impl Simulation {
         self.start_nodes(&nodes)?;
         self.wait(DETECTION_MS)?;
         self.settle(cluster)?;
+        self.hosts.plan.settings.after_zxid = None;
         self.read_link_state(cluster, self.hosts.now_ms, None).map(drop)
     }
 
