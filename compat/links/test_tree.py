@@ -1,5 +1,6 @@
 """The znodes of a standby: following, failover, fail-back, a planned switch, and the right to copy them."""
 
+import json
 import shutil
 import threading
 import uuid
@@ -45,6 +46,10 @@ def assert_copied(source, copy):
     mark = source.create(f"/mark-{uuid.uuid4()}")
     wait_until(lambda: copy.exists(mark), SECONDS)
     assert dump(copy) == dump(source)
+
+
+def furthest_jump(client):
+    return json.loads(client.get("/zookeeper/link")[0])["furthest_jump"]
 
 
 def change(client, name, acl=OPEN_ACL_UNSAFE):
@@ -93,6 +98,8 @@ def test_failover_fail_back_and_a_planned_switch(cluster, connect):
     old = connect(first)
     assert_copied(new, old)
     assert not old.exists(old_lock)
+    failover = furthest_jump(new)
+    assert furthest_jump(old) == failover and failover["zxid"] > old.last_zxid
     (file,) = first.folder.rglob("before-link-*.zk")
     assert b"/app/lost" in file.read_bytes() and file.name in first.status()["tree"]["set_aside"]
 
@@ -117,6 +124,7 @@ def test_failover_fail_back_and_a_planned_switch(cluster, connect):
     first.link("finalize", "--yes")
     second.link("start", "--from", first.kafka, "--failback", "--yes")
     assert_copied(old, writer)
+    assert furthest_jump(writer) == furthest_jump(old) and furthest_jump(old)["zxid"] >= failover["zxid"]
     assert not list(second.folder.rglob("before-link-*"))
 
 

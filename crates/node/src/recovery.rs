@@ -48,7 +48,11 @@ impl Recovery {
     ///
     /// # Errors
     /// The disk fails. The change is atomic for the node, and can be retried.
-    pub fn force_quorum(mut self, cause: TimelineCause, after_zxid: Option<i64>) -> Result<Timeline, StartError> {
+    pub fn force_quorum(
+        mut self,
+        cause: TimelineCause,
+        after_zxid: Option<i64>,
+    ) -> Result<Timeline, StartError> {
         separate_timelines::record_recovery(&*self.world.disk, &self.dir, &self.remains()?)?;
         let timeline = self.survivor.force_quorum(cause, after_zxid)?;
         self.dirs.identity.settle(None).map_err(DirectoryError::from)?;

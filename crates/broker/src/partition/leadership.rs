@@ -313,7 +313,8 @@ impl Leadership {
         lag_max_ms: u64,
         may_join: impl Fn(i32, &FollowerState) -> bool,
     ) -> Option<i64> {
-        if !self.is_leader() || self.is_under_min_insync() || !self.role.elr.is_empty() || self.awaits_restart {
+        if !self.is_leader() || self.is_under_min_insync() || !self.role.elr.is_empty() || self.awaits_restart
+        {
             return None;
         }
         let mut committed = log_end;

@@ -1,8 +1,9 @@
 //! The ensemble's part of a cluster link: jumps of the zxids in a running quorum, and the read-only tree.
 use crate::cluster::data;
 use crate::network::{Cluster, eventually};
-use ensemble::link::StoredState;
-use ensemble::{Ensemble, Refusal, TreeReplay, TreeStream};
+use ensemble::link::{ReadStart, StoredState};
+use ensemble::{DatedZxid, Ensemble, Refusal, TreeReplay, TreeStream};
+use std::sync::Arc;
 use tree::{AuthId, Op, Refused, Request, TreeError, Zxid};
 
 const FAR: i64 = 1 << 50;
@@ -57,6 +58,36 @@ async fn a_jump_is_replicated_and_survives_restarts_backups_and_archiving() {
         node.write_snapshot().unwrap();
     }
     assert!(cluster.entry_ending_with(absent, ".log.history").exists());
+    cluster.stop().await;
+}
+
+async fn jump_sent_by(node: &Ensemble) -> Option<DatedZxid> {
+    let auth = Arc::new(vec![AuthId::superuser()]);
+    node.read_for_link(&auth, ReadStart::Start, Vec::new()).await.unwrap().furthest_jump
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_source_sends_its_recorded_jump_or_a_timeline_that_is_further_ahead() {
+    let mut cluster = Cluster::start(3).await;
+    assert_eq!(jump_sent_by(&cluster.leader_node()).await, None);
+    for (zxid, is_furthest) in [(5_000, false), (FAR, true)] {
+        let node = cluster.leader_node();
+        let recorded = DatedZxid { zxid, time_ms: node.world().clock.wall_ms() };
+        let mut stored = StoredState::latest(&node).await.unwrap();
+        stored.state.record_jump(Some(recorded), recorded.time_ms);
+        stored.commit(&node, Vec::new(), Zxid::NONE).await.unwrap();
+        assert_eq!(jump_sent_by(&node).await, Some(recorded));
+        drop(node);
+        replicate(&cluster, &format!("/{zxid}")).await;
+        for index in 0..3 {
+            cluster.kill(index).await;
+        }
+        let timeline = cluster.recover(0);
+        cluster.converge(&[0]).await;
+        let expected = if is_furthest { recorded } else { timeline.into() };
+        assert_eq!(jump_sent_by(cluster.node(0)).await, Some(expected));
+        cluster.converge(&[1, 2]).await;
+    }
     cluster.stop().await;
 }
 

@@ -89,7 +89,11 @@ impl Leadership {
 
     /// Proposes to empty the ELR, with the ISR as it is, if nothing else keeps the high watermark from advancing; true if that is to be carried out.
     pub(crate) fn propose_empty_elr(&mut self) -> bool {
-        if !self.is_leader() || self.role.elr.is_empty() || self.is_under_min_insync() || self.pending.is_some() {
+        if !self.is_leader()
+            || self.role.elr.is_empty()
+            || self.is_under_min_insync()
+            || self.pending.is_some()
+        {
             return false;
         }
         self.open(self.role.isr.clone());
@@ -169,7 +173,8 @@ impl Leadership {
             && self.proposed() == Some(isr);
         if fits {
             // Until the new state arrives, any replica may be in the ELR.
-            self.role.elr = if self.proposes_below_min_isr() { self.role.replicas.clone() } else { Vec::new() };
+            self.role.elr =
+                if self.proposes_below_min_isr() { self.role.replicas.clone() } else { Vec::new() };
             self.pending = None;
             self.role.isr = isr.to_vec();
             self.role.partition_epoch = partition_epoch;
