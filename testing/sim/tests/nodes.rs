@@ -35,6 +35,16 @@ fn a_power_outage_leaves_no_gap_in_a_tiered_log() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
+/// The new leader restarts its log after an uploaded segment that has a committed record, but not its marker. The producer's next
+/// transaction is then aborted.
+#[test]
+fn an_uploaded_record_keeps_its_outcome_after_an_unclean_election() {
+    for arguments in ["--seed 2200446 --seeds 1", "--scenario unclean-election --seed 2400020 --seeds 1"] {
+        let output = nodes(&arguments.split(' ').collect::<Vec<_>>());
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    }
+}
+
 /// A producer's last marker is only in the bucket. It has an earlier producer epoch than the next decision, but a later timestamp.
 #[test]
 fn a_commit_marker_is_written_after_a_marker_from_a_clock_that_was_ahead() {

@@ -291,6 +291,12 @@ impl Tiering {
         match holder(partition, tier, &gap) {
             _ if self.is_read_only() => Ok(waiting),
             Holder::Unknown(_) => Ok(waiting),
+            // The transaction may be in progress, and the leader would abort it if the follower's upload listed it as aborted.
+            Holder::Follower(_, true)
+                if is_at_end && partition.log().first_unstable_offset().is_some_and(|it| it < gap.end) =>
+            {
+                Ok(waiting)
+            }
             Holder::Follower(node, includes_open) => {
                 let request = Some(Backfill { node, end: gap.end, declined_below: None, includes_open });
                 if remote.state.backfill != request {

@@ -17,7 +17,7 @@ use std::ops::Range;
 const REPORTED_MAX: usize = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Outcome {
+pub(super) enum Outcome {
     Committed,
     /// With the offset of its marker.
     Aborted(i64),
@@ -57,7 +57,7 @@ impl OpenTransactions {
 }
 
 /// What the metadata shows about a transaction that begins at `open.start` and has no marker below `open.end`.
-fn listed_outcome(segments: &[SegmentMetadata], producer_id: i64, open: &Range<i64>) -> Outcome {
+pub(super) fn listed_outcome(segments: &[SegmentMetadata], producer_id: i64, open: &Range<i64>) -> Outcome {
     // A replica that lacked the transaction's first batches lists a later first offset.
     let is_same = |it: &&[i64; 4]| it[0] == producer_id && it[1] <= open.end && it[2] >= open.start;
     if let Some(aborted) = segments.iter().flat_map(|it| &it.index.aborted).find(is_same) {

@@ -2,7 +2,8 @@
 //!
 //! A leader runs `upload` and `retention`. Every replica serves `reading` through `cache` and `loading`, and `bootstrap` restarts one
 //! that lacks uploaded records. `local_removal` frees the disk. `backfill` closes gaps between the tiers, `lost_markers`
-//! keeps the outcomes of their transactions, and `producers` replaces a lost producer snapshot.
+//! keeps the outcomes of their transactions, and `producers` replaces a lost producer snapshot. `uploaded_outcomes` reads the outcome
+//! of a transaction whose marker a leader has lost.
 //! The controller's node runs `deletion` and `sweep`. `partition/tiered.rs` joins the two tiers. The crate `backup` writes
 //! to the same bucket and reports to `backup_monitor`. Every write needs the permission of `ownership`, which `take_over` regains.
 //! `health` reports the failures of all of them.
@@ -29,6 +30,7 @@ mod retention;
 mod sweep;
 mod take_over;
 mod upload;
+mod uploaded_outcomes;
 
 pub use backup_monitor::{BackupMetrics, BackupMonitor};
 pub use health::BucketStatus;
@@ -54,8 +56,8 @@ use health::{Failure, Health};
 use metrics::Counters;
 use ownership::OwnershipState;
 use reading::LoadedChunk;
-use remote::{SegmentIndex, Store};
-use std::collections::BTreeMap;
+use remote::{SegmentId, SegmentIndex, Store};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::sync::{Arc, Weak};
@@ -117,6 +119,8 @@ pub(crate) struct Tier {
     declined: Mutex<BTreeMap<(i32, bool), i64>>,
     /// The last leader epoch and position at which this follower was behind the leader's local log, and so could not fetch.
     pub(crate) stalled_at: Mutex<Option<(i32, i64)>>,
+    /// The last uploaded segment, with each producer for whose open transaction it has no outcome.
+    unknown_outcomes: Mutex<BTreeSet<(SegmentId, i64)>>,
 }
 
 impl Tier {
@@ -136,6 +140,7 @@ impl Tier {
             upload_epoch: Mutex::default(),
             declined: Mutex::default(),
             stalled_at: Mutex::default(),
+            unknown_outcomes: Mutex::default(),
         })
     }
 }

@@ -61,6 +61,7 @@ impl Transactions {
                 *first.get_or_insert(producer) == producer
                     && self.are_enabled()
                     && partition.log().is_in_transaction(producer.id, producer.epoch)
+                    && !self.hanging.awaits_uploaded_outcome(&partition, producer.id)
             },
         )
     }
@@ -104,7 +105,9 @@ impl Transactions {
             }
         }
         for (one, guard) in candidates.iter().zip(&mut guards) {
-            if matches!(guard, Ok(Some(_))) && self.hanging.has_predecessor(&one.partition, producer) {
+            if (guard.is_ok() && self.hanging.awaits_uploaded_outcome(&one.partition, producer.id))
+                || (matches!(guard, Ok(Some(_))) && self.hanging.has_predecessor(&one.partition, producer))
+            {
                 *guard = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
             }
         }

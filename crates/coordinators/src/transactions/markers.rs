@@ -225,8 +225,9 @@ impl Markers {
         };
         // A marker has its transaction's epoch or the next one. It must not decide an older transaction whose own marker is lost.
         let earliest = Producer { id: marker.producer_id, epoch: marker.producer_epoch.saturating_sub(1) };
-        if self.hanging.has_predecessor(&partition, earliest)
-            && self.partitions.view().broker_config.transactions.hanging_check_enable
+        if self.hanging.awaits_uploaded_outcome(&partition, marker.producer_id)
+            || (self.hanging.has_predecessor(&partition, earliest)
+                && self.partitions.view().broker_config.transactions.hanging_check_enable)
         {
             partition.check_leader(-1)?;
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);

@@ -38,7 +38,7 @@ pub(crate) async fn lose_power(node: Node, settings: &[(&str, &str)], losses: &[
     node.reopen_after(settings, damage).await.serve().await
 }
 
-fn state_end(node: &Node) -> i64 {
+pub(crate) fn state_end(node: &Node) -> i64 {
     node.broker.offsets(&TopicKey::Name("__transaction_state".into()), 0).expect("it is here").0
 }
 

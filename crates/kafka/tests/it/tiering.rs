@@ -3,7 +3,8 @@ use crate::cluster::Cluster;
 use crate::configs::alter;
 use crate::fetching::{base_offsets, fetch};
 use crate::live_settings::set;
-use crate::transactions::Writer;
+use crate::power_loss::{lose_power, state_end};
+use crate::transactions::{Writer, aborted_below, committed};
 use broker::{Cursor, CursorError, Partition, RemoteMetrics, RequiredRole};
 use controller::evidence::RecordedDeletion;
 use controller::layout;
@@ -25,6 +26,7 @@ use testkit::{until, wait_until, within};
 
 const TIERED: &[(&str, &str)] = &[("remote.storage.enable", "true"), ("retention.ms", "-1")];
 const EARLIEST: i64 = -2;
+const CHECK_INTERVAL: &str = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
 
 struct Bucket {
     dir: tempfile::TempDir,
@@ -626,6 +628,86 @@ fn replace_log(data: &std::path::Path, records: &[u8]) {
     fs::create_dir(data.join("t-0")).unwrap();
     fs::write(data.join("t-0/partition.metadata"), metadata).unwrap();
     fs::write(data.join("t-0/00000000000000000000.log"), records).unwrap();
+}
+
+/// A node that has uploaded the record of a version 1 transaction, but not its marker. Also returns the uploaded batch.
+async fn after_uploaded_transaction(bucket: &Bucket, commits: bool) -> (Node, Writer, Vec<u8>) {
+    let node = bucket.node().await;
+    let mut writer = Writer::new(node.client().await, "tx", false, 600_000).await;
+    writer.write(&mut node.client().await, "t").await;
+    segment(&node, []).await;
+    assert_eq!(writer.end(commits).await, ErrorCode::NONE);
+    wait_until(|| state_end(&node) == 4 && remote(&node).is_some_and(|it| it.end_offset() == 1)).await;
+    let log = remote(&node).unwrap();
+    let records = fs::read(bucket.path(&log.partition.log_key(log.segments[0].id))).unwrap();
+    (node, writer, records)
+}
+
+#[tokio::test]
+async fn the_next_transaction_does_not_change_the_outcome_of_an_uploaded_record() {
+    for (commits, loses_next_record) in [(true, true), (false, true), (true, false), (false, false)] {
+        let bucket = Bucket::new();
+        let (node, mut writer, records) = after_uploaded_transaction(&bucket, commits).await;
+        if loses_next_record {
+            writer.write(&mut node.client().await, "t").await;
+        }
+        // Only the waiting batch or marker can cause a check.
+        let settings = [bucket.settings(), vec![(CHECK_INTERVAL, "600000")]].concat();
+        let lose = |data: &std::path::Path| replace_log(data, &records);
+        let node = node.reopen_after(&settings, lose).await.serve().await;
+        let (mut client, mut writer) = (node.client().await, writer.reconnected(node.client().await));
+        if !loses_next_record {
+            writer.write(&mut client, "t").await;
+        }
+        assert_eq!(writer.end(!commits).await, ErrorCode::NONE);
+        let aborted = aborted_below(&mut client, 2).await;
+        assert_eq!(aborted.contains(&0), !commits, "{commits} {loses_next_record}");
+        // The waiting marker is written too, and ends only the second transaction.
+        let aborted = aborted_below(&mut client, if loses_next_record { 3 } else { 4 }).await;
+        assert_eq!(aborted.contains(&2), commits && !loses_next_record, "{commits} {loses_next_record}");
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn an_uploaded_record_stays_committed_after_its_marker_and_its_decision_are_lost() {
+    let bucket = Bucket::new();
+    let (node, _, records) = after_uploaded_transaction(&bucket, true).await;
+    let settings = [bucket.settings(), vec![(CHECK_INTERVAL, "20")]].concat();
+    bucket.set_failing(true);
+    let lose = |data: &std::path::Path| replace_log(data, &records);
+    let node = node.reopen_after(&settings, lose).await.serve().await;
+    until(async || list_offset(&node, -1).await.is_ok()).await;
+    let node = lose_power(node, &settings, &[("__transaction_state-0", 0)]).await;
+    until(async || list_offset(&node, -1).await.is_ok()).await;
+
+    // Without the bucket, the transaction stays open and other producers can write.
+    let mut client = node.client().await;
+    wait_until(|| metrics(&node).fetches.errors > 1).await;
+    assert_eq!(client.produce("t", 0, batch(&["other"])).await.base_offset, 1);
+    assert_eq!(committed(&mut client).await.0, 0);
+
+    bucket.set_failing(false);
+    assert!(aborted_below(&mut client, 3).await.is_empty());
+    wait_until(|| node.coordinators.transactions().hanging_ended() == (0, 1)).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn the_coordinator_decides_a_lost_marker_if_the_uploaded_metadata_is_missing() {
+    let bucket = Bucket::new();
+    let (node, writer, records) = after_uploaded_transaction(&bucket, true).await;
+    let log = remote(&node).unwrap();
+    let lose = |data: &std::path::Path| {
+        replace_log(data, &records);
+        fs::remove_file(bucket.path(&log.partition.metadata_key(log.segments[0].id))).unwrap();
+    };
+    let settings = [bucket.settings(), vec![(CHECK_INTERVAL, "20")]].concat();
+    let node = node.reopen_after(&settings, lose).await.serve().await;
+    let mut client = node.client().await;
+    assert!(aborted_below(&mut client, 2).await.is_empty());
+    writer.reconnected(node.client().await).write(&mut client, "t").await;
+    node.stop().await;
 }
 
 fn assert_set_aside_and_reported(node: &Node, records: &[u8]) {

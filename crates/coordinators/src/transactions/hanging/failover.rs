@@ -1,6 +1,6 @@
 //! Ends the transactions that are open in the copies of a cluster link, and fences their producers.
 //!
-//! Invariant: a transaction is committed only if the copy of `__transaction_state` has the decision to commit it.
+//! Invariant: a transaction is committed only if the bucket, or else the copy of `__transaction_state`, has the decision to commit it.
 //! Tested in `compat/links/test_records.py`.
 use super::evidence::{Evidence, OpenTransaction, UNKNOWN_MARKER_MS};
 use super::{READ_BYTES, Suspect};
@@ -134,7 +134,12 @@ impl Transactions {
         });
         read.await.map_err(|error| format!("cannot read __transaction_state: {error}"))?;
         for (Suspect { partition, open, entry }, evidence) in by_producer.into_values().flatten() {
-            let (producer_id, commits) = (open.producer.id, evidence.has_commit_decision());
+            let producer_id = open.producer.id;
+            let uploaded =
+                partition.uploaded_outcome(producer_id, open.first_offset).await.map_err(|error| {
+                    format!("{partition}: cannot read the outcome of a transaction from the bucket: {error}")
+                })?;
+            let commits = uploaded.unwrap_or_else(|| evidence.has_commit_decision());
             if !options.is_dry_run {
                 let marker = Marker {
                     producer_id,

@@ -18,7 +18,7 @@ impl Transactions {
     /// - `OFFSET_OUT_OF_RANGE`: no such transaction is open.
     /// - `CONCURRENT_TRANSACTIONS`: it does not hang.
     /// - `INVALID_TXN_STATE`: its coordinator has committed it, and only the marker is missing.
-    /// - Those of the partition, and of the coordinators that cannot be queried.
+    /// - Those of the partition, of its bucket, and of the coordinators that cannot be queried.
     pub async fn abort_if_hanging(
         &self,
         name: PartitionName,
@@ -74,6 +74,9 @@ impl Transactions {
     }
 
     async fn resolution_of(&self, suspect: &Suspect) -> Result<Resolution, ErrorCode> {
+        if let Some(resolution) = suspect.uploaded_resolution().await? {
+            return Ok(resolution);
+        }
         let producer_id = suspect.open.producer.id;
         let listed = self.list_everywhere(BTreeSet::from([producer_id])).await;
         let shard = match listed.by_producer.get(&producer_id) {

@@ -4,13 +4,15 @@
 //! batches the partition still has, or the partition may have lost a marker that the coordinator considers written. The last stable offset
 //! would then never move again, so the partition's leader checks every transaction that holds it for a whole interval:
 //!
-//! 1. It queries the coordinators (`queries`). If one has the transaction, nothing is done. This is the normal case.
-//! 2. Otherwise it reads `__transaction_state` itself, because an absence in a ListTransactions response proves nothing: the response silently
+//! 1. If the transaction's first record is in the bucket, the outcome is there too. Consumers may have read it, so it is final.
+//! 2. Otherwise it queries the coordinators (`queries`). If one has the transaction, nothing is done. This is the normal case.
+//! 3. Otherwise it reads `__transaction_state` itself, because an absence in a ListTransactions response proves nothing: the response silently
 //!    omits ids that are moving or that the authorizer hides, whereas a fetch is either complete or fails. `evidence` decides from the records.
 //!
-//! Invariants: nothing is written without a complete read that began after the transaction was seen open. A marker is appended only if the
-//! producer's state in the partition is still the one that was seen then. Only requests that every release with transactions supports are sent.
-//! Tested in `crates/kafka/tests/it/power_loss.rs`.
+//! Invariants: nothing is written without an outcome from the bucket, or a complete read that began after the transaction was seen open.
+//! A marker is appended only if the producer's state in the partition is still the one that was seen then.
+//! Only requests that every release with transactions supports are sent.
+//! Tested in `crates/kafka/tests/it/power_loss.rs` and `crates/kafka/tests/it/tiering.rs`.
 mod evidence;
 mod failover;
 mod manual;
@@ -22,6 +24,7 @@ use crate::groups::OFFSETS_TOPIC;
 use base::{Counter, Mutex};
 use broker::{Appended, Marker, Partition};
 use evidence::{Evidence, OpenTransaction, Resolution, UNKNOWN_MARKER_MS};
+use futures_util::future::join_all;
 use kafka_wire::ErrorCode;
 use log::{Log, LogError, ProducerEntry, ReadLimits};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,6 +62,17 @@ impl Hanging {
             self.urgent.notify_one();
         }
         is_hanging
+    }
+
+    /// Whether the producer's open transaction has lost its marker after an upload. Any batch or marker could then belong to a later
+    /// transaction, whatever its epoch, so it has to wait for the check, which this brings forward.
+    pub(super) fn awaits_uploaded_outcome(&self, partition: &Partition, producer_id: i64) -> bool {
+        let waits = partition.may_have_uploaded_outcome(producer_id)
+            && partition.view().broker_config.transactions.hanging_check_enable;
+        if waits {
+            self.urgent.notify_one();
+        }
+        waits
     }
 }
 
@@ -102,6 +116,13 @@ impl Suspect {
 
     fn is_unchanged(&self) -> bool {
         self.partition.log().producer(self.open.producer.id).as_ref() == Some(&self.entry)
+    }
+
+    /// The decision that the bucket records, if the transaction's first record is uploaded.
+    async fn uploaded_resolution(&self) -> Result<Option<Resolution>, ErrorCode> {
+        let commits = self.partition.uploaded_outcome(self.open.producer.id, self.open.first_offset).await?;
+        // The bucket does not record the transaction version, and the next epoch would fence a producer of version 1.
+        Ok(commits.map(|commits| Resolution::Decided { commits, raises_epoch: false }))
     }
 }
 
@@ -179,7 +200,29 @@ impl Transactions {
         (offsets, suspects)
     }
 
-    async fn check(&self, mut suspects: Vec<Suspect>, memory: &mut Memory) {
+    /// Ends the transactions whose outcome is in the bucket. Returns those that the coordinators decide.
+    async fn end_uploaded(&self, suspects: Vec<Suspect>, memory: &mut Memory) -> Vec<Suspect> {
+        let resolutions = join_all(suspects.iter().map(Suspect::uploaded_resolution)).await;
+        let mut undecided = Vec::new();
+        for (suspect, resolution) in suspects.into_iter().zip(resolutions) {
+            let result = match resolution {
+                Ok(None) => {
+                    undecided.push(suspect);
+                    continue;
+                }
+                Ok(Some(resolution)) => self.execute(&suspect, resolution, memory).await,
+                Err(error) => Err(error),
+            };
+            // The cause is reported elsewhere, as a failing bucket or a small ISR. The next check retries.
+            if let Err(error) = result {
+                tracing::debug!(partition = %suspect.partition, %error, "cannot end a transaction with uploaded records");
+            }
+        }
+        undecided
+    }
+
+    async fn check(&self, suspects: Vec<Suspect>, memory: &mut Memory) {
+        let mut suspects = self.end_uploaded(suspects, memory).await;
         let now_ms = self.world.clock.monotonic_ms();
         memory.live_until_ms.retain(|_, until_ms| now_ms < *until_ms);
         suspects.retain(|suspect| !memory.live_until_ms.contains_key(&suspect.key()));
