@@ -43,9 +43,6 @@ impl ClusterLevel {
     pub const LOST_MARKERS: ClusterLevel = ClusterLevel(5);
     /// Version 0.4.0: a partition's state records DeleteRecords. An older node would neither apply nor remove that field.
     pub const RECORDED_DELETIONS: ClusterLevel = ClusterLevel(5);
-    /// Version 0.4.0: share state records that its start offset was reset. After an older coordinator's reset, a leader would
-    /// mistake that offset for the group's progress.
-    pub const RECORDED_SHARE_RESETS: ClusterLevel = ClusterLevel(5);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::VERIFIED_LINKS;
 

@@ -115,9 +115,14 @@ impl LoadedPartition {
         if let Some(error) = *self.over.borrow() {
             return Err(error);
         }
-        self.partition.check_leader(-1)?;
+        self.current_epoch().map(drop)
+    }
+
+    /// The partition's leader epoch, which can rise without a leader change. Fails once another node has been leader.
+    fn current_epoch(&self) -> Result<i32, ErrorCode> {
+        let current = self.partition.check_leader(-1)?;
         if self.partition.leading_since() == self.epoch {
-            Ok(())
+            Ok(current)
         } else {
             Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)
         }
@@ -266,10 +271,9 @@ impl LoadedPartition {
     /// Reads the persisted state and resumes from it, unless it is the state that is already loaded.
     async fn load(&self, reload_requests: u64) -> Result<(), ErrorCode> {
         if self.inner.lock().loaded.is_none() {
-            self.store.rewind_if_ahead(&self.key, &self.partition, self.epoch).await?;
+            self.store.rewind_without_epoch(&self.key, &self.partition, self.epoch).await?;
         }
-        let mut found =
-            self.store.execute_one(&self.key, StateOperation::Read { leader_epoch: self.epoch }).await?;
+        let mut found = self.store.read_as_leader(&self.key, &self.partition, self.epoch).await?;
         let is_same = |(share, state_epoch): &(SharePartition, i32)| {
             *state_epoch == found.state_epoch && share.written_start() <= found.progress.start
         };
@@ -316,7 +320,9 @@ impl LoadedPartition {
     }
 
     async fn write(&self, state_epoch: i32, change: Progress) -> Result<(), ErrorCode> {
-        let order = StateOperation::Write { state_epoch, leader_epoch: self.epoch, change };
+        // Read after the change was made, so that the change has no offset of a later epoch.
+        let offsets_epoch = self.current_epoch()?;
+        let order = StateOperation::Write { state_epoch, leader_epoch: self.epoch, offsets_epoch, change };
         self.store.execute_one(&self.key, order).await.map(drop)
     }
 }

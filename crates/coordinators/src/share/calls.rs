@@ -4,7 +4,7 @@
 use super::PartitionId;
 use super::progress::Progress;
 use super::spans::Span;
-use super::state::{ANY_EPOCH, StateOperation, StateResult};
+use super::state::{ANY_EPOCH, NO_EPOCH, StateOperation, StateResult};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
@@ -122,13 +122,23 @@ macro_rules! served {
 
 served! {
     initialize::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse, InitializeStateResult},
-        |it| Some(StateOperation::Initialize { state_epoch: it.state_epoch, start: it.start_offset }),
+        |it| Some(StateOperation::Initialize { state_epoch: it.state_epoch, start: it.start_offset, offsets_epoch: it.offsets_epoch }),
         |_| {};
     read::{ReadShareGroupStateRequest, ReadShareGroupStateResponse, ReadStateResult},
         |it| Some(StateOperation::Read { leader_epoch: it.leader_epoch }),
-        |found| { state_epoch: found.state_epoch, start_offset: found.progress.start, state_batches: batches!(read, found.progress) };
+        |found| {
+            state_epoch: found.state_epoch,
+            start_offset: found.progress.start,
+            state_batches: batches!(read, found.progress),
+            offsets_epoch: found.offsets_epoch
+        };
     write::{WriteShareGroupStateRequest, WriteShareGroupStateResponse, WriteStateResult},
-        |it| progress!(it).map(|change| StateOperation::Write { state_epoch: it.state_epoch, leader_epoch: it.leader_epoch, change }),
+        |it| progress!(it).map(|change| StateOperation::Write {
+            state_epoch: it.state_epoch,
+            leader_epoch: it.leader_epoch,
+            offsets_epoch: it.offsets_epoch,
+            change,
+        }),
         |_| {};
     delete::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse, DeleteStateResult},
         |_| Some(StateOperation::Delete),
@@ -159,18 +169,23 @@ pub(crate) fn request(group: &str, orders: &[(PartitionId, StateOperation)]) -> 
     let request = match orders.first()?.1 {
         StateOperation::Initialize { .. } => {
             of!(initialize::{InitializeShareGroupStateRequest, InitializeStateData},
-            StateOperation::Initialize { state_epoch, start } => { state_epoch: *state_epoch, start_offset: *start })
+            StateOperation::Initialize { state_epoch, start, offsets_epoch } => {
+                state_epoch: *state_epoch,
+                start_offset: *start,
+                offsets_epoch: *offsets_epoch
+            })
         }
         StateOperation::Read { .. } => of!(read::{ReadShareGroupStateRequest, ReadStateData},
             StateOperation::Read { leader_epoch } => { leader_epoch: *leader_epoch }),
         // The coordinator counts the finished records itself.
         StateOperation::Write { .. } => of!(write::{WriteShareGroupStateRequest, WriteStateData},
-        StateOperation::Write { state_epoch, leader_epoch, change } => {
+        StateOperation::Write { state_epoch, leader_epoch, offsets_epoch, change } => {
             state_epoch: *state_epoch,
             leader_epoch: *leader_epoch,
             start_offset: change.start,
             delivery_complete_count: -1,
-            state_batches: batches!(write, change)
+            state_batches: batches!(write, change),
+            offsets_epoch: *offsets_epoch
         }),
         StateOperation::Delete => {
             of!(delete::{DeleteShareGroupStateRequest, DeleteStateData}, StateOperation::Delete => {})
@@ -204,6 +219,7 @@ pub(crate) fn outcomes(response: &Response) -> BTreeMap<PartitionId, Outcome> {
             each!(response, |it| progress!(it).map(|progress| StateResult {
                 state_epoch: it.state_epoch,
                 leader_epoch: ANY_EPOCH,
+                offsets_epoch: it.offsets_epoch,
                 done_count: progress.done_count(),
                 progress,
             }))
@@ -211,6 +227,7 @@ pub(crate) fn outcomes(response: &Response) -> BTreeMap<PartitionId, Outcome> {
         Response::ReadShareGroupStateSummary(response) => each!(response, |it| Some(StateResult {
             state_epoch: it.state_epoch,
             leader_epoch: it.leader_epoch,
+            offsets_epoch: NO_EPOCH,
             progress: Progress::at(it.start_offset),
             done_count: it.delivery_complete_count,
         })),

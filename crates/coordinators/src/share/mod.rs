@@ -7,7 +7,7 @@
 //! | `spans`, `progress` | values for offset ranges; a group's persistent state for one partition |
 //! | `records`, `state` | the records of `__share_group_state`, and their state machine |
 //! | `persister`, `calls` | access to that state machine on any node; its requests |
-//! | `repair` | corrections after a power loss |
+//! | `repair` | corrections after a loss of records or of state |
 pub(crate) mod calls;
 pub(crate) mod persister;
 pub(crate) mod progress;

@@ -8,7 +8,7 @@ use super::PartitionId;
 use super::calls::{self, Outcome};
 use super::progress::NO_START;
 use super::records::ShareKey;
-use super::state::{ANY_EPOCH, STATE_TOPIC, ShareState, StateOperation, StateResult};
+use super::state::{ANY_EPOCH, NO_EPOCH, STATE_TOPIC, ShareState, StateOperation, StateResult};
 use crate::Brokers;
 use crate::internal_topics::InternalTopics;
 use crate::shard::{Sweep, TaskRunner};
@@ -254,11 +254,24 @@ impl Persister {
             let offset = found.map(|found| {
                 let start = found.progress.start;
                 let lag = ends.get(&partition).map(|end| (end - start - i64::from(found.done_count)).max(0));
-                ShareOffset { start, leader_epoch: found.leader_epoch.max(-1), lag: lag.unwrap_or(-1) }
+                ShareOffset { start, leader_epoch: found.leader_epoch, lag: lag.unwrap_or(-1) }
             });
             (partition, offset)
         });
         offsets.collect()
+    }
+
+    /// The operation that sets a start offset which was chosen in the partition's current leader epoch.
+    pub(crate) fn initialization(
+        &self,
+        (topic, index): PartitionId,
+        state_epoch: i32,
+        start: i64,
+    ) -> StateOperation {
+        let view = self.partitions.view();
+        let partition = view.topic_by_id(topic).and_then(|topic| topic.partition(index));
+        let offsets_epoch = partition.filter(|_| start != NO_START).map_or(NO_EPOCH, |it| it.leader_epoch);
+        StateOperation::Initialize { state_epoch, start, offsets_epoch }
     }
 
     /// Resets the states whose start offsets differ from these, which are lowered to the high watermarks first.
@@ -276,7 +289,7 @@ impl Persister {
         {
             // After a fail-back, the records that this cluster had marked as done may have been replaced.
             if !matches!(known.get(&id), Some(Ok(it)) if it.progress.start == start && it.done_count <= 0) {
-                orders.push((id, StateOperation::Initialize { state_epoch: ANY_EPOCH, start }));
+                orders.push((id, self.initialization(id, ANY_EPOCH, start)));
             }
         }
         for written in self.carry(group, orders).await.into_values() {

@@ -98,6 +98,16 @@ impl Progress {
         }
     }
 
+    /// Whether the group has passed or received a record from `offset` on.
+    pub(crate) fn is_beyond(&self, offset: i64) -> bool {
+        self.start > offset || self.is_delivered_from(offset)
+    }
+
+    /// Whether a record from `offset` on has a delivery state.
+    pub(crate) fn is_delivered_from(&self, offset: i64) -> bool {
+        self.deliveries.iter().next_back().is_some_and(|span| span.last >= offset)
+    }
+
     /// The number of finished records after the start offset; -1 without a start offset.
     pub(crate) fn done_count(&self) -> i32 {
         let done = self.deliveries.iter().filter(|span| span.value.is_done());

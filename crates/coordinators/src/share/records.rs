@@ -36,8 +36,11 @@ pub(crate) struct Snapshot {
     pub(crate) snapshot_epoch: i32,
     /// Changes when an administrator sets the start.
     pub(crate) state_epoch: i32,
-    /// The newest leader of the partition that has read it. Negative if none has, or none since a reset.
+    /// The newest leader of the partition that has read it.
     pub(crate) leader_epoch: i32,
+    /// The leader epoch in which the offsets of `progress` were valid, or [`NO_EPOCH`](super::state::NO_EPOCH). It can be above
+    /// `leader_epoch`, which stays the same while one node leads.
+    pub(crate) offsets_epoch: i32,
     pub(crate) progress: Progress,
 }
 
@@ -49,6 +52,7 @@ pub(crate) enum StateChange {
     Update {
         snapshot_epoch: i32,
         leader_epoch: i32,
+        offsets_epoch: i32,
         change: Progress,
         done_count: i32,
     },
@@ -85,16 +89,18 @@ impl Record for StateRecord {
                     create_timestamp: *wall_ms,
                     write_timestamp: *wall_ms,
                     state_batches: batches(&snapshot.progress),
+                    offsets_epoch: snapshot.offsets_epoch,
                 };
                 Some(encode_prefixed(&value, 0)?)
             }
-            StateChange::Update { snapshot_epoch, leader_epoch, change, done_count } => {
+            StateChange::Update { snapshot_epoch, leader_epoch, offsets_epoch, change, done_count } => {
                 let value = ShareUpdateValue {
                     snapshot_epoch: *snapshot_epoch,
                     leader_epoch: *leader_epoch,
                     start_offset: change.start,
                     delivery_complete_count: *done_count,
                     state_batches: batches(change),
+                    offsets_epoch: *offsets_epoch,
                 };
                 Some(encode_prefixed(&value, 0)?)
             }
@@ -128,9 +134,9 @@ fn read<M: Message>(bytes: &[u8]) -> Result<M, String> {
 
 fn snapshot(value: &[u8]) -> Result<StateChange, String> {
     let value: ShareSnapshotValue = read(value)?;
-    let ShareSnapshotValue { snapshot_epoch, state_epoch, leader_epoch, .. } = value;
+    let ShareSnapshotValue { snapshot_epoch, state_epoch, leader_epoch, offsets_epoch, .. } = value;
     let progress = progress(value.start_offset, &value.state_batches)?;
-    let snapshot = Snapshot { snapshot_epoch, state_epoch, leader_epoch, progress };
+    let snapshot = Snapshot { snapshot_epoch, state_epoch, leader_epoch, offsets_epoch, progress };
     Ok(StateChange::Snapshot(snapshot, value.write_timestamp))
 }
 
@@ -139,6 +145,7 @@ fn update(value: &[u8]) -> Result<StateChange, String> {
     Ok(StateChange::Update {
         snapshot_epoch: value.snapshot_epoch,
         leader_epoch: value.leader_epoch,
+        offsets_epoch: value.offsets_epoch,
         change: progress(value.start_offset, &value.state_batches)?,
         done_count: value.delivery_complete_count,
     })

@@ -1,24 +1,42 @@
-//! Repairs of share state that disagrees with another log after a power loss, or because a cluster link replaces records.
+//! Repairs of share state that disagrees with another log after a power loss or an unclean election, or because a cluster link replaces records.
 //!
 //! A partition may have lost records that a group had already received, so that new records get offsets which the state lists as done. The
-//! partition's next leader then moves the state back. And the state itself may be gone while the group lists it as initialized.
+//! leader from which the group next fetches then rewinds the state. And the state itself may be gone while the group lists it as initialized.
 //!
 //! Invariant: a repair can cause records to be delivered again, and never marks a record as done.
 //! Tested in `crates/kafka/tests/it/share.rs`.
 use super::PartitionId;
+use super::calls::Outcome;
 use super::persister::Persister;
-use super::progress::NO_START;
+use super::progress::{NO_START, Progress};
 use super::records::ShareKey;
-use super::state::{ANY_EPOCH, RESET, STATE_TOPIC, StateOperation, StateResult, UNREAD};
+use super::state::{ANY_EPOCH, NO_EPOCH, STATE_TOPIC, StateOperation, StateResult};
 use broker::Partition;
-use controller::ClusterLevel;
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
 
 impl Persister {
-    /// Before a leader since `epoch` first reads a state: moves it back if a former leader had delivered offsets that this log doesn't have
-    /// from that time.
-    pub(crate) async fn rewind_if_ahead(
+    /// Reads a state for the node that has led since `epoch`, and fences earlier leaders. Rewinds the state if it is beyond the end
+    /// of the leader epoch in which its offsets were valid, as consumers do (KIP-320).
+    pub(crate) async fn read_as_leader(
+        self: &Arc<Self>,
+        key: &ShareKey,
+        partition: &Partition,
+        epoch: i32,
+    ) -> Outcome {
+        let mut found = self.execute_one(key, StateOperation::Read { leader_epoch: epoch }).await?;
+        if (0..partition.check_leader(-1)?).contains(&found.offsets_epoch) {
+            let end = partition.epoch_end(found.offsets_epoch, -1)?.end_offset;
+            if end >= 0 && found.progress.is_beyond(end) {
+                found.progress = self.rewind(key, partition, &found, end).await?;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Checks a state that has no offsets epoch, before the leader since `epoch` first reads it. Such a state can be compared only
+    /// with the log end offset at the last leader change.
+    pub(crate) async fn rewind_without_epoch(
         self: &Arc<Self>,
         key: &ShareKey,
         partition: &Partition,
@@ -29,22 +47,16 @@ impl Persister {
         if inherited_end < 0 {
             return Ok(());
         }
-        let StateResult { state_epoch, progress, .. } =
-            self.execute_one(key, StateOperation::Read { leader_epoch: ANY_EPOCH }).await?;
-        let is_delivered_beyond =
-            progress.deliveries.iter().next_back().is_some_and(|span| span.last >= inherited_end);
-        if progress.start <= inherited_end && !is_delivered_beyond {
+        let found = self.execute_one(key, StateOperation::Read { leader_epoch: ANY_EPOCH }).await?;
+        if found.offsets_epoch != NO_EPOCH || !found.progress.is_beyond(inherited_end) {
             return Ok(());
         }
         // Queried second, so that the progress above is known to come from a former leader.
-        let read_in_epoch = self.execute_one(key, StateOperation::Summarize).await?.leader_epoch;
-        if read_in_epoch == UNREAD || read_in_epoch >= epoch {
+        if !(0..epoch).contains(&self.execute_one(key, StateOperation::Summarize).await?.leader_epoch) {
             return Ok(());
         }
-        let (group, start) = (&*key.group, progress.start);
-        let may_be_reset =
-            read_in_epoch == RESET || self.partitions.view().level < ClusterLevel::RECORDED_SHARE_RESETS;
-        if may_be_reset && !is_delivered_beyond && start <= partition.log().log_end_offset() {
+        let (group, start) = (&*key.group, found.progress.start);
+        if !found.progress.is_delivered_from(inherited_end) && start <= partition.log().log_end_offset() {
             // An administrator may have chosen this offset after the leader change, which must not be undone.
             tracing::warn!(
                 group, %partition, start, log_end = inherited_end,
@@ -55,14 +67,28 @@ impl Persister {
             self.inconsistent.add(1);
             return Ok(());
         }
-        let new_start = start.min(inherited_end);
-        self.execute_one(key, StateOperation::Initialize { state_epoch, start: new_start }).await?;
+        self.rewind(key, partition, &found, inherited_end).await.map(drop)
+    }
+
+    /// Makes a state forget the records from `end` on. Returns its new progress.
+    async fn rewind(
+        self: &Arc<Self>,
+        key: &ShareKey,
+        partition: &Partition,
+        found: &StateResult,
+        end: i64,
+    ) -> Result<Progress, ErrorCode> {
+        let StateResult { state_epoch, offsets_epoch, .. } = *found;
+        let (group, start) = (&*key.group, found.progress.start);
+        let new_start = start.min(end);
+        self.execute_one(key, StateOperation::Initialize { state_epoch, start: new_start, offsets_epoch })
+            .await?;
         self.inconsistent.add(1);
         tracing::warn!(
             group, %partition, start, new_start,
             "the partition lost records that a share group had received; rewinding the group so that it does not skip new records"
         );
-        Ok(())
+        Ok(Progress::at(new_start))
     }
 
     /// Makes the states that this node coordinates forget the records of a partition from `offset` on. Returns the partitions of
@@ -72,7 +98,7 @@ impl Persister {
         let served = (0..).take(count).filter(|index| self.shards.shard(*index).is_ok()).collect();
         let mut found = Vec::new();
         self.shards.visit(|state| found.extend(state.beyond(partition, offset)))?;
-        for (key, start) in found {
+        for (key, StateResult { offsets_epoch, progress: Progress { start, .. }, .. }) in found {
             base::mark!("coordinators.share_state_lowered");
             let new_start = start.min(offset);
             let topic = self.partitions.view().topic_by_id(partition.0).map(|topic| topic.name.clone());
@@ -84,8 +110,10 @@ impl Persister {
                 new_start,
                 "rewinding a share group, because the link replaces records that it has received"
             );
-            let orders =
-                [(partition, StateOperation::Initialize { state_epoch: ANY_EPOCH, start: new_start })];
+            let orders = [(
+                partition,
+                StateOperation::Initialize { state_epoch: ANY_EPOCH, start: new_start, offsets_epoch },
+            )];
             for outcome in self.serve(&key.group, &orders).await {
                 outcome?;
             }
@@ -119,7 +147,8 @@ impl Persister {
         group: &Arc<str>,
         partitions: Vec<PartitionId>,
     ) -> Result<(), ErrorCode> {
-        let order = StateOperation::Initialize { state_epoch: ANY_EPOCH, start: NO_START };
+        let order =
+            StateOperation::Initialize { state_epoch: ANY_EPOCH, start: NO_START, offsets_epoch: NO_EPOCH };
         let orders = partitions.into_iter().map(|partition| (partition, order.clone())).collect();
         for ((topic, partition), outcome) in self.carry(group, orders).await {
             outcome?;

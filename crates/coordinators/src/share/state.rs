@@ -9,7 +9,6 @@ use super::records::{ShareKey, Snapshot, StateChange, StateRecord};
 use crate::effects::Effects;
 use crate::internal_topics::NewTopic;
 use crate::machine::{Context, Event, Machine, Now, RecordPosition, StateTopic};
-use controller::ClusterLevel;
 use controller::config::BrokerConfig;
 use kafka_wire::ErrorCode;
 use log::{Codec, Compression};
@@ -26,11 +25,10 @@ const LOAD_BYTES: usize = 4 << 20;
 pub(crate) const ANY_EPOCH: i32 = -1;
 
 /// The leader epoch of a state that no leader has read yet.
-pub(super) const UNREAD: i32 = -1;
+const UNREAD: i32 = -1;
 
-/// The leader epoch of a state that was read, but not since its start offset was reset. It distinguishes that offset from
-/// one that a leader has written.
-pub(super) const RESET: i32 = -2;
+/// The offsets epoch of a state without a start offset, or whose last change came from a version that does not know that field.
+pub(crate) const NO_EPOCH: i32 = -1;
 
 /// An operation on the state.
 #[derive(Clone, Debug)]
@@ -39,6 +37,7 @@ pub(crate) enum StateOperation {
     Initialize {
         state_epoch: i32,
         start: i64,
+        offsets_epoch: i32,
     },
     /// Reads it for a leader, and fences earlier leaders.
     Read {
@@ -47,6 +46,7 @@ pub(crate) enum StateOperation {
     Write {
         state_epoch: i32,
         leader_epoch: i32,
+        offsets_epoch: i32,
         change: Progress,
     },
     Delete,
@@ -59,6 +59,8 @@ pub(crate) enum StateOperation {
 pub(crate) struct StateResult {
     pub(crate) state_epoch: i32,
     pub(crate) leader_epoch: i32,
+    /// See [`Snapshot::offsets_epoch`]. A summary from another node lacks it.
+    pub(crate) offsets_epoch: i32,
     pub(crate) progress: Progress,
     /// See [`Progress::done_count`].
     pub(crate) done_count: i32,
@@ -66,7 +68,13 @@ pub(crate) struct StateResult {
 
 impl Default for StateResult {
     fn default() -> StateResult {
-        StateResult { state_epoch: 0, leader_epoch: 0, progress: Progress::at(NO_START), done_count: -1 }
+        StateResult {
+            state_epoch: 0,
+            leader_epoch: 0,
+            offsets_epoch: NO_EPOCH,
+            progress: Progress::at(NO_START),
+            done_count: -1,
+        }
     }
 }
 
@@ -128,10 +136,11 @@ impl Machine for ShareState {
                 let (snapshot_offset, snapshot_ms) = (origin.offset, origin.now.monotonic);
                 self.0 = Some(Kept { key, now, updates: 0, snapshot_offset, snapshot_ms });
             }
-            StateChange::Update { leader_epoch, change, .. } => {
+            StateChange::Update { leader_epoch, offsets_epoch, change, .. } => {
                 // The log may begin between a snapshot and its updates; then a later snapshot follows, or the removal.
                 let Some(kept) = &mut self.0 else { return };
                 kept.now.leader_epoch = kept.now.leader_epoch.max(leader_epoch);
+                kept.now.offsets_epoch = offsets_epoch;
                 kept.now.progress.merge(&change);
                 kept.updates = kept.updates.saturating_add(1);
             }
@@ -171,19 +180,16 @@ impl ShareState {
             // The group may send this twice. The repetition must not undo the members' progress.
             (StateOperation::Initialize { start: NO_START, .. }, Some(_))
             | (StateOperation::Summarize, None) => {}
-            (&StateOperation::Initialize { state_epoch, start }, kept) => {
+            (&StateOperation::Initialize { state_epoch, start, offsets_epoch }, kept) => {
                 let before = kept.as_ref().map(|kept| &kept.now);
                 if state_epoch != ANY_EPOCH && before.is_some_and(|before| before.state_epoch > state_epoch) {
                     return Err(ErrorCode::FENCED_STATE_EPOCH);
                 }
-                let leader_epoch = match before.map_or(UNREAD, |before| before.leader_epoch) {
-                    0.. if context.view.level >= ClusterLevel::RECORDED_SHARE_RESETS => RESET,
-                    unchanged => unchanged,
-                };
                 let snapshot = Snapshot {
                     snapshot_epoch: before.map_or(0, |before| before.snapshot_epoch.wrapping_add(1)),
                     state_epoch: before.map_or(0, |before| before.state_epoch).max(state_epoch),
-                    leader_epoch,
+                    leader_epoch: before.map_or(UNREAD, |before| before.leader_epoch),
+                    offsets_epoch,
                     progress: Progress::of(start, []).ok_or(ErrorCode::INVALID_REQUEST)?,
                 };
                 record(StateChange::Snapshot(snapshot, context.now.wall));
@@ -196,31 +202,36 @@ impl ShareState {
             }
             (&StateOperation::Read { leader_epoch }, Some(kept)) => {
                 kept.check_leader(leader_epoch)?;
-                if leader_epoch != ANY_EPOCH && leader_epoch > kept.now.leader_epoch {
-                    record(kept.change(leader_epoch, &Progress::at(kept.now.progress.start), context));
+                if leader_epoch > kept.now.leader_epoch {
+                    let unchanged = Progress::at(kept.now.progress.start);
+                    record(kept.change(leader_epoch, kept.now.offsets_epoch, &unchanged, context));
                 }
                 return Ok(kept.found(kept.now.progress.clone()));
             }
-            (StateOperation::Write { state_epoch, leader_epoch, change }, Some(kept)) => {
+            (StateOperation::Write { state_epoch, leader_epoch, offsets_epoch, change }, Some(kept)) => {
                 kept.check_leader(*leader_epoch)?;
                 // Epochs restart when a group is recreated, so they cannot identify a leader that still has the deleted group's
                 // state.
-                let is_unread = matches!(kept.now.leader_epoch, UNREAD | RESET) && *leader_epoch != ANY_EPOCH;
+                let is_unread = kept.now.leader_epoch == UNREAD && *leader_epoch != ANY_EPOCH;
                 if is_unread || ![ANY_EPOCH, kept.now.state_epoch].contains(state_epoch) {
                     return Err(ErrorCode::FENCED_STATE_EPOCH);
                 }
-                record(kept.change(*leader_epoch, change, context));
+                // A late write must not lower the epoch, and the progress of an older version may be beyond the end of it.
+                let offsets_epoch = match *offsets_epoch {
+                    NO_EPOCH => NO_EPOCH,
+                    epoch => epoch.max(kept.now.offsets_epoch),
+                };
+                record(kept.change(*leader_epoch, offsets_epoch, change, context));
             }
         }
         Ok(StateResult::default())
     }
 
-    /// The key and the start offset, if this is a state of `partition` that has passed or delivered a record from `offset` on.
-    pub(crate) fn beyond(&self, partition: PartitionId, offset: i64) -> Option<(ShareKey, i64)> {
+    /// The key and the content, if this is a state of `partition` that has passed or delivered a record from `offset` on.
+    pub(crate) fn beyond(&self, partition: PartitionId, offset: i64) -> Option<(ShareKey, StateResult)> {
         let kept = self.0.as_ref().filter(|kept| kept.key.partition == partition)?;
-        let Progress { start, deliveries } = &kept.now.progress;
-        let is_beyond = *start > offset || deliveries.iter().any(|span| span.last >= offset);
-        is_beyond.then(|| (kept.key.clone(), *start))
+        let progress = &kept.now.progress;
+        progress.is_beyond(offset).then(|| (kept.key.clone(), kept.found(Progress::at(progress.start))))
     }
 
     /// The earliest log offset that this state needs.
@@ -253,13 +264,29 @@ impl Kept {
     }
 
     fn found(&self, progress: Progress) -> StateResult {
-        let Snapshot { state_epoch, leader_epoch, .. } = self.now;
-        StateResult { state_epoch, leader_epoch, progress, done_count: self.now.progress.done_count() }
+        let Snapshot { state_epoch, leader_epoch, offsets_epoch, .. } = self.now;
+        StateResult {
+            state_epoch,
+            leader_epoch,
+            offsets_epoch,
+            progress,
+            done_count: self.now.progress.done_count(),
+        }
     }
 
     /// The record of a change: an update, or a snapshot if there are enough of those.
-    fn change(&self, leader_epoch: i32, change: &Progress, context: &Context<'_>) -> StateChange {
-        let mut next = Snapshot { leader_epoch: leader_epoch.max(self.now.leader_epoch), ..self.now.clone() };
+    fn change(
+        &self,
+        leader_epoch: i32,
+        offsets_epoch: i32,
+        change: &Progress,
+        context: &Context<'_>,
+    ) -> StateChange {
+        let mut next = Snapshot {
+            leader_epoch: leader_epoch.max(self.now.leader_epoch),
+            offsets_epoch,
+            ..self.now.clone()
+        };
         next.progress.merge(change);
         if self.updates >= context.view.broker_config.share.updates_per_snapshot {
             return snapshot(next, context);
@@ -271,6 +298,7 @@ impl Kept {
         StateChange::Update {
             snapshot_epoch,
             leader_epoch,
+            offsets_epoch,
             change: update,
             done_count: progress.done_count(),
         }

@@ -2,10 +2,9 @@
 use super::progress::{NO_START, Progress};
 use super::records::{ShareKey, StateRecord};
 use super::spans::Span;
-use super::state::{ANY_EPOCH, RESET, ShareState, StateOperation, StateResult};
+use super::state::{ANY_EPOCH, NO_EPOCH, ShareState, StateOperation, StateResult};
 use crate::effects::Effects;
 use crate::machine::{Context, Encoded, Machine, Now, Record, RecordPosition};
-use controller::ClusterLevel;
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
 use controller::view::{ClusterView, PartitionView, TopicView};
 use kafka_wire::ErrorCode;
@@ -96,16 +95,24 @@ impl Bench {
     }
 }
 
+fn initialize(state_epoch: i32, start: i64) -> StateOperation {
+    StateOperation::Initialize { state_epoch, start, offsets_epoch: NO_EPOCH }
+}
+
 fn write(state_epoch: i32, leader_epoch: i32, start: i64) -> StateOperation {
-    StateOperation::Write { state_epoch, leader_epoch, change: Progress::at(start) }
+    StateOperation::Write {
+        state_epoch,
+        leader_epoch,
+        offsets_epoch: leader_epoch,
+        change: Progress::at(start),
+    }
 }
 
 #[test]
 fn only_the_newest_leader_writes_and_only_what_it_has_read() {
     let mut bench = Bench::new();
-    bench.view.level = ClusterLevel::LATEST;
     assert_eq!(bench.apply_operation(&write(0, 0, 1)), Err(ErrorCode::INVALID_REQUEST));
-    bench.apply_operation(&StateOperation::Initialize { state_epoch: 3, start: NO_START }).unwrap();
+    bench.apply_operation(&initialize(3, NO_START)).unwrap();
     bench.apply_operation(&StateOperation::Read { leader_epoch: 5 }).unwrap();
     assert_eq!(bench.apply_operation(&write(3, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
     assert_eq!(
@@ -113,39 +120,44 @@ fn only_the_newest_leader_writes_and_only_what_it_has_read() {
         Err(ErrorCode::FENCED_LEADER_EPOCH)
     );
     bench.apply_operation(&write(3, 5, 7)).unwrap();
-    bench.apply_operation(&StateOperation::Initialize { state_epoch: 4, start: NO_START }).unwrap();
+    bench.apply_operation(&initialize(4, NO_START)).unwrap();
     assert_eq!(bench.read().unwrap().progress.start, 7, "a repeated initialization changes nothing");
-    assert_eq!(
-        bench.apply_operation(&StateOperation::Initialize { state_epoch: 2, start: 0 }),
-        Err(ErrorCode::FENCED_STATE_EPOCH)
-    );
-    bench.apply_operation(&StateOperation::Initialize { state_epoch: 4, start: 2 }).unwrap();
+    assert_eq!(bench.apply_operation(&initialize(2, 0)), Err(ErrorCode::FENCED_STATE_EPOCH));
+    bench.apply_operation(&initialize(4, 2)).unwrap();
     assert_eq!(bench.apply_operation(&write(3, 5, 9)), Err(ErrorCode::FENCED_STATE_EPOCH));
-    assert_eq!(bench.apply_operation(&write(4, 4, 9)), Err(ErrorCode::FENCED_STATE_EPOCH));
-    bench.apply_operation(&StateOperation::Read { leader_epoch: 5 }).unwrap();
     assert_eq!(bench.apply_operation(&write(4, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
     assert_eq!(bench.read().unwrap().progress.start, 2);
 }
 
 #[test]
-fn from_level_5_a_reset_is_recorded_until_a_leader_reads_the_state() {
-    for (level, recorded) in [(ClusterLevel(4), 3), (ClusterLevel::RECORDED_SHARE_RESETS, RESET)] {
-        let mut bench = Bench::new();
-        bench.view.level = level;
-        bench.apply_operation(&StateOperation::Initialize { state_epoch: 1, start: 0 }).unwrap();
-        bench.apply_operation(&StateOperation::Read { leader_epoch: 3 }).unwrap();
-        bench.apply_operation(&StateOperation::Initialize { state_epoch: 2, start: 7 }).unwrap();
-        assert_eq!(bench.read().unwrap().leader_epoch, recorded);
-        assert_eq!(bench.loaded_from(0).read().unwrap().leader_epoch, recorded);
-        bench.apply_operation(&StateOperation::Read { leader_epoch: 4 }).unwrap();
-        assert_eq!(bench.loaded_from(0).read().unwrap().leader_epoch, 4);
+fn the_offsets_epoch_follows_writes_and_resets_but_not_reads() {
+    let write_in = |offsets_epoch| StateOperation::Write {
+        state_epoch: 1,
+        leader_epoch: 4,
+        offsets_epoch,
+        change: Progress::at(9),
+    };
+    let mut bench = Bench::new();
+    for (operation, expected) in [
+        (StateOperation::Initialize { state_epoch: 1, start: 7, offsets_epoch: 2 }, 2),
+        (StateOperation::Read { leader_epoch: 4 }, 2),
+        (write_in(6), 6),
+        // A late write, and one from an older version.
+        (write_in(5), 6),
+        (write_in(NO_EPOCH), NO_EPOCH),
+        (write_in(7), 7),
+        (initialize(2, 3), NO_EPOCH),
+    ] {
+        bench.apply_operation(&operation).unwrap();
+        assert_eq!(bench.read().unwrap().offsets_epoch, expected, "{operation:?}");
+        assert_eq!(bench.loaded_from(0).read().unwrap().offsets_epoch, expected, "{operation:?}");
     }
 }
 
 #[test]
 fn a_leader_does_not_write_the_progress_of_a_deleted_group_into_a_new_one() {
     let mut bench = Bench::new();
-    let begin = StateOperation::Initialize { state_epoch: 1, start: NO_START };
+    let begin = initialize(1, NO_START);
     for order in
         [&begin, &StateOperation::Read { leader_epoch: 0 }, &write(1, 0, 7), &StateOperation::Delete, &begin]
     {
@@ -158,7 +170,7 @@ fn a_leader_does_not_write_the_progress_of_a_deleted_group_into_a_new_one() {
 #[test]
 fn a_cold_state_is_rewritten_if_that_helps_and_removed_with_its_topic() {
     let mut bench = Bench::new();
-    bench.apply_operation(&StateOperation::Initialize { state_epoch: 1, start: 0 }).unwrap();
+    bench.apply_operation(&initialize(1, 0)).unwrap();
     bench.tidy(true);
     bench.now.monotonic += 300_000;
     bench.tidy(false);
@@ -181,9 +193,13 @@ fn change() -> impl Strategy<Value = Progress> {
 
 fn order() -> impl Strategy<Value = StateOperation> {
     prop_oneof![
-        2 => (0..4, -1..9i64).prop_map(|(state_epoch, start)| StateOperation::Initialize { state_epoch, start }),
+        2 => (0..4, -1..9i64, -1..6).prop_map(|(state_epoch, start, offsets_epoch)| {
+            StateOperation::Initialize { state_epoch, start, offsets_epoch }
+        }),
         2 => (0..6).prop_map(|leader_epoch| StateOperation::Read { leader_epoch }),
-        20 => change().prop_map(|change| StateOperation::Write { state_epoch: ANY_EPOCH, leader_epoch: ANY_EPOCH, change }),
+        20 => (-1..6, change()).prop_map(|(offsets_epoch, change)| {
+            StateOperation::Write { state_epoch: ANY_EPOCH, leader_epoch: ANY_EPOCH, offsets_epoch, change }
+        }),
         1 => Just(StateOperation::Delete),
     ]
 }

@@ -1,4 +1,6 @@
 //! InitializeShareGroupState, key 83: the tables of its request and its response.
+//!
+//! Kafka lacks `offsets_epoch`, the leader epoch in which the offsets were valid.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str, Uuid};
@@ -18,6 +20,7 @@ messages! {
         partition: i32 [0+];
         state_epoch: i32 [0+];
         start_offset: i64 [0+];
+        offsets_epoch: i32 [0+] tag 10000 [0+] = -1;
     }
 
     InitializeShareGroupStateResponse [0] flexible [0+] {

@@ -1,4 +1,6 @@
 //! ReadShareGroupState, key 84: the tables of its request and its response.
+//!
+//! Kafka lacks `offsets_epoch`, the leader epoch in which the offsets were valid.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str, Uuid};
@@ -35,6 +37,7 @@ messages! {
         state_epoch: i32 [0+];
         start_offset: i64 [0+];
         state_batches: Vec<StateBatch> [0+];
+        offsets_epoch: i32 [0+] tag 10000 [0+] = -1;
     }
 
     StateBatch {

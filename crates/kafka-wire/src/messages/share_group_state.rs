@@ -1,4 +1,6 @@
 //! Keys and values of the topic `__share_group_state`, in the version-prefixed form. A key's version is the record type: 0 a snapshot, 1 an update.
+//!
+//! Kafka lacks `offsets_epoch`, the leader epoch in which the offsets were valid.
 
 use crate::table::messages;
 use crate::{Str, Uuid};
@@ -19,6 +21,7 @@ messages! {
         create_timestamp: i64 [0+];
         write_timestamp: i64 [0+];
         state_batches: Vec<StateBatch> [0+];
+        offsets_epoch: i32 [0+] tag 10000 [0+] = -1;
     }
 
     StateBatch {
@@ -40,5 +43,6 @@ messages! {
         start_offset: i64 [0+];
         delivery_complete_count: i32 [0+] tag 0 [0+] = -1;
         state_batches: Vec<StateBatch> [0+];
+        offsets_epoch: i32 [0+] tag 10000 [0+] = -1;
     }
 }

@@ -1,4 +1,6 @@
 //! WriteShareGroupState, key 85: the tables of its request and its response.
+//!
+//! Kafka lacks `offsets_epoch`, the leader epoch in which the offsets were valid.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str, Uuid};
@@ -21,6 +23,7 @@ messages! {
         start_offset: i64 [0+];
         delivery_complete_count: i32 [1+] = -1, ignorable;
         state_batches: Vec<StateBatch> [0+];
+        offsets_epoch: i32 [0+] tag 10000 [0+] = -1;
     }
 
     StateBatch {

@@ -4,7 +4,6 @@ use crate::forwarding::{SMALL, alter, end_offset, options};
 use crate::linked_offsets::fail_over;
 use crate::power_loss::lose_power;
 use crate::stalling_disk::{Stall, Stalls};
-use controller::ClusterLevel;
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::link::{LinkRequest, OffsetReason};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
@@ -478,7 +477,6 @@ async fn node_with_replaced_records() -> (Node, Uuid) {
     assert_eq!(a.acknowledge(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
     assert_eq!(beat(&node, -1).await.error_code, ErrorCode::NONE);
     let node = lose_power(node, SETTINGS, &[("t-0", 5)]).await;
-    wait_until(|| node.broker.applied().borrow().level >= ClusterLevel::RECORDED_SHARE_RESETS).await;
     assert_eq!(node.client().await.produce("t", 0, batch(&["new"; 8])).await.base_offset, 5);
     (node, topic_id)
 }
@@ -491,19 +489,80 @@ async fn a_group_is_rewound_even_if_the_log_has_grown_past_its_start_offset_agai
 }
 
 #[tokio::test]
-async fn a_reset_after_a_leader_change_is_not_undone() {
+async fn a_group_is_rewound_after_further_leader_changes() {
+    let (node, topic_id) = node_with_replaced_records().await;
+    let node = node.restart(SETTINGS).await;
+    assert_eq!(node.client().await.produce("t", 0, batch(&["newer"])).await.base_offset, 13);
+    let node = node.restart(SETTINGS).await;
+    assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(5, 13, 1)]);
+    node.stop().await;
+}
+
+async fn reset(node: &Node, start_offset: i64) {
     use alter_share_group_offsets::{
         AlterShareGroupOffsetsRequestPartition as Partition, AlterShareGroupOffsetsRequestTopic as Topic,
     };
-    let (node, topic_id) = node_with_replaced_records().await;
-    until(|| async { offsets(&node).await.is_ok() }).await;
-    let partitions = vec![Partition { partition_index: 0, start_offset: 11 }];
+    until(|| async { offsets(node).await.is_ok() }).await;
+    let partitions = vec![Partition { partition_index: 0, start_offset }];
     let topics = vec![Topic { topic_name: "t".into(), partitions }];
     let request = AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics };
     let altered = call!(node.client().await, AlterShareGroupOffsets 0, request);
     assert_eq!(altered.responses[0].partitions[0].error_code, ErrorCode::NONE);
+}
+
+#[tokio::test]
+async fn a_reset_after_a_leader_change_is_not_undone() {
+    let (node, topic_id) = node_with_replaced_records().await;
+    reset(&node, 11).await;
+    let node = node.restart(SETTINGS).await;
     assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(11, 12, 1)]);
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_group_is_rewound_if_records_are_lost_after_its_reset() {
+    let (node, topic_id) = prepared_node(&[]).await;
+    assert_eq!(beat(&node, -1).await.error_code, ErrorCode::NONE);
+    reset(&node, 10).await;
+    let node = lose_power(node, SETTINGS, &[("t-0", 5)]).await;
+    assert_eq!(node.client().await.produce("t", 0, batch(&["new"; 8])).await.base_offset, 5);
+    assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(5, 12, 1)]);
+    node.stop().await;
+}
+
+/// Reassigns the partition of `t`, and waits until all nodes see the first of the replicas as the leader of a new epoch.
+async fn reassign(cluster: &Cluster, replicas: &[i32]) {
+    use alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
+    let state = |node: &Node| node.broker.applied().borrow().partition("t", 0).unwrap().clone();
+    let former_epoch = state(cluster.node(1)).leader_epoch;
+    let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) }];
+    let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
+    let request = AlterPartitionReassignmentsRequest { timeout_ms: 10_000, topics, ..Default::default() };
+    let altered = call!(cluster.client(1).await, AlterPartitionReassignments 1, request);
+    assert_eq!(altered.responses[0].partitions[0].error_code, ErrorCode::NONE);
+    let is_done = |node: &Node| {
+        let now = state(node);
+        now.replicas == replicas && now.leader == replicas[0] && now.leader_epoch > former_epoch
+    };
+    cluster.all_see(is_done).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn progress_in_a_later_epoch_of_the_same_leader_is_not_rewound() {
+    let cluster = Cluster::with(SETTINGS).await;
+    let topic_id = cluster.create("t", &[1, 3]).await;
+    configure(cluster.node(1), &[("share.auto.offset.reset", Some("earliest"))]).await;
+    join(coordinator(&cluster.nodes).await).await;
+    let mut a = Session::new(cluster.node(1), "a", topic_id).await;
+    a.client.produce("t", 0, batch(&["x"; 2])).await;
+    assert_eq!(a.take(100).await, [(0, 1, 1)]);
+    reassign(&cluster, &[1, 2]).await;
+    a.client.produce("t", 0, batch(&["x"; 3])).await;
+    assert_eq!(a.take(2).await, [(2, 3, 1)]);
+    assert_eq!(a.acknowledge(&[(0, 3, &[ACCEPT])]).await, ErrorCode::NONE);
+    reassign(&cluster, &[2]).await;
+    assert_eq!(Session::new(cluster.node(2), "b", topic_id).await.take(100).await, [(4, 4, 1)]);
+    cluster.stop().await;
 }
 
 #[tokio::test]

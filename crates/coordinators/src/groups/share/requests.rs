@@ -32,7 +32,7 @@ async fn execute(
     let initialize = state_tasks
         .initialize
         .iter()
-        .map(|(id, start)| (*id, StateOperation::Initialize { state_epoch, start: *start }));
+        .map(|(id, start)| (*id, store.initialization(*id, state_epoch, *start)));
     let delete = state_tasks
         .delete
         .iter()
