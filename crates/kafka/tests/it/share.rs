@@ -6,6 +6,7 @@ use crate::power_loss::lose_power;
 use crate::stalling_disk::{Stall, Stalls};
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::link::{LinkRequest, OffsetReason};
+use ensemble::{Coordinator, Write};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_wire::messages::*;
 use kafka_wire::{ErrorCode, Str, Uuid};
@@ -530,39 +531,23 @@ async fn a_group_is_rewound_if_records_are_lost_after_its_reset() {
     node.stop().await;
 }
 
-/// Reassigns the partition of `t`, and waits until all nodes see the first of the replicas as the leader of a new epoch.
-async fn reassign(cluster: &Cluster, replicas: &[i32]) {
-    use alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
-    let state = |node: &Node| node.broker.applied().borrow().partition("t", 0).unwrap().clone();
-    let former_epoch = state(cluster.node(1)).leader_epoch;
-    let partitions = vec![ReassignablePartition { partition_index: 0, replicas: Some(replicas.to_vec()) }];
-    let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
-    let request = AlterPartitionReassignmentsRequest { timeout_ms: 10_000, topics, ..Default::default() };
-    let altered = call!(cluster.client(1).await, AlterPartitionReassignments 1, request);
-    assert_eq!(altered.responses[0].partitions[0].error_code, ErrorCode::NONE);
-    let is_done = |node: &Node| {
-        let now = state(node);
-        now.replicas == replicas && now.leader == replicas[0] && now.leader_epoch > former_epoch
-    };
-    cluster.all_see(is_done).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn progress_in_a_later_epoch_of_the_same_leader_is_not_rewound() {
-    let cluster = Cluster::with(SETTINGS).await;
-    let topic_id = cluster.create("t", &[1, 3]).await;
-    configure(cluster.node(1), &[("share.auto.offset.reset", Some("earliest"))]).await;
-    join(coordinator(&cluster.nodes).await).await;
-    let mut a = Session::new(cluster.node(1), "a", topic_id).await;
-    a.client.produce("t", 0, batch(&["x"; 2])).await;
-    assert_eq!(a.take(100).await, [(0, 1, 1)]);
-    reassign(&cluster, &[1, 2]).await;
-    a.client.produce("t", 0, batch(&["x"; 3])).await;
-    assert_eq!(a.take(2).await, [(2, 3, 1)]);
-    assert_eq!(a.acknowledge(&[(0, 3, &[ACCEPT])]).await, ErrorCode::NONE);
-    reassign(&cluster, &[2]).await;
-    assert_eq!(Session::new(cluster.node(2), "b", topic_id).await.take(100).await, [(4, 4, 1)]);
-    cluster.stop().await;
+    let (node, topic_id) = prepared_node(&[]).await;
+    let mut a = Session::new(&node, "a", topic_id).await;
+    assert_eq!(a.take(100).await, [(0, 9, 1)]);
+    assert_eq!(a.acknowledge(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
+    // The controller rewrites a deleted partition state with the same leader and a higher epoch.
+    let removal = Write::Delete { path: controller::layout::state_path("t", 0), version: -1 };
+    node.tree.multi(vec![removal]).await.unwrap();
+    wait_until(|| node.broker.applied().borrow().partition("t", 0).is_some_and(|it| it.leader_epoch > 0))
+        .await;
+    assert_eq!(a.client.produce("t", 0, batch(&["x"; 3])).await.base_offset, 10);
+    assert_eq!(a.take(2).await, [(10, 11, 1)]);
+    assert_eq!(a.acknowledge(&[(10, 11, &[ACCEPT])]).await, ErrorCode::NONE);
+    let node = node.restart(SETTINGS).await;
+    assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(12, 12, 1)]);
+    node.stop().await;
 }
 
 #[tokio::test]
