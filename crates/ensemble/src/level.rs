@@ -43,6 +43,8 @@ impl ClusterLevel {
     pub const LOST_MARKERS: ClusterLevel = ClusterLevel(5);
     /// Version 0.4.0: a partition's state records DeleteRecords. An older node would neither apply nor remove that field.
     pub const RECORDED_DELETIONS: ClusterLevel = ClusterLevel(5);
+    /// Version 0.4.0: share state records the leader epoch in which its offsets were valid. An older node would drop that field.
+    pub const SHARE_OFFSETS_EPOCH: ClusterLevel = ClusterLevel(5);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::VERIFIED_LINKS;
 

@@ -5,6 +5,7 @@ use super::spans::Span;
 use super::state::{ANY_EPOCH, NO_EPOCH, ShareState, StateOperation, StateResult};
 use crate::effects::Effects;
 use crate::machine::{Context, Encoded, Machine, Now, Record, RecordPosition};
+use controller::ClusterLevel;
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
 use controller::view::{ClusterView, PartitionView, TopicView};
 use kafka_wire::ErrorCode;
@@ -138,8 +139,16 @@ fn the_offsets_epoch_follows_writes_and_resets_but_not_reads() {
         change: Progress::at(9),
     };
     let mut bench = Bench::new();
+    bench.view.level = ClusterLevel::LINKS;
+    let reset = StateOperation::Initialize { state_epoch: 1, start: 7, offsets_epoch: 2 };
+    for operation in [&reset, &StateOperation::Read { leader_epoch: 4 }, &write_in(6)] {
+        bench.apply_operation(operation).unwrap();
+        assert_eq!(bench.read().unwrap().offsets_epoch, NO_EPOCH, "{operation:?}");
+    }
+    let mut bench = Bench::new();
+    bench.view.level = ClusterLevel::SHARE_OFFSETS_EPOCH;
     for (operation, expected) in [
-        (StateOperation::Initialize { state_epoch: 1, start: 7, offsets_epoch: 2 }, 2),
+        (reset, 2),
         (StateOperation::Read { leader_epoch: 4 }, 2),
         (write_in(6), 6),
         // A late write, and one from an older version.
