@@ -87,12 +87,21 @@ impl Log {
     /// log needs a snapshot for the producers of its uploaded records; without one, [`Log::restore_first_snapshot`] loads them.
     fn reload_producers_after_corruption(&self, writer: &mut Writer) -> Result<(), LogError> {
         let start = self.log_start_offset();
-        if writer.replayed_corruption.is_some_and(|corrupt| corrupt < start)
-            && (self.config().local_retention.is_none() || writer.snapshots.contains(&start))
-        {
-            self.load_producers(writer).map_err(|error| self.fail(error))?;
+        let is_due = writer.replayed_corruption.is_some_and(|corrupt| corrupt < start)
+            && (self.config().local_retention.is_none() || writer.snapshots.contains(&start));
+        if !is_due {
+            return Ok(());
         }
-        Ok(())
+        let mut reached = start;
+        match self.verify_batches(start..self.log_end_offset(), &mut reached) {
+            // A replay could end at this batch, and miss the transactions that the current state has after it.
+            Err(error @ LogError::Corrupt { .. }) => {
+                self.record_corruption(reached, &error);
+                writer.replayed_corruption = Some(reached);
+                Ok(())
+            }
+            result => result.and_then(|()| self.load_producers(writer)).map_err(|error| self.fail(error)),
+        }
     }
 
     /// How many of the oldest segments end at or below the log start.

@@ -134,6 +134,18 @@ fn producer_state_is_rebuilt_if_a_corrupt_batch_is_removed_before_its_repair() {
 }
 
 #[test]
+fn an_open_transaction_is_kept_if_the_remaining_batches_cannot_be_replayed() {
+    let bench = with_corrupt_producer_batch(50);
+    let log = reopen(&bench);
+    let first_offset = write(&log, 3, 0);
+    // The magic byte of the batch before the transaction.
+    flip(&bench.log_path().join(log_file(20)), 16);
+    assert_eq!(log.delete_records_before(20).unwrap(), 20);
+    assert_eq!(log.corrupt_offset(), Some(20));
+    assert_eq!(log.first_unstable_offset(), Some(first_offset));
+}
+
+#[test]
 fn leader_epochs_that_went_back_with_the_metadata_are_not_corruption() {
     let bench = Bench::new();
     let log = bench.open();
