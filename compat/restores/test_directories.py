@@ -1,6 +1,5 @@
 """The procedures of backup-and-restore.md that copy data directories."""
 
-import re
 import shutil
 
 import pytest
@@ -165,18 +164,21 @@ def test_a_restored_node_follows_peers_with_newer_data(site):
     site.zoolog()("status", "--wait")
 
 
-def test_a_recovery_continues_above_the_zxid_that_it_proposes_or_is_given(single):
+def test_a_recovery_adds_the_requested_lead_to_the_zxids(single):
     single.stop(1)
-    (proposed,) = re.findall(r"--after-zxid (0x[0-9a-f]+)", single.recover(1, "--restored"))
-    for name, issued in (("proposed", proposed), ("given", str(1 << 52))):
-        assert "a new timeline begins" in single.recover(1, "--after-zxid", issued)
-        single.start(1)
-        single.write(name)
-        assert single.numbers()["zxid"] > int(issued, 0)
-        single.stop(1)
-    for invalid in ("0x", "-1", str(1 << 61)):
-        error = Zoolog().fails(2, "recover", *single.cluster.nodes[1].arguments(), f"--after-zxid={invalid}")
-        assert "expected a zxid" in error
+    assert "--zxid-lead-minutes 35" in single.recover(1, "--restored")
+    single.start(1)
+    single.write("without")
+    before = single.numbers()["zxid"]
+    single.stop(1)
+    assert "a new timeline begins" in single.recover(1, "--zxid-lead-minutes", "35")
+    single.start(1)
+    single.write("with")
+    assert single.numbers()["zxid"] > before + 35 * 60_000 * 1024
+    single.stop(1)
+    for invalid in ("0", "-1", "1441"):
+        error = Zoolog().fails(2, "recover", *single.cluster.nodes[1].arguments(), f"--zxid-lead-minutes={invalid}")
+        assert "invalid value" in error
 
 
 def test_a_backup_that_is_restored_twice_issues_no_number_twice(single):

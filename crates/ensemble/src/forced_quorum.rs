@@ -59,14 +59,14 @@ impl ForcedQuorum {
         self.voters
     }
 
-    /// Begins a new timeline, in which this node is the only voter. Its zxids also exceed `after_zxid`.
+    /// Begins a new timeline, in which this node is the only voter. Its zxids jump further by `lead_minutes`.
     ///
     /// # Errors
     /// A disk operation failed. Either the old or the new quorum is then in effect, and the call can be retried.
-    pub fn force_quorum(self, cause: TimelineCause, after_zxid: Option<i64>) -> Result<Timeline, StartError> {
+    pub fn force_quorum(self, cause: TimelineCause, lead_minutes: u16) -> Result<Timeline, StartError> {
         let ForcedQuorum { world, config, log, .. } = self;
         drop(log);
-        timeline::begin(&world, &config, cause, after_zxid)
+        timeline::begin(&world, &config, cause, lead_minutes)
     }
 
     fn local(&self) -> ReplicaId {

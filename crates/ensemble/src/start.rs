@@ -121,7 +121,7 @@ impl RunningEnsemble {
         .map_err(failed)?;
         if znode_log.needs_new_timeline() {
             drop((znode_log, builder));
-            timeline::begin(&world, &config, TimelineCause::AcceptedLoss, None)?;
+            timeline::begin(&world, &config, TimelineCause::AcceptedLoss, 0)?;
             return RunningEnsemble::start(world, EnsembleConfig { is_transplanted: false, ..config }, peers);
         }
         if !may_be_new && znode_log.end() == 0 {

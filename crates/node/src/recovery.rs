@@ -44,17 +44,13 @@ impl Recovery {
     }
 
     /// Starts a new timeline with this node as the only voter. It adopts directories that belonged to another node.
-    /// The new zxids also exceed `after_zxid`.
+    /// The zxids jump further by `lead_minutes`.
     ///
     /// # Errors
     /// The disk fails. The change is atomic for the node, and can be retried.
-    pub fn force_quorum(
-        mut self,
-        cause: TimelineCause,
-        after_zxid: Option<i64>,
-    ) -> Result<Timeline, StartError> {
+    pub fn force_quorum(mut self, cause: TimelineCause, lead_minutes: u16) -> Result<Timeline, StartError> {
         separate_timelines::record_recovery(&*self.world.disk, &self.dir, &self.remains()?)?;
-        let timeline = self.survivor.force_quorum(cause, after_zxid)?;
+        let timeline = self.survivor.force_quorum(cause, lead_minutes)?;
         self.dirs.identity.settle(None).map_err(DirectoryError::from)?;
         Ok(timeline)
     }

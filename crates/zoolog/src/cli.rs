@@ -195,20 +195,13 @@ pub(crate) struct Recover {
     #[arg(long)]
     pub(crate) restored: bool,
 
-    /// Continues above this zxid, decimal or with 0x; begins a new timeline even on an only voter
-    #[arg(long, value_name = "ZXID", value_parser = parse_issued_zxid)]
-    pub(crate) after_zxid: Option<i64>,
+    /// Puts the zxids this far ahead of the clock, to pass those of a recent failover; begins a new timeline even on an only voter
+    #[arg(long, value_name = "MINUTES", value_parser = clap::value_parser!(u16).range(1..=1_440))]
+    pub(crate) zxid_lead_minutes: Option<u16>,
 
     /// Skips the confirmation prompt
     #[arg(long)]
     pub(crate) yes: bool,
-}
-
-/// The limit leaves room for later jumps, because a cluster link rejects zxids from 2^62 on.
-fn parse_issued_zxid(text: &str) -> Result<i64, &'static str> {
-    let zxid = client::zookeeper::srvr::parse_zxid(text).or_else(|| text.parse().ok());
-    zxid.filter(|it| (0..1 << 61).contains(it))
-        .ok_or("expected a zxid below 0x2000000000000000, such as 4711 or 0x1267")
 }
 
 /// The arguments of `dev`.

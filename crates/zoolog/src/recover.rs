@@ -5,7 +5,6 @@ use crate::cli::Recover;
 use crate::{configured, fail};
 use base::World;
 use config::wiring;
-use ensemble::DatedZxid;
 use node::{DataSummary, Recovery, StartError, Timeline, TimelineCause};
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write as _};
@@ -66,17 +65,16 @@ fn force_quorum(
     settings: &node::Settings,
     recover: &Recover,
 ) -> Result<Outcome, StartError> {
-    let now_ms = world.clock.wall_ms();
     let recovery = Recovery::open(world, settings)?;
     let remains = recovery.remains()?;
     let data: Vec<String> = recovery.data().iter().map(|dir| dir.display().to_string()).collect();
     print!("{}", report(node_id, &data.join(", "), recovery.cluster_id(), &remains));
-    if remains.is_only_voter && !recover.restored && recover.after_zxid.is_none() {
+    if remains.is_only_voter && !recover.restored && recover.zxid_lead_minutes.is_none() {
         return Ok(Outcome::NotNeeded);
     }
     println!("{CONSEQUENCES}");
-    if recover.after_zxid.is_none() {
-        println!("{}", zxid_advice(&remains, now_ms));
+    if recover.zxid_lead_minutes.is_none() {
+        println!("{}", zxid_advice());
     }
     if !recover.yes {
         if !io::stdin().is_terminal() {
@@ -87,17 +85,16 @@ fn force_quorum(
         }
     }
     let cause = if recover.restored { TimelineCause::RestoredDirectories } else { TimelineCause::Recover };
-    Ok(Outcome::Done(recovery.force_quorum(cause, recover.after_zxid)?))
+    Ok(Outcome::Done(recovery.force_quorum(cause, recover.zxid_lead_minutes.unwrap_or(0))?))
 }
 
 /// The data cannot show whether later zxids were ahead of the clock, so only the operator can prevent lower ones.
-fn zxid_advice(remains: &DataSummary, now_ms: i64) -> String {
-    let known = DatedZxid { zxid: remains.end, time_ms: remains.written_ms.unwrap_or(now_ms) };
+fn zxid_advice() -> String {
     format!(
         "If this data predates a failover, a promotion or a recovery of the last two hours, clients may have seen \
-         higher zxids than the new ones. In that case, run this command with --after-zxid and the highest zxid \
-         that was issued. If that is unknown, use --after-zxid {:#x}, which covers two failovers.",
-        known.after_two_failovers(now_ms)
+         higher zxids than the new ones. In that case, add --zxid-lead-minutes {}, or a multiple of that value \
+         after several failovers.",
+        Timeline::LEAD_MINUTES_PER_FAILOVER
     )
 }
 

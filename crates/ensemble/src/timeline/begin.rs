@@ -17,15 +17,15 @@ use tree::{
     Txn, Zxid,
 };
 
-/// Continues the node's data in a new timeline, whose zxids also exceed `after_zxid`.
+/// Continues the node's data in a new timeline, whose zxids jump further by `lead_minutes`.
 pub(crate) fn begin(
     world: &World,
     config: &EnsembleConfig,
     cause: TimelineCause,
-    after_zxid: Option<i64>,
+    lead_minutes: u16,
 ) -> Result<Timeline, StartError> {
     let (log, tree) = open_with_tree(world.clone(), config)?;
-    let timeline = replace_log(world, config, log, tree, cause, after_zxid)
+    let timeline = replace_log(world, config, log, tree, cause, lead_minutes)
         .map_err(|source| StartError::Log { dir: config.dir.display().to_string(), source })?;
     let Timeline { zxid, epoch, parent_end, .. } = timeline;
     tracing::info!(zxid, epoch, parent_end, ?cause, "a new timeline begins");
@@ -38,7 +38,7 @@ fn replace_log(
     log: ZnodeLog,
     tree: Tree,
     cause: TimelineCause,
-    after_zxid: Option<i64>,
+    lead_minutes: u16,
 ) -> io::Result<Timeline> {
     let vote = Replica::load_vote(&*world.disk, &config.dir.join(DIR))?.unwrap_or_default();
     let (end, snapshot) = (LogView::end(&log), log.newest_snapshot_file());
@@ -51,7 +51,7 @@ fn replace_log(
     // Nodes that are recovered together recognize each other's timelines as separate only by the first zxid.
     let slot = u64::from(config.node_id.unsigned_abs());
     let timeline = Timeline::at(world.clock.wall_ms(), slot, used, cause).map_err(io::Error::other)?;
-    let timeline = after_zxid.map_or(timeline, |issued| timeline.above(issued));
+    let timeline = timeline.with_lead(lead_minutes);
     let mut editor = Editor { tree, next: timeline.zxid, time_ms: timeline.time_ms };
     editor.enter(config, &timeline)?;
 

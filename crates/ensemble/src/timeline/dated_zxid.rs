@@ -49,11 +49,6 @@ impl DatedZxid {
         let known = DatedZxid::furthest_ahead(Some(self), jump, now_ms).unwrap_or(self);
         known.after_promotion(now_ms).saturating_add(FAILOVER_JUMP_MS * ZXIDS_PER_MS)
     }
-
-    /// The zxid that a restore of this state must pass if two failovers may have followed it. It is about an hour ahead of the clock.
-    pub fn after_two_failovers(self, now_ms: i64) -> i64 {
-        DatedZxid { zxid: self.after_failover(None, now_ms), time_ms: now_ms }.after_failover(None, now_ms)
-    }
 }
 
 #[cfg(test)]
@@ -94,13 +89,14 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_passes_recent_failovers_only_if_it_is_given_a_zxid() {
+    fn a_restore_passes_recent_failovers_only_with_a_lead() {
         let backup = DatedZxid { zxid: 5_000, time_ms: NOW_MS - HOUR_MS };
         let used = Used { epoch: 7, end: backup.zxid, written_ms: backup.time_ms };
         let timeline = Timeline::at(NOW_MS, 1, used, TimelineCause::RestoredDirectories).unwrap();
-        for issued in [1, 2].map(after_failovers) {
+        for count in [1, 2, 5] {
+            let issued = after_failovers(usize::from(count));
             assert!(timeline.zxid < issued.zxid);
-            assert!(timeline.above(backup.after_two_failovers(NOW_MS)).zxid > issued.zxid);
+            assert!(timeline.with_lead(count * Timeline::LEAD_MINUTES_PER_FAILOVER).zxid > issued.zxid);
         }
     }
 

@@ -97,6 +97,9 @@ impl Timeline {
     /// The least by which an epoch rises when a timeline begins.
     pub const EPOCH_JUMP_MIN: i32 = 100;
 
+    /// The lead with which a restore passes a failover that the backup does not know of.
+    pub const LEAD_MINUTES_PER_FAILOVER: u16 = 35;
+
     /// The timeline that continues a state from now on.
     ///
     /// # Errors
@@ -122,11 +125,9 @@ impl Timeline {
         })
     }
 
-    /// Raises the first zxid above `issued` and the margin, and keeps its slot.
-    fn above(self, issued: i64) -> Timeline {
-        let bound = DatedZxid { zxid: issued, time_ms: self.time_ms }.bound(self.time_ms);
-        let zxid = (bound - bound % ZXIDS_PER_MS).saturating_add(self.zxid % ZXIDS_PER_MS);
-        Timeline { zxid: zxid.max(self.zxid), ..self }
+    /// Raises the first zxid by as much as the clock does in that time. Timelines with the same lead keep their order and their slots.
+    fn with_lead(self, minutes: u16) -> Timeline {
+        Timeline { zxid: self.zxid.saturating_add(i64::from(minutes) * 60_000 * ZXIDS_PER_MS), ..self }
     }
 
     /// The epoch in this timeline of a partition or controller that had epoch `used` in the older state.
@@ -216,11 +217,11 @@ mod tests {
     }
 
     #[test]
-    fn a_known_zxid_raises_a_timeline_within_its_slot_and_never_lowers_it() {
-        let timeline = next(NOW_MS, Used { epoch: 7, end: 5_000, written_ms: NOW_MS - DAY_MS });
-        assert_eq!(timeline.above(9_000), timeline);
-        let raised = timeline.above(1 << 55);
-        assert!(raised.zxid > (1 << 55) + 1_000_000 && raised.zxid % ZXIDS_PER_MS == 7, "{raised:?}");
+    fn timelines_with_the_same_lead_keep_their_order_and_their_slot() {
+        let used = Used { epoch: 7, end: 5_000, written_ms: NOW_MS - DAY_MS };
+        let [first, second] = [NOW_MS, NOW_MS + 1].map(|time_ms| next(time_ms, used).with_lead(65));
+        assert_eq!(first.zxid, next(NOW_MS + 65 * 60_000, used).zxid);
+        assert!(second.zxid > first.zxid && second.zxid % ZXIDS_PER_MS == 7, "{second:?}");
     }
 
     #[test]

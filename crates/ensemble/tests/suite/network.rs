@@ -253,7 +253,7 @@ impl Cluster {
     /// `zoolog recover` on a node that is down.
     pub(crate) fn recover(&self, index: usize) -> Timeline {
         let data = ForcedQuorum::open(base::World::system(), self.members[index].config.clone()).unwrap();
-        data.force_quorum(TimelineCause::Recover, None).unwrap()
+        data.force_quorum(TimelineCause::Recover, 0).unwrap()
     }
 
     /// The committed offset that a node would know after a crash.

@@ -81,7 +81,7 @@ async fn a_crash_leaves_the_old_quorum_or_the_new_one() {
         let world = World { disk: Arc::new(TestDisk(disk.clone())), ..World::system() };
         let survivor = ForcedQuorum::open(world, config(dir.path(), 2)).expect("the log is whole");
         disk.dies_after(changes);
-        let is_done = survivor.force_quorum(TimelineCause::Recover, None).is_ok();
+        let is_done = survivor.force_quorum(TimelineCause::Recover, 0).is_ok();
         let left = ForcedQuorum::open(World::system(), config(dir.path(), 2)).expect("the log is whole");
         let voters: Vec<i32> =
             left.remains().expect("it can be read").voters.iter().map(|(id, _)| *id).collect();

@@ -89,8 +89,9 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
     }
     if parts.begins_timeline {
         let recovery = Recovery::open(parts.world.clone(), &settings);
-        let begun = recovery
-            .and_then(|it| it.force_quorum(TimelineCause::RestoredDirectories, parts.settings.after_zxid));
+        let begun = recovery.and_then(|it| {
+            it.force_quorum(TimelineCause::RestoredDirectories, parts.settings.zxid_lead_minutes)
+        });
         begun.map_err(|error| error.to_string())?;
         report.lock().has_recovered = true;
     }

@@ -61,8 +61,8 @@ pub(super) struct Settings {
     pub(super) tiering: Option<TieringSettings>,
     /// Broker settings that replace the simulator's usual ones.
     pub(super) overrides: Vec<(&'static str, &'static str)>,
-    /// The value of `--after-zxid` for the nodes that run `zoolog recover`.
-    pub(super) after_zxid: Option<i64>,
+    /// The value of `--zxid-lead-minutes` for the nodes that run `zoolog recover`.
+    pub(super) zxid_lead_minutes: u16,
 }
 
 /// Settings of tiered storage that make records move to the bucket within a second.
@@ -192,7 +192,7 @@ impl Plan {
             balancer_throttle: None,
             tiering: None,
             overrides: Vec::new(),
-            after_zxid: None,
+            zxid_lead_minutes: 0,
         };
         let (clients, agents, faults) = (2, Some((1, 1)), Vec::new());
         Plan {
@@ -252,7 +252,7 @@ impl Plan {
             balancer_throttle: None,
             tiering: None,
             overrides: Vec::new(),
-            after_zxid: None,
+            zxid_lead_minutes: 0,
             wall_skew_ms: (0..nodes).map(|_| if skews { signed(rng, 100_000) } else { 0 }).collect(),
         };
         Plan {

@@ -210,10 +210,14 @@ impl Simulation {
         if self.backup.as_ref().is_none_or(|it| !it.predates_timeline) {
             return;
         }
-        // A later timeline can be ahead of the clock, and the backup cannot know by how much. The operator then passes it.
+        // A later timeline can be ahead of the clock, and the backup cannot know by how much. The operator then adds a lead.
         let skew_ms = self.hosts.plan.settings.wall_skew_ms[self.hosts.nodes_of(self.active).start];
         let by_clock = (WALL_MS + skew_ms + now_ms as i64 - ZXID_ORIGIN_MS) * ZXIDS_PER_MS;
-        self.hosts.plan.settings.after_zxid = model.highest(Number::Zxid).filter(|zxid| *zxid > by_clock);
+        if let Some(issued) = model.highest(Number::Zxid).filter(|zxid| *zxid > by_clock) {
+            // The addition covers the rounding and the skew of the other nodes' clocks.
+            let minutes = (issued - by_clock) / ZXIDS_PER_MS / 60_000 + 5;
+            self.hosts.plan.settings.zxid_lead_minutes = u16::try_from(minutes).unwrap_or(u16::MAX);
+        }
     }
 
     /// Forces a new quorum although no data is lost.
@@ -247,7 +251,7 @@ impl Simulation {
         self.start_nodes(&nodes)?;
         self.wait(DETECTION_MS)?;
         self.settle(cluster)?;
-        self.hosts.plan.settings.after_zxid = None;
+        self.hosts.plan.settings.zxid_lead_minutes = 0;
         self.read_link_state(cluster, self.hosts.now_ms, None).map(drop)
     }
 
