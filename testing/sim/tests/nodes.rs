@@ -1,5 +1,6 @@
 //! Checks that the whole-node simulation is deterministic. The `nodes` step of `cargo xtask test` runs fixed seeds, and `cargo
 //! xtask soak` random ones.
+use sim::nodes::RevertedRecord;
 use std::process::{Command, Output};
 
 fn nodes(arguments: &[&str]) -> Output {
@@ -50,6 +51,27 @@ fn an_uploaded_record_keeps_its_outcome_after_an_unclean_election() {
 fn a_commit_marker_is_written_after_a_marker_from_a_clock_that_was_ahead() {
     let output = nodes(&["--seed", "2200565", "--seeds", "1"]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
+/// One revert loses a record. A second one restores a disk from a time when that record was not committed yet.
+#[test]
+fn a_record_that_an_earlier_revert_lost_needs_a_copy_but_a_report_only_if_a_disk_shows_it_as_committed() {
+    let returned = RevertedRecord { was_lost_earlier: true, is_on_disk: true, ..RevertedRecord::default() };
+    assert_eq!(returned.violation(false), None);
+
+    let committed = RevertedRecord { was_committed_on_disk: true, ..returned };
+    let newly_lost = RevertedRecord { was_lost_earlier: false, ..returned };
+    for record in [committed, newly_lost] {
+        assert_eq!(record.violation(false), Some("was set aside, and no node reports it"), "{record:?}");
+        assert_eq!(record.violation(true), None, "{record:?}");
+        assert_eq!(RevertedRecord { is_in_log: true, ..record }.violation(false), None, "{record:?}");
+    }
+    for record in [returned, committed, newly_lost] {
+        let discarded = RevertedRecord { is_on_disk: false, ..record };
+        for is_reported in [false, true] {
+            assert_eq!(discarded.violation(is_reported), Some("was discarded without being set aside"));
+        }
+    }
 }
 
 /// The leader commits an entry, writes its first snapshot and archives the entry's segment in one step. If a change of timing

@@ -25,6 +25,7 @@ mod plan;
 mod process;
 mod random;
 mod remote_history;
+mod reverted_record;
 mod run;
 mod scenario;
 mod trace;
@@ -32,5 +33,6 @@ mod writer;
 mod zk;
 
 pub use mutant::Mutant;
+pub use reverted_record::RevertedRecord;
 pub use run::{Clean, Options, StageCost, run, tour};
 pub use scenario::Scenario;

@@ -2,16 +2,18 @@
 //!
 //! Acknowledged writes can be lost here, so the ledger and the usual clients do not apply. Invariants, once all nodes run again:
 //! they converge to equal trees and logs without an operator; an acknowledged znode or record that was still on a disk is served or
-//! in a file that was set aside; and its loss is reported, for a znode if that disk showed it as committed.
+//! in a file that was set aside; and its loss is reported, for a znode if that disk showed it as committed. [`RevertedRecord`] has
+//! the exact rule for records.
 use super::super::damage::{self, ZNODES};
 use super::super::disk::Medium;
-use super::super::kafka::PARTITIONS;
+use super::super::kafka::{PARTITIONS, TOPIC};
 use super::super::node::DATA;
 use super::super::process::Process;
+use super::super::reverted_record::RevertedRecord;
 use super::super::writer::{self, Acknowledged, DIGITS, RECORD, ZNODE};
 use super::{Simulation, TIMEOUT_MS, log_of};
 use base::Mutex;
-use log::Notice;
+use log::{Checkpoint, Notice};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,6 +29,8 @@ struct Rollback {
     sent: u64,
     /// Copies of all disks, oldest first.
     backups: Vec<Vec<Medium>>,
+    /// The acknowledged records that the partitions lacked after the previous revert.
+    lost_records: BTreeSet<String>,
 }
 
 /// What the disks contained after a revert.
@@ -38,6 +42,8 @@ struct Evidence {
     committed: BTreeSet<String>,
     /// The acknowledged records that were in a partition's segments.
     records: BTreeSet<String>,
+    /// The records that a disk had below its checkpointed high watermark.
+    committed_records: BTreeSet<String>,
     /// How many znodes and records had been acknowledged.
     counts: (usize, usize),
 }
@@ -55,6 +61,7 @@ impl Simulation {
             self.start_after_revert(&mut run, first)?;
             self.converge(&mut run)?;
             self.check_losses(&run, &evidence)?;
+            run.lost_records = self.lost_records(&run);
             self.acknowledge_losses()?;
         }
         self.writes = run.acknowledged.lock().znodes.len() as u64;
@@ -160,6 +167,7 @@ impl Simulation {
             let records = names_in(logs.iter().map(Vec::as_slice), RECORD);
             let values = acknowledged.records.iter().map(|(value, _)| value);
             evidence.records.extend(values.filter(|value| records.contains(*value)).cloned());
+            evidence.committed_records.extend((0..PARTITIONS).flat_map(|it| committed_records(&medium, it)));
             let committed_end = damage::committed_end(&medium).max(damage::snapshot_end(&medium));
             let files = damage::files(&medium, ZNODES, "log").into_iter().chain(damage::files(
                 &medium,
@@ -268,17 +276,35 @@ impl Simulation {
         if let Some(path) = evidence.committed.iter().find(is_lost).filter(|_| !is_reported) {
             return Err(format!("the committed znode {path} is lost, and no node reports it"));
         }
+        let (in_logs, copies) = (self.records_in_logs(), on_disks(RECORD));
+        let is_reported = !self.notices().is_empty();
+        let later = acknowledged.records[evidence.counts.1..].iter().map(|(value, _)| value);
+        for value in evidence.records.iter().chain(later) {
+            let record = RevertedRecord {
+                was_lost_earlier: run.lost_records.contains(value),
+                was_committed_on_disk: evidence.committed_records.contains(value),
+                is_in_log: in_logs.contains(value),
+                is_on_disk: copies.contains(value),
+            };
+            if let Some(violation) = record.violation(is_reported) {
+                return Err(format!("the acknowledged {value} {violation}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The records of all partitions. Their replicas must be equal.
+    fn records_in_logs(&self) -> BTreeSet<String> {
         let log = |partition| self.machines.iter().find_map(|it| log_of(&it.medium.lock(), partition));
         let logs: Vec<Vec<u8>> = (0..PARTITIONS).filter_map(log).collect();
-        let kept = match self.notices().is_empty() {
-            true => names_in(logs.iter().map(Vec::as_slice), RECORD),
-            false => on_disks(RECORD),
-        };
-        let later = acknowledged.records[evidence.counts.1..].iter().map(|(value, _)| value);
-        match evidence.records.iter().chain(later).find(|value| !kept.contains(*value)) {
-            Some(value) => Err(format!("the acknowledged {value} is lost without a report or a copy")),
-            None => Ok(()),
-        }
+        names_in(logs.iter().map(Vec::as_slice), RECORD)
+    }
+
+    /// The acknowledged records that the partitions lack.
+    fn lost_records(&self, run: &Rollback) -> BTreeSet<String> {
+        let (in_logs, acknowledged) = (self.records_in_logs(), run.acknowledged.lock());
+        let values = acknowledged.records.iter().map(|(value, _)| value);
+        values.filter(|value| !in_logs.contains(*value)).cloned().collect()
     }
 
     /// The node and the file of each loss that is reported.
@@ -310,6 +336,24 @@ impl Simulation {
 fn is_same_disk(medium: &Medium, backup: &Medium) -> bool {
     let identity = Path::new(DATA).join("meta.properties");
     medium.list(&identity) == backup.list(&identity)
+}
+
+/// The records of a partition that a disk has below its checkpointed high watermark.
+fn committed_records(medium: &Medium, partition: i32) -> BTreeSet<String> {
+    let high_watermark = checkpointed_high_watermark(medium, partition).unwrap_or(0);
+    let mut committed = Vec::new();
+    for (path, content) in damage::files(medium, &format!("{TOPIC}-{partition}"), "log") {
+        let (batches, _) = damage::batches(&path, content);
+        let below = batches.iter().filter(|batch| batch.end_offset <= high_watermark);
+        committed.extend(below.map(|batch| &content[batch.at..batch.at + batch.size]));
+    }
+    names_in(committed, RECORD)
+}
+
+fn checkpointed_high_watermark(medium: &Medium, partition: i32) -> Option<i64> {
+    let (_, content) = medium.list(&Path::new(DATA).join(Checkpoint::HighWatermark.file_name())).pop()?;
+    let prefix = format!("{TOPIC} {partition} ");
+    std::str::from_utf8(content).ok()?.lines().find_map(|line| line.strip_prefix(&prefix))?.parse().ok()
 }
 
 fn znodes_dir() -> PathBuf {
