@@ -38,7 +38,7 @@ impl Log {
         // As in Kafka, a segment's age is measured in record time where records have one.
         let age = match active.first_timestamp()? {
             Some(first) => next.header().max_timestamp.saturating_sub(first),
-            None => self.world.clock.wall_ms().saturating_sub(active.created_ms()),
+            None => active.age_ms(&*self.world.clock),
         };
         if age > writer.segment_age_max_ms(config) {
             return Ok(true);

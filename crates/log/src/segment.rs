@@ -13,7 +13,7 @@ use crate::read::ZeroCopyFile;
 use crate::scan::{HeaderScan, Located, Step};
 use crate::trusted::Trusted;
 use crate::verify::VerifiedScan;
-use base::{Disk, File, Mutex, OpenMode, World};
+use base::{Clock, Disk, File, Mutex, OpenMode, World};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -110,7 +110,8 @@ pub(crate) struct Segment {
     zeroed: AtomicU64,
     bytes_since_index: AtomicU64,
     times: Mutex<Times>,
-    created_ms: i64,
+    /// The monotonic time at which this process created or opened the segment.
+    opened_ms: u64,
     pub(crate) trusted: Mutex<Trusted>,
     /// Whether everything, including the indexes, is fsynced.
     synced: AtomicBool,
@@ -171,7 +172,7 @@ impl Segment {
             zeroed: AtomicU64::new(0),
             bytes_since_index: AtomicU64::new(0),
             times: Mutex::new(Times { max: None, first: None }),
-            created_ms: world.clock.wall_ms(),
+            opened_ms: world.clock.monotonic_ms(),
             trusted: Mutex::new(Trusted::new(size, world.clock.monotonic_ms())),
             synced: AtomicBool::new(false),
             forgotten: AtomicU64::new(0),
@@ -225,8 +226,9 @@ impl Segment {
         })
     }
 
-    pub(crate) fn created_ms(&self) -> i64 {
-        self.created_ms
+    /// The time since this process created or opened the segment. Changes of the wall clock do not affect it.
+    pub(crate) fn age_ms(&self, clock: &dyn Clock) -> i64 {
+        clock.monotonic_ms().saturating_sub(self.opened_ms).cast_signed()
     }
 
     pub(crate) fn io(&self, action: &'static str, error: std::io::Error) -> LogError {

@@ -82,12 +82,12 @@ impl Log {
         Ok(found)
     }
 
-    /// Closes the active segment if it has records and was created at least `age_ms` ago.
+    /// Closes the active segment if it has records and was created or opened at least `age_ms` ago.
     pub fn roll_if_older(&self, age_ms: i64) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         self.check_open()?;
         let active = self.active();
-        if active.size() > 0 && self.world.clock.wall_ms().saturating_sub(active.created_ms()) >= age_ms {
+        if active.size() > 0 && active.age_ms(&*self.world.clock) >= age_ms {
             self.roll_if_space(&mut writer, &self.config())?;
             drop(writer);
             self.flush_rolled_if_space()?;

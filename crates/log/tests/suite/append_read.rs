@@ -186,6 +186,22 @@ fn segments_roll_by_record_time() {
 }
 
 #[test]
+fn segments_without_timestamps_roll_by_the_monotonic_clock() {
+    for change_ms in [-60_000, 60_000] {
+        let mut bench = Bench::new();
+        bench.config = LogConfig { segment_ms: 1000, ..bench.config };
+        let log = bench.open();
+        let append = || log.append(batch_at(-1, &["a"]), 0, AppendOrigin::Client).expect("append");
+        append();
+        bench.move_wall_clock(change_ms);
+        for (elapsed_ms, rolls) in [(1000, false), (1, true)] {
+            bench.advance(elapsed_ms);
+            assert_eq!(append().rolled, rolls, "{change_ms}");
+        }
+    }
+}
+
+#[test]
 fn a_batch_must_fit_a_segment() {
     let mut bench = Bench::new();
     bench.config = LogConfig { segment_bytes: 100, ..bench.config };

@@ -13,15 +13,19 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 
 /// A clock that advances only when the test sets it.
-pub(crate) struct ManualClock(pub(crate) AtomicI64);
+pub(crate) struct ManualClock {
+    now_ms: AtomicI64,
+    /// Added to the wall clock only.
+    wall_offset_ms: AtomicI64,
+}
 
 impl Clock for ManualClock {
     fn wall_ms(&self) -> i64 {
-        self.0.load(Ordering::Relaxed)
+        self.now_ms.load(Ordering::Relaxed) + self.wall_offset_ms.load(Ordering::Relaxed)
     }
 
     fn monotonic_ms(&self) -> u64 {
-        self.0.load(Ordering::Relaxed) as u64
+        self.now_ms.load(Ordering::Relaxed) as u64
     }
 
     fn monotonic_us(&self) -> u64 {
@@ -184,7 +188,7 @@ pub(crate) const NOW: i64 = 1_700_000_000_000;
 
 impl Bench {
     pub(crate) fn new() -> Bench {
-        let clock = Arc::new(ManualClock(AtomicI64::new(NOW)));
+        let clock = Arc::new(ManualClock { now_ms: AtomicI64::new(NOW), wall_offset_ms: AtomicI64::new(0) });
         let faults = Arc::new(Faults::default());
         let world =
             World { clock: clock.clone(), disk: Arc::new(TestDisk(faults.clone())), ..World::system() };
@@ -238,7 +242,12 @@ impl Bench {
     }
 
     pub(crate) fn advance(&self, ms: i64) {
-        self.clock.0.fetch_add(ms, Ordering::Relaxed);
+        self.clock.now_ms.fetch_add(ms, Ordering::Relaxed);
+    }
+
+    /// Moves the wall clock, but not the monotonic clock.
+    pub(crate) fn move_wall_clock(&self, ms: i64) {
+        self.clock.wall_offset_ms.fetch_add(ms, Ordering::Relaxed);
     }
 
     pub(crate) fn files(&self) -> Vec<String> {

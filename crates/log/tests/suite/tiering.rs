@@ -35,6 +35,24 @@ fn local_retention_removes_only_uploaded_segments() {
 }
 
 #[test]
+fn a_change_of_the_wall_clock_does_not_move_the_roll_for_an_upload() {
+    for change_ms in [-60_000, 60_000] {
+        let bench = tiered();
+        let log = bench.open();
+        // The first segment is opened with the log, and the second is created by a roll.
+        for (sequence, before) in [(0, 1), (1, 2)] {
+            append(&log, sequence);
+            bench.move_wall_clock(change_ms);
+            for (elapsed_ms, segments) in [(999, before), (1, before + 1)] {
+                bench.advance(elapsed_ms);
+                log.roll_if_older(1_000).unwrap();
+                assert_eq!(log.segment_offsets().len(), segments, "{change_ms}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_truncation_to_the_local_start_keeps_the_producers() {
     let bench = tiered();
     let log = three_closed_segments(&bench);
