@@ -36,13 +36,46 @@ pub(super) enum GapState {
 }
 
 /// The replica that has the first records of a gap.
+#[derive(Debug, PartialEq, Eq)]
 enum Holder {
     /// With [`Backfill::includes_open`].
     Follower(i32, bool),
+    /// This follower is asked only after the leader's open transaction that begins at `first_offset` has ended.
+    AfterTransaction { node: i32, first_offset: i64 },
     /// This replica has not reported its log, is down, or is still fetching the rest of the gap.
     Unknown(i32),
     /// No follower has any record of the gap below this offset.
     NoneBelow(i64),
+}
+
+impl Holder {
+    /// Defers the upload of open transactions at the uploaded end while the leader has one that begins before the end of the gap.
+    /// It may be in progress, and the leader would abort it if the follower's upload listed it as aborted.
+    fn defer_if_open(self, gap: &Range<i64>, uploaded_end: i64, first_unstable: Option<i64>) -> Holder {
+        match (self, first_unstable) {
+            (Holder::Follower(node, true), Some(first_offset))
+                if gap.start >= uploaded_end && first_offset < gap.end =>
+            {
+                Holder::AfterTransaction { node, first_offset }
+            }
+            (holder, _) => holder,
+        }
+    }
+
+    /// The end of the problem's message.
+    fn describe(&self) -> String {
+        match self {
+            Holder::Follower(node, _) => format!("node {node} is uploading them"),
+            Holder::AfterTransaction { node, first_offset } => format!(
+                "the leader waits for its open transaction at offset {first_offset} to end before it asks node {node} to \
+                 upload them"
+            ),
+            Holder::Unknown(node) => {
+                format!("node {node} may have them: start it, or move its replica if that node is lost")
+            }
+            Holder::NoneBelow(_) => "no replica has them, and the bucket is being checked".to_owned(),
+        }
+    }
 }
 
 /// The leader's first gap. One at the uploaded end is none for consumers if no earlier record is readable.
@@ -63,10 +96,11 @@ fn discards_uploads(partition: &Partition) -> bool {
 }
 
 /// A follower uploads open transactions only after all have declined to upload these records with their markers.
-fn holder(partition: &Partition, tier: &Tier, gap: &Range<i64>) -> Holder {
+fn holder(partition: &Partition, tier: &Tier, remote: &RemoteLog, gap: &Range<i64>) -> Holder {
     match find_holder(partition, tier, gap, false) {
         Holder::NoneBelow(_) if partition.view().level >= ClusterLevel::LOST_MARKERS => {
-            find_holder(partition, tier, gap, true)
+            let first_unstable = partition.log().first_unstable_offset();
+            find_holder(partition, tier, gap, true).defer_if_open(gap, remote.end_offset(), first_unstable)
         }
         holder => holder,
     }
@@ -288,15 +322,9 @@ impl Tiering {
         if !has_readable_offsets(&remote) {
             return Ok(GapState::AllowsUploads);
         }
-        match holder(partition, tier, &gap) {
+        match holder(partition, tier, &remote, &gap) {
             _ if self.is_read_only() => Ok(waiting),
-            Holder::Unknown(_) => Ok(waiting),
-            // The transaction may be in progress, and the leader would abort it if the follower's upload listed it as aborted.
-            Holder::Follower(_, true)
-                if is_at_end && partition.log().first_unstable_offset().is_some_and(|it| it < gap.end) =>
-            {
-                Ok(waiting)
-            }
+            Holder::Unknown(_) | Holder::AfterTransaction { .. } => Ok(waiting),
             Holder::Follower(node, includes_open) => {
                 let request = Some(Backfill { node, end: gap.end, declined_below: None, includes_open });
                 if remote.state.backfill != request {
@@ -489,13 +517,7 @@ impl Tiering {
             let gap =
                 first_gap(partition, &remote).filter(|it| it.start < partition.log().log_start_offset());
             let gap = gap.filter(|_| partition.is_leader() && has_readable_offsets(&remote))?;
-            let step = match holder(partition, tier, &gap) {
-                Holder::Follower(node, _) => format!("node {node} is uploading them"),
-                Holder::Unknown(node) => {
-                    format!("node {node} may have them: start it, or move its replica if that node is lost")
-                }
-                Holder::NoneBelow(_) => "no replica has them, and the bucket is being checked".to_owned(),
-            };
+            let step = holder(partition, tier, &remote, &gap).describe();
             let (first, last) = (gap.start, gap.end - 1);
             let message = format!(
                 "consumers of {partition} wait at offsets {first} to {last}, which are in neither tier; {step}"
@@ -541,6 +563,21 @@ mod tests {
         assert_eq!(extended(id(0, 6, 8), 0), own);
         assert_eq!(extended(id(0, 6, 8), 3), own[1..]);
         assert_eq!(extended(id(2, 6, 9), 0), own[3..]);
+    }
+
+    #[test]
+    fn a_leader_reports_the_open_transaction_that_defers_an_upload() {
+        let gap = 10..20;
+        assert_eq!(
+            Holder::Follower(2, true).defer_if_open(&gap, 10, Some(19)).describe(),
+            "the leader waits for its open transaction at offset 19 to end before it asks node 2 to upload them"
+        );
+        for (includes_open, uploaded_end, first_unstable) in
+            [(false, 10, Some(19)), (true, 30, Some(19)), (true, 10, Some(20)), (true, 10, None)]
+        {
+            let holder = Holder::Follower(2, includes_open).defer_if_open(&gap, uploaded_end, first_unstable);
+            assert_eq!(holder, Holder::Follower(2, includes_open), "{uploaded_end} {first_unstable:?}");
+        }
     }
 
     #[test]
