@@ -84,7 +84,8 @@ impl Log {
                 result => result?,
             }
             for segment in self.segments_from(from) {
-                replay(&segment, from, &mut writer.producers, self.high_watermark(), |_| ())?;
+                let (end_offset, high_watermark) = (self.end_offset_of(&segment), self.high_watermark());
+                replay(&segment, from..i64::MAX, end_offset, &mut writer.producers, high_watermark, |_| ())?;
             }
         }
         self.find_last_aborted()?;

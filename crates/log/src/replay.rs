@@ -3,10 +3,11 @@ use crate::aborted::Aborted;
 use crate::batch::Batch;
 use crate::error::LogError;
 use crate::examine::Examined;
+use crate::header::BatchHeader;
 use crate::partition_log::LogOptions;
 use crate::producer::{ProducerEntry, Producers};
 use crate::producer_snapshot;
-use crate::scan::Step;
+use crate::scan::{Located, Step};
 use crate::segment::{FileKind, Segment};
 use base::Disk;
 use std::collections::BTreeSet;
@@ -26,45 +27,56 @@ pub(crate) fn read_snapshot(
     producer_snapshot::decode(&content.map_err(|error| error.to_string())?)
 }
 
-/// Replays the batches of a segment, starting with the one that contains `from`.
+/// Replays the batches of a segment, from the one that contains the start of the range to the last one that is entirely below its
+/// end. `end_offset` is the base offset of the next segment, or the log end offset.
 pub(crate) fn replay(
     segment: &Segment,
-    from: i64,
-    producers: &mut Producers,
-    high_watermark: i64,
-    visit: impl FnMut(Aborted),
-) -> Result<(), LogError> {
-    replay_range(segment, from..i64::MAX, producers, high_watermark, visit)
-}
-
-/// Like [`replay`], but ends before the first batch that is not entirely below the end of the range.
-pub(crate) fn replay_range(
-    segment: &Segment,
     Range { start: from, end }: Range<i64>,
+    end_offset: i64,
     producers: &mut Producers,
     high_watermark: i64,
     mut visit: impl FnMut(Aborted),
 ) -> Result<(), LogError> {
     let mut scan = segment.headers_from(from.max(segment.base_offset))?;
-    while let Step::Found(found) = scan.step().map_err(|error| segment.io("reading", error))? {
-        if found.header.last_offset() >= end {
+    let mut expected = (scan.position() == 0).then_some(segment.base_offset);
+    let mut step = || match scan.step() {
+        Ok(Step::Found(found)) => Ok(Some(found)),
+        Ok(Step::End | Step::Broken(_)) => Ok(None),
+        Err(error) => Err(segment.io("reading", error)),
+    };
+    let mut following = step()?;
+    while let Some(Located { position, header }) = following {
+        following = step()?;
+        let following_offset = following.map_or(end_offset, |found| found.header.base_offset);
+        let header = correct_base_offset(header, expected.unwrap_or(header.base_offset)..following_offset);
+        expected = Some(header.next_offset());
+        if header.last_offset() >= end {
             break;
         }
-        if found.header.last_offset() < from || !found.header.has_producer_id() {
+        if header.last_offset() < from || !header.has_producer_id() {
             continue;
         }
-        if !found.header.is_control() {
+        if !header.is_control() {
             // The header is enough for a data batch; only markers need their body read.
-            producers.add_batch(&found.header);
+            producers.add_batch(&header);
             continue;
         }
-        let bytes = segment.read(found.position, found.header.size())?;
+        let bytes = segment.read(position, header.size())?;
         let batch = Batch::parse_one(&bytes);
-        let batch = batch.map_err(|fault| LogError::corrupt(segment.path(), found.position, fault))?;
+        let mut batch = batch.map_err(|fault| LogError::corrupt(segment.path(), position, fault))?;
+        batch.set_base_offset(header.base_offset);
         producers.apply(&batch).into_iter().for_each(&mut visit);
         producers.settle(high_watermark);
     }
     Ok(())
+}
+
+/// Replaces a corrupt base offset, which would give a transaction the wrong range and the log a wrong last stable offset. `between`
+/// is the range between the neighbouring batches. If the batch is too long for that range, another field is corrupt, and nothing changes.
+fn correct_base_offset(header: BatchHeader, between: Range<i64>) -> BatchHeader {
+    let fits = |it: &BatchHeader| between.start <= it.base_offset && it.next_offset() <= between.end;
+    let corrected = BatchHeader { base_offset: between.start, ..header };
+    if !fits(&header) && fits(&corrected) { corrected } else { header }
 }
 
 impl Examined {
@@ -90,7 +102,9 @@ impl Examined {
         let floor = self.segments.range(..=from).next_back().map_or(from, |(base, _)| *base);
         for (base, segment) in self.segments.range(floor..=*last) {
             let mut found = Vec::new();
-            replay(segment, from, &mut producers, i64::MAX, |aborted| found.push(aborted))?;
+            let next = self.segments.range(base.saturating_add(1)..).next();
+            let end_offset = next.map_or(i64::MAX, |(next, _)| *next);
+            replay(segment, from..i64::MAX, end_offset, &mut producers, i64::MAX, |it| found.push(it))?;
             if aborting.contains(base) {
                 segment.aborted.replace(&*world.disk, &found)?;
             }

@@ -8,7 +8,7 @@ use crate::partition_log::Log;
 use crate::producer::{ProducerEntry, Producers};
 use crate::producer_snapshot;
 use crate::read::ReadLimits;
-use crate::replay::{read_snapshot, replay_range};
+use crate::replay::{read_snapshot, replay};
 use crate::segment::FileKind;
 use base::reserve::Priority;
 use bytes::Bytes;
@@ -154,7 +154,7 @@ impl Log {
         let mut producers = Producers::default();
         entries.into_iter().for_each(|(id, entry)| producers.restore(id, entry));
         for segment in segments.iter().filter(|segment| (from..offset).contains(&segment.base_offset)) {
-            replay_range(segment, from..offset, &mut producers, i64::MAX, |_| ())?;
+            replay(segment, from..offset, self.end_offset_of(segment), &mut producers, i64::MAX, |_| ())?;
         }
         Ok(ProducerSnapshot(producers.entries().clone()))
     }

@@ -146,6 +146,47 @@ fn an_open_transaction_is_kept_if_the_remaining_batches_cannot_be_replayed() {
 }
 
 #[test]
+fn a_corrupt_offset_in_a_replayed_batch_does_not_change_the_transactions() {
+    let bench = Bench::new();
+    let log = bench.open();
+    write_plain(&log, 0);
+    log.roll().unwrap();
+    let base = log.log_end_offset();
+    for commits in [true, false] {
+        write(&log, 1, 0);
+        end(&log, 1, commits, false);
+    }
+    let first_open = write(&log, 2, 0);
+    write(&log, 3, 0);
+    end(&log, 3, true, false);
+    log.roll().unwrap();
+    write_plain(&log, 0);
+    let producers = |log: &Log| [1, 2, 3].map(|id| log.producer(id));
+    let intact = producers(&log);
+    log.close().unwrap();
+    for name in bench.files().iter().filter(|name| name.ends_with(".snapshot")) {
+        std::fs::remove_file(bench.log_path().join(name)).unwrap();
+    }
+    let path = bench.log_path().join(log_file(base));
+    let mut position = 0;
+    for batch in Batch::iter(std::fs::read(&path).unwrap().into()).map(Result::unwrap) {
+        // The base offset moves beyond the log end or by 4 in either direction, or the last offset delta grows.
+        for (byte, is_base_offset) in [(3, true), (7, true), (26, false)] {
+            let case = format!("byte {byte} at offset {}", batch.header().base_offset);
+            flip(&path, position + byte);
+            let log = reopen(&bench);
+            assert!(log.corrupt_offset().is_some(), "{case}");
+            assert_eq!(log.last_stable_offset(), first_open, "{case}");
+            if is_base_offset {
+                assert_eq!(producers(&log), intact, "{case}");
+            }
+            flip(&path, position + byte);
+        }
+        position += batch.size();
+    }
+}
+
+#[test]
 fn leader_epochs_that_went_back_with_the_metadata_are_not_corruption() {
     let bench = Bench::new();
     let log = bench.open();
