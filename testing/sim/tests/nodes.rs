@@ -94,6 +94,17 @@ fn a_failed_upload_is_deleted_after_the_operator_confirms_a_move() {
     assert!(trace.contains("the operator confirms the move"), "the seed no longer records a move");
 }
 
+/// A bit of a node's directory ID flips, so the leader removes it from the voters. Before it is added again, a corrupt
+/// `quorum-state` prevents its start. If a change of timing removes the event from the trace, select another seed that has it.
+#[test]
+fn a_removed_voter_that_cannot_start_gets_an_empty_disk() {
+    let output = nodes(&["--seed", "2601484", "--seeds", "1", "--loud"]);
+    let trace = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{trace}");
+    let event = "node 2 gets an empty disk; voters: [0, 1]";
+    assert!(trace.contains(event), "the seed no longer replaces the disk of a removed voter");
+}
+
 /// In this seed, bucket requests fail when the last stage ends, which must not affect the requested run.
 #[test]
 fn a_requested_run_balances_a_tiered_topic_after_bucket_faults() {

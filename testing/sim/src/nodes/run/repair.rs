@@ -123,9 +123,11 @@ impl Simulation {
         let is_known = voters
             .get(&(node as i32))
             .is_none_or(|directory| !directory.is_nil() && self.is_configured_voter(node));
+        // The leader removes a voter that has a new directory ID, and cannot add it again while it fails to start.
+        let is_failed_observer = self.machines[node].needs_disk && !voters.contains_key(&(node as i32));
         // A node that doesn't know a voter's directory ID would mistake a new disk for the old one.
         let mut others = self.machines.iter().enumerate().filter(|(other, _)| *other != node);
-        voters.len() >= VOTERS_MIN
+        (voters.len() >= VOTERS_MIN || is_failed_observer)
             && is_known
             && self.machines[node].has_served
             && self.damaged_node.is_none_or(|frail| frail == node)
@@ -153,7 +155,8 @@ impl Simulation {
 
     /// Kills the node and replaces its disk.
     fn empty(&mut self, node: usize) {
-        self.network.note(format_args!("node {node} gets an empty disk"));
+        let voters: Vec<i32> = self.ledger.voters().into_keys().collect();
+        self.network.note(format_args!("node {node} gets an empty disk; voters: {voters:?}"));
         self.end(node, false);
         self.degrade(node);
         self.damaged_node = Some(node);
