@@ -105,6 +105,16 @@ fn a_removed_voter_that_cannot_start_gets_an_empty_disk() {
     assert!(trace.contains(event), "the seed no longer replaces the disk of a removed voter");
 }
 
+/// A flipped line break joins the cluster ID and the directory ID, so the node writes a new file with a new directory ID and the
+/// wrong cluster ID. If a change of timing removes the event from the trace, select another seed that has it.
+#[test]
+fn a_corrupt_cluster_id_is_corrected_after_the_node_has_rewritten_the_file() {
+    let output = nodes(&["--scenario", "bit-flips", "--seed", "2620117", "--seeds", "1", "--loud"]);
+    let trace = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{trace}");
+    assert!(trace.contains("has rewritten meta.properties"), "the seed no longer rewrites the file");
+}
+
 /// In this seed, bucket requests fail when the last stage ends, which must not affect the requested run.
 #[test]
 fn a_requested_run_balances_a_tiered_topic_after_bucket_faults() {

@@ -339,6 +339,13 @@ impl Medium {
         self.version += 1;
     }
 
+    /// An operator replaces the content of a file.
+    pub(super) fn overwrite(&mut self, path: &Path, bytes: Vec<u8>) {
+        let Some(content) = self.names.get(path).and_then(|file| self.files.get_mut(file)) else { return };
+        *content = Content { cached: bytes.clone(), durable: bytes, ..Content::default() };
+        self.version += 1;
+    }
+
     /// The content of a file after a power loss at this moment.
     pub(super) fn flushed(&self, path: &Path) -> &[u8] {
         self.names.get(path).and_then(|file| self.files.get(file)).map_or(&[], |content| &content.durable)

@@ -7,6 +7,7 @@ use super::super::bit_flips;
 use super::super::damage::{self, ZNODES};
 use super::super::node::DATA;
 use super::Simulation;
+use super::repair::cluster_id_line;
 use controller::ClusterLevel;
 use std::path::Path;
 
@@ -85,10 +86,14 @@ impl Simulation {
         self.damaged_node = Some(node);
         let machine = &mut self.machines[node];
         (machine.has_flipped_bits, machine.has_unread_flips) = (true, true);
+        let cluster_id = cluster_id_line(&machine.medium.lock());
         for _ in 0..self.rng.between(1, FLIPS_MAX) {
             if let Some(flip) = bit_flips::flip_any(&mut machine.medium.lock(), &mut self.rng) {
                 self.network.note(format_args!("node {node} has a flipped bit: {flip}"));
             }
+        }
+        if machine.intact_cluster_id.is_none() && cluster_id != cluster_id_line(&machine.medium.lock()) {
+            machine.intact_cluster_id = cluster_id;
         }
         self.tally.expects_corruption = true;
         self.agents.iter_mut().for_each(super::Agent::rewind);

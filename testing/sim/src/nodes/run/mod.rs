@@ -120,6 +120,8 @@ struct Machine {
     /// Whether bits of this disk have flipped, and whether any have since the last start.
     has_flipped_bits: bool,
     has_unread_flips: bool,
+    /// The `cluster.id` line of `meta.properties` before a flipped bit changed it, until the operator has corrected it.
+    intact_cluster_id: Option<String>,
     /// Whether it refused to start on a corrupt file.
     needs_disk: bool,
     /// The level that the last process supports, and the level of the next one.

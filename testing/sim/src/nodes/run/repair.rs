@@ -4,6 +4,7 @@
 //! rule for partitions. A corrupt `meta.properties` is corrected. A node that refuses to start because of another corrupt file
 //! gets an empty disk.
 use super::super::damage::{self, ZNODES};
+use super::super::disk::Medium;
 use super::super::node::DATA;
 use super::super::process::Process;
 use super::Simulation;
@@ -27,6 +28,16 @@ pub(super) enum DiskFault {
     Flip,
     Empty,
     Stale,
+}
+
+/// The content of `meta.properties`.
+fn identity_text(medium: &Medium) -> String {
+    String::from_utf8_lossy(medium.flushed(&Path::new(DATA).join(IDENTITY))).into_owned()
+}
+
+/// The line of `meta.properties` that has the cluster ID.
+pub(super) fn cluster_id_line(medium: &Medium) -> Option<String> {
+    identity_text(medium).lines().find(|line| line.starts_with("cluster.id=")).map(str::to_owned)
 }
 
 impl Simulation {
@@ -63,16 +74,33 @@ impl Simulation {
         let is_waiting = !self.trouble
             && self.now_ms > machine.starts_at_ms.saturating_add(JOIN_TIMEOUT_MS)
             && machine.process.as_ref().is_some_and(|process| !process.serves());
-        (is_waiting || machine.needs_disk)
-            && machine.medium.lock().flipped_files().any(|path| path.ends_with(IDENTITY))
+        if !is_waiting && !machine.needs_disk {
+            return false;
+        }
+        let medium = machine.medium.lock();
+        // A node that finds no directory ID writes a new file, which has no flipped bit but keeps the wrong cluster ID.
+        let has_wrong_cluster_id = machine
+            .intact_cluster_id
+            .as_ref()
+            .is_some_and(|intact| cluster_id_line(&medium).is_some_and(|line| line != *intact));
+        has_wrong_cluster_id || medium.flipped_files().any(|path| path.ends_with(IDENTITY))
     }
 
     /// Stops the node and corrects its `meta.properties`.
     fn correct_identity(&mut self, node: usize) {
         self.network.note(format_args!("node {node} gets its identity corrected"));
         self.end(node, false);
-        self.machines[node].medium.lock().correct(&Path::new(DATA).join(IDENTITY));
-        self.machines[node].needs_disk = false;
+        let (machine, path) = (&mut self.machines[node], Path::new(DATA).join(IDENTITY));
+        machine.needs_disk = false;
+        let mut medium = machine.medium.lock();
+        medium.correct(&path);
+        if let Some(intact) = machine.intact_cluster_id.take()
+            && let Some(wrong) = cluster_id_line(&medium).filter(|line| *line != intact)
+        {
+            self.network.note(format_args!("node {node} has rewritten {IDENTITY} with {wrong:?}"));
+            let corrected = identity_text(&medium).replace(&wrong, &intact);
+            medium.overwrite(&path, corrected.into_bytes());
+        }
     }
 
     /// Harms a disk if the others can do without it; whether they can.
@@ -164,7 +192,7 @@ impl Simulation {
         machine.medium.lock().replace();
         (machine.directory, machine.backup, machine.committed_end) = (None, None, 0);
         (machine.disk_failed, machine.needs_disk) = (false, false);
-        (machine.has_served, machine.has_flipped_bits) = (false, false);
+        (machine.has_served, machine.has_flipped_bits, machine.intact_cluster_id) = (false, false, None);
     }
 
     /// A bit of the znode log or of a snapshot flips.
