@@ -263,6 +263,10 @@ impl Log {
         let mut tail = self.tail.lock();
         for batch in group {
             if let Some(aborted) = writer.producers.apply(batch) {
+                debug_assert!(
+                    aborted.first_offset < aborted.last_offset || writer.producers.has_corrupt_offsets(),
+                    "a marker precedes its transaction: {aborted:?}"
+                );
                 self.note_aborted(active, aborted)?;
             }
         }
@@ -277,6 +281,7 @@ impl Log {
                 !last.header().is_transactional()
                     || last.header().is_control()
                     || !last.header().has_producer_id()
+                    || writer.producers.has_corrupt_offsets()
                     || self.first_unstable.load(Ordering::Acquire) <= last.header().base_offset,
                 "the last stable offset passes a batch of an open transaction"
             );
@@ -294,10 +299,6 @@ impl Log {
     }
 
     fn note_aborted(&self, active: &Segment, aborted: Aborted) -> Result<(), LogError> {
-        debug_assert!(
-            aborted.first_offset < aborted.last_offset,
-            "a marker precedes its transaction: {aborted:?}"
-        );
         let is_new = !active.aborted.exists();
         active.aborted.append(aborted).map_err(|error| self.fail(error))?;
         self.dir_changed.fetch_or(is_new, Ordering::AcqRel);

@@ -58,7 +58,8 @@ impl BatchMetadata {
 
     /// Sequence of the first record.
     pub fn first_sequence(&self) -> i32 {
-        increment_sequence(self.last_sequence, -self.offset_delta)
+        // The delta of a corrupt batch can be `i32::MIN`.
+        increment_sequence(self.last_sequence, self.offset_delta.wrapping_neg())
     }
 
     /// Offset of the first record.
@@ -167,9 +168,19 @@ pub(crate) struct Producers {
     guards: Guards,
     /// The producers from a snapshot whose earlier batches have not been searched for.
     restored: HashSet<i64>,
+    /// Whether a replay found offsets out of order and could not correct them. The offsets of transactions may then be in any order.
+    has_corrupt_offsets: bool,
 }
 
 impl Producers {
+    pub(crate) fn note_corrupt_offsets(&mut self) {
+        self.has_corrupt_offsets = true;
+    }
+
+    pub(crate) fn has_corrupt_offsets(&self) -> bool {
+        self.has_corrupt_offsets
+    }
+
     /// Validates a batch before it is appended at `offset`. Returns the original if the batch is a duplicate.
     pub(crate) fn check(
         &self,
@@ -312,7 +323,7 @@ impl Producers {
         let first_offset = entry.transaction_first_offset.take()?;
         self.open.remove(&first_offset);
         debug_assert!(
-            self.decided.back().is_none_or(|(marker, _)| *marker < last_offset),
+            self.has_corrupt_offsets || self.decided.back().is_none_or(|(marker, _)| *marker < last_offset),
             "markers are out of order"
         );
         self.decided.push_back((last_offset, first_offset));
@@ -334,7 +345,7 @@ impl Producers {
         }
         self.settle(high_watermark);
         debug_assert!(
-            self.open.first().is_none_or(|first| self.unstable.contains(first)),
+            self.has_corrupt_offsets || self.open.first().is_none_or(|first| self.unstable.contains(first)),
             "the last stable offset passes an open transaction"
         );
         self.unstable.first().copied()

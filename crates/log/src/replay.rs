@@ -47,8 +47,12 @@ pub(crate) fn replay(
     let mut following = step()?;
     while let Some(Located { position, header }) = following {
         following = step()?;
-        let following_offset = following.map_or(end_offset, |found| found.header.base_offset);
-        let header = correct_base_offset(header, expected.unwrap_or(header.base_offset)..following_offset);
+        let following_offset = following.map_or(end_offset, |found| found.header.base_offset.min(end_offset));
+        let lowest = expected.unwrap_or(header.base_offset);
+        let header = correct_base_offset(header, lowest..following_offset);
+        if header.base_offset < lowest || header.last_offset_delta < 0 || header.next_offset() > end_offset {
+            producers.note_corrupt_offsets();
+        }
         expected = Some(header.next_offset());
         if header.last_offset() >= end {
             break;

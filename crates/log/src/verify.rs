@@ -61,7 +61,8 @@ impl<'a> VerifiedScan<'a> {
             if base < lowest {
                 return corrupt(format!("a batch has base offset {base}; expected at least {lowest}"));
             }
-            let following = self.following_offset()?;
+            // The following base offset may be corrupt too.
+            let following = self.following_offset()?.min(self.end_offset);
             if next > following {
                 return corrupt(format!("the batch at offset {base} is followed by offset {following}"));
             }

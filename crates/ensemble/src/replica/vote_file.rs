@@ -16,8 +16,7 @@ const BYTES_MAX: u64 = 64 << 10;
 /// The directory ID goes first: a node that restarted with it and without the file could vote twice in one epoch.
 const IF_CORRUPT: &str = "Unless this node is the only voter, first delete the line directory.id from meta.properties in the directory \
     that contains __znodes-0, so that the node rejoins as a new voter with its data. Then delete quorum-state and start the node";
-const IF_UNREADABLE: &str =
-    "Check its permissions and the disk, and start the node again. Do not delete the file, because the node could then vote twice";
+const IF_UNREADABLE: &str = "Check its permissions and the disk, and start the node again. Do not delete the file, because the node could then vote twice";
 
 /// Makes a vote durable.
 pub(crate) fn store(disk: &dyn Disk, path: &Path, vote: &VoteState) -> io::Result<()> {

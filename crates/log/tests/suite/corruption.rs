@@ -4,9 +4,12 @@ use crate::damage::{EPOCH, files, filled, flip, log_file};
 use crate::transactions::{consume, end, write, write_plain};
 use base::World;
 use log::{AppendOrigin, Batch, Log, LogError, ReadLimits, ZeroCopyRead};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 const ALL: ReadLimits = ReadLimits { max_bytes: 1 << 20, at_least_one: true, until: i64::MAX };
+/// The first offset of the open transaction in [`with_replayed_transactions`].
+const FIRST_OPEN: i64 = 5;
 
 /// A closed log of 20 batches with two records each, in several segments.
 fn closed() -> Bench {
@@ -145,44 +148,77 @@ fn an_open_transaction_is_kept_if_the_remaining_batches_cannot_be_replayed() {
     assert_eq!(log.first_unstable_offset(), Some(first_offset));
 }
 
-#[test]
-fn a_corrupt_offset_in_a_replayed_batch_does_not_change_the_transactions() {
+/// A closed log without producer snapshots. Its second segment has seven batches of one record each, from offset 1 on: two completed
+/// transactions of producer 1, an open one of producer 2 at [`FIRST_OPEN`], and a committed one of producer 3. Also returns the path of
+/// that segment and the positions of its batches.
+fn with_replayed_transactions() -> (Bench, PathBuf, Vec<usize>) {
     let bench = Bench::new();
     let log = bench.open();
     write_plain(&log, 0);
     log.roll().unwrap();
-    let base = log.log_end_offset();
     for commits in [true, false] {
         write(&log, 1, 0);
         end(&log, 1, commits, false);
     }
-    let first_open = write(&log, 2, 0);
+    assert_eq!(write(&log, 2, 0), FIRST_OPEN);
     write(&log, 3, 0);
     end(&log, 3, true, false);
     log.roll().unwrap();
     write_plain(&log, 0);
-    let producers = |log: &Log| [1, 2, 3].map(|id| log.producer(id));
-    let intact = producers(&log);
     log.close().unwrap();
     for name in bench.files().iter().filter(|name| name.ends_with(".snapshot")) {
         std::fs::remove_file(bench.log_path().join(name)).unwrap();
     }
-    let path = bench.log_path().join(log_file(base));
-    let mut position = 0;
+    let path = bench.log_path().join(log_file(1));
+    let (mut positions, mut position) = (Vec::new(), 0);
     for batch in Batch::iter(std::fs::read(&path).unwrap().into()).map(Result::unwrap) {
+        positions.push(position);
+        position += batch.size();
+    }
+    (bench, path, positions)
+}
+
+#[test]
+fn a_corrupt_offset_in_a_replayed_batch_does_not_change_the_transactions() {
+    let (bench, path, positions) = with_replayed_transactions();
+    let producers = |log: &Log| [1, 2, 3].map(|id| log.producer(id));
+    let intact = producers(&reopen(&bench));
+    for position in positions {
         // The base offset moves beyond the log end or by 4 in either direction, or the last offset delta grows.
         for (byte, is_base_offset) in [(3, true), (7, true), (26, false)] {
-            let case = format!("byte {byte} at offset {}", batch.header().base_offset);
+            let case = format!("byte {byte} at position {position}");
             flip(&path, position + byte);
             let log = reopen(&bench);
             assert!(log.corrupt_offset().is_some(), "{case}");
-            assert_eq!(log.last_stable_offset(), first_open, "{case}");
+            assert_eq!(log.last_stable_offset(), FIRST_OPEN, "{case}");
             if is_base_offset {
                 assert_eq!(producers(&log), intact, "{case}");
             }
             flip(&path, position + byte);
         }
-        position += batch.size();
+    }
+}
+
+#[test]
+fn corrupt_offsets_in_adjacent_replayed_batches_are_reported_and_fail_no_assertion() {
+    // Byte 3 moves the base offset beyond the log end, byte 7 moves it by 4, and byte 26 increases the last offset delta.
+    for bytes in [(3, 3), (3, 7), (7, 3), (7, 7), (26, 3)] {
+        for first in 0..6 {
+            let case = format!("bytes {bytes:?} from batch {first} on");
+            let (bench, path, positions) = with_replayed_transactions();
+            flip(&path, positions[first] + bytes.0);
+            flip(&path, positions[first + 1] + bytes.1);
+            let log = reopen(&bench);
+            assert!(log.corrupt_offset().is_some(), "{case}");
+            if bytes == (3, 3) {
+                assert_eq!(log.corrupt_offset(), Some(first as i64 + 1), "{case}");
+                assert_eq!(log.last_stable_offset(), FIRST_OPEN, "{case}");
+            }
+            for producer_id in 1..=3 {
+                write(&log, producer_id, 0);
+                end(&log, producer_id, false, false);
+            }
+        }
     }
 }
 
