@@ -8,12 +8,13 @@
 //!
 //! Invariant: a log is set aside only while it is closed, and after `.zoolog_diverged` has recorded the decision. A crash repeats the move.
 //! Tested in `crates/ensemble/tests/suite/timelines.rs`.
-use base::{Disk, OpenMode, World};
+use base::{Disk, File, OpenMode, World};
 use log::Notice;
 use quorum::LogOffset;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 const DIVERGED_MARK: &str = ".zoolog_diverged";
 const DIVERGED_MARK_BYTES_MAX: u64 = 4_096;
@@ -22,8 +23,6 @@ const PREVIOUS_TIMELINE_SUFFIX: &str = ".previous-timeline";
 const UNCOMMITTED_SUFFIX: &str = ".uncommitted";
 /// How many files with uncommitted entries are kept.
 const UNCOMMITTED_FILES_MAX: usize = 4;
-/// The most bytes of such a file.
-pub(super) const UNCOMMITTED_BYTES_MAX: usize = 16 << 20;
 
 /// The content of `.zoolog_diverged`. It exists from the detection until the node has the leader's committed entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -153,13 +152,12 @@ pub(crate) fn delete_previous_timelines(disk: &dyn Disk, dir: &Path, until_ms: i
     Ok(())
 }
 
-/// Copies entries that are about to be truncated. A failover waits for this, so the file is not fsynced.
-pub(super) fn keep_uncommitted(
+/// Creates an empty file for the entries from `offset` on, which are about to be truncated. Deletes the oldest of these files.
+pub(super) fn create_uncommitted_file(
     world: &World,
     dir: &Path,
     offset: i64,
-    batches: &[u8],
-) -> io::Result<PathBuf> {
+) -> io::Result<(PathBuf, Arc<dyn File>)> {
     let disk = &*world.disk;
     let mut kept = named(disk, dir, false)?;
     kept.retain(|(name, _)| name.ends_with(UNCOMMITTED_SUFFIX));
@@ -167,8 +165,8 @@ pub(super) fn keep_uncommitted(
         disk.remove_file(path)?;
     }
     let path = dir.join(format!("{}-{offset}{UNCOMMITTED_SUFFIX}", world.clock.wall_ms()));
-    disk.open(&path, OpenMode::Truncate)?.write_all_at(batches, 0)?;
-    Ok(path)
+    let file = disk.open(&path, OpenMode::Truncate)?;
+    Ok((path, file))
 }
 
 /// The files or the subdirectories, sorted by name.

@@ -3,13 +3,16 @@ use crate::log::abandoned::{self, Diverged};
 use crate::log::epoch_history::{Divergence, EpochHistory, LogIdentity};
 use crate::log::{ZnodeLog, control};
 use bytes::Bytes;
-use log::{Batch, CheckedBatches};
+use log::{Batch, CheckedBatches, ReadLimits};
 use quorum::{LogOffset, LogView};
 use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
 /// Exists from the acceptance of a loss until a new timeline has begun.
 pub(super) const NEW_TIMELINE_MARK: &str = ".zoolog_needs_timeline";
+/// How much of the log is copied at once.
+const COPY_BYTES: usize = 1 << 20;
 
 impl ZnodeLog {
     pub(crate) fn epoch_history(&self) -> EpochHistory {
@@ -119,20 +122,36 @@ impl ZnodeLog {
     }
 
     /// Copies the entries from `offset` on before they are truncated. This node cannot know whether the last of them were committed.
+    /// A failure is only logged, because a full disk must not keep the node from following the leader.
     pub(crate) fn keep_uncommitted(&self, offset: i64) {
-        let batches =
-            self.read_whole(offset, self.end(), abandoned::UNCOMMITTED_BYTES_MAX).map_err(io::Error::other);
-        match batches
-            .and_then(|batches| abandoned::keep_uncommitted(&self.world, self.dir(), offset, &batches))
-        {
+        match self.copy_uncommitted(offset) {
             Ok(file) => {
                 let (end, file) = (self.end(), file.display());
                 tracing::info!(offset, end, %file, "truncating uncommitted entries of __znodes that the leader lacks");
             }
             Err(error) => {
-                tracing::warn!(offset, %error, "cannot keep a copy of truncated entries of __znodes")
+                tracing::warn!(offset, %error, "cannot keep a complete copy of truncated entries of __znodes")
             }
         }
+    }
+
+    /// Returns the path of the copy, which is durable.
+    fn copy_uncommitted(&self, offset: i64) -> io::Result<PathBuf> {
+        let (path, file) = abandoned::create_uncommitted_file(&self.world, self.dir(), offset)?;
+        let limits = ReadLimits { max_bytes: COPY_BYTES, at_least_one: true, until: self.end() };
+        let (mut from, mut position) = (offset, 0);
+        // A read also ends at the end of a segment.
+        while from < limits.until {
+            let read = self.log.read_unverified(from, limits).map_err(io::Error::other)?;
+            let next = read.next_offset.filter(|next| *next > from);
+            let batches = read.into_bytes();
+            file.write_all_at(&batches, position)?;
+            position += batches.len() as u64;
+            from = next.ok_or_else(|| io::Error::other(format!("cannot read beyond offset {from}")))?;
+        }
+        file.sync_data()?;
+        self.world.disk.sync_dir(self.dir())?;
+        Ok(path)
     }
 
     /// Whether an operator has accepted a loss, and no timeline has begun since.
@@ -148,5 +167,51 @@ impl ZnodeLog {
         abandoned::keep_previous_timeline(&world, &dir, start.offset)?;
         world.disk.write_file_atomic(&dir.join(format!("{:020}.log", start.offset)), b"")?;
         abandoned::remove_mark(&*world.disk, &dir.join(NEW_TIMELINE_MARK))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::World;
+    use log::{BatchBuilder, RecordHeader};
+
+    /// Appends batches of one record each, restarts, and asserts that the copy has all but the first.
+    fn assert_copy_is_complete(segment_bytes: u32, batch_count: i64, value_bytes: usize) {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || ZnodeLog::open(World::system(), dir.path(), segment_bytes, 100, &|_| false, None).unwrap();
+        let (log, value) = (open(), vec![7; value_bytes]);
+        let mut expected = Vec::new();
+        for offset in 0..batch_count {
+            let mut builder = BatchBuilder::new(offset).leader_epoch(1);
+            let no_headers: [RecordHeader<'_>; 0] = [];
+            builder.append(0, None, Some(value.as_slice()), &no_headers).unwrap();
+            let batch = builder.build().unwrap();
+            if offset > 0 {
+                expected.extend_from_slice(&batch.to_bytes());
+            }
+            log.append(&[batch]).unwrap();
+        }
+        log.flush().unwrap();
+        log.close().unwrap();
+        drop(log);
+
+        let log = open();
+        log.keep_uncommitted(1);
+        log.truncate_to(1).unwrap();
+        let mut paths = std::fs::read_dir(log.dir()).unwrap().map(|entry| entry.unwrap().path());
+        let path = paths.find(|path| path.extension().is_some_and(|it| it == "uncommitted")).unwrap();
+        let copy = std::fs::read(path).unwrap();
+        assert!(copy == expected, "the copy has {} of {} bytes", copy.len(), expected.len());
+    }
+
+    #[test]
+    fn truncated_entries_are_copied_from_all_segments() {
+        assert_copy_is_complete(4 << 10, 10, 1 << 10);
+    }
+
+    #[test]
+    fn the_copy_of_truncated_entries_has_no_size_limit() {
+        assert_copy_is_complete(64 << 20, 20, 1 << 20);
     }
 }
