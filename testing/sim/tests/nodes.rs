@@ -74,6 +74,22 @@ fn a_record_that_an_earlier_revert_lost_needs_a_copy_but_a_report_only_if_a_disk
     }
 }
 
+/// All nodes return to a time when only the leader had a record. The disks are the same as after a crash of all nodes at that time.
+#[test]
+fn a_record_that_was_acknowledged_after_all_backups_needs_a_copy_but_no_report() {
+    let pending = RevertedRecord {
+        was_acknowledged_after_backups: true,
+        is_on_disk: true,
+        ..RevertedRecord::default()
+    };
+    assert_eq!(pending.violation(false), None);
+
+    let committed = RevertedRecord { was_committed_on_disk: true, ..pending };
+    assert_eq!(committed.violation(false), Some("was set aside, and no node reports it"));
+    let discarded = RevertedRecord { is_on_disk: false, ..pending };
+    assert_eq!(discarded.violation(true), Some("was discarded without being set aside"));
+}
+
 /// The leader commits an entry, writes its first snapshot and archives the entry's segment in one step. If a change of timing
 /// removes the event from the trace, select another seed that has it.
 #[test]

@@ -179,7 +179,8 @@ mod tests {
     /// Appends batches of one record each, restarts, and asserts that the copy has all but the first.
     fn assert_copy_is_complete(segment_bytes: u32, batch_count: i64, value_bytes: usize) {
         let dir = tempfile::tempdir().unwrap();
-        let open = || ZnodeLog::open(World::system(), dir.path(), segment_bytes, 100, &|_| false, None).unwrap();
+        let open =
+            || ZnodeLog::open(World::system(), dir.path(), segment_bytes, 100, &|_| false, None).unwrap();
         let (log, value) = (open(), vec![7; value_bytes]);
         let mut expected = Vec::new();
         for offset in 0..batch_count {

@@ -27,10 +27,25 @@ struct Rollback {
     acknowledged: Arc<Mutex<Acknowledged>>,
     /// How many writes were sent.
     sent: u64,
-    /// Copies of all disks, oldest first.
-    backups: Vec<Vec<Medium>>,
+    /// Oldest first.
+    backups: Vec<Backup>,
     /// The acknowledged records that the partitions lacked after the previous revert.
     lost_records: BTreeSet<String>,
+}
+
+/// Copies of all disks at one time.
+struct Backup {
+    disks: Vec<Medium>,
+    /// How many records had been acknowledged.
+    records: usize,
+}
+
+/// What a revert has done.
+struct Revert {
+    /// The node on which a timeline begins, if any.
+    first: Option<usize>,
+    /// How many records had been acknowledged at the time of the newest disk that remains.
+    records: usize,
 }
 
 /// What the disks contained after a revert.
@@ -44,6 +59,8 @@ struct Evidence {
     records: BTreeSet<String>,
     /// The records that a disk had below its checkpointed high watermark.
     committed_records: BTreeSet<String>,
+    /// The records that were acknowledged after the time of every disk. It is empty if a timeline announces the revert.
+    records_after_backups: BTreeSet<String>,
     /// How many znodes and records had been acknowledged.
     counts: (usize, usize),
 }
@@ -56,9 +73,9 @@ impl Simulation {
         for _ in 0..self.rng.between(1, 2) {
             self.make_history(&mut run)?;
             self.stop_all()?;
-            let first = self.revert_disks(&run);
-            let evidence = self.evidence(&run);
-            self.start_after_revert(&mut run, first)?;
+            let revert = self.revert_disks(&run);
+            let evidence = self.evidence(&run, &revert);
+            self.start_after_revert(&mut run, revert.first)?;
             self.converge(&mut run)?;
             self.check_losses(&run, &evidence)?;
             run.lost_records = self.lost_records(&run);
@@ -98,7 +115,9 @@ impl Simulation {
             self.schedule_fault();
         }
         for _ in 0..3 {
-            run.backups.push(self.machines.iter().map(|machine| machine.medium.lock().clone()).collect());
+            let disks = self.machines.iter().map(|machine| machine.medium.lock().clone()).collect();
+            let records = run.acknowledged.lock().records.len();
+            run.backups.push(Backup { disks, records });
             // Elections make it likely that both histories use the same epoch.
             if let Some((_, Some(leader))) =
                 self.leader_terms.last().copied().filter(|_| self.rng.chance(500))
@@ -125,42 +144,49 @@ impl Simulation {
         Ok(())
     }
 
-    /// Reverts or empties disks. Returns the node on which a timeline begins, if any.
-    fn revert_disks(&mut self, run: &Rollback) -> Option<usize> {
+    /// Reverts or empties disks.
+    fn revert_disks(&mut self, run: &Rollback) -> Revert {
         let (nodes, common) = (self.machines.len(), self.rng.index(run.backups.len()));
         // One of the first voters keeps some data.
         let survivor = self.rng.index(self.plan.settings.voters);
+        let (all_records, mut records) = (run.acknowledged.lock().records.len(), 0);
         for node in 0..nodes {
             let age = if self.rng.chance(600) { common } else { self.rng.index(run.backups.len()) };
-            let (machine, backup) = (&mut self.machines[node], &run.backups[age][node]);
+            let (machine, backup) = (&mut self.machines[node], &run.backups[age].disks[node]);
             let mut medium = machine.medium.lock();
-            let what = match self.rng.below(10) {
+            let (what, records_of_disk) = match self.rng.below(10) {
                 0..5 => {
                     medium.restore_medium(backup.clone());
-                    "an older disk"
+                    ("an older disk", run.backups[age].records)
                 }
                 5 if is_same_disk(&medium, backup) => {
                     medium.copy_directory(backup, &znodes_dir());
-                    "an older znode log"
+                    ("an older znode log", all_records)
                 }
                 6 if node != survivor => {
                     medium.replace();
-                    "an empty disk"
+                    ("an empty disk", 0)
                 }
-                _ => "its current disk",
+                _ => ("its current disk", all_records),
             };
+            records = records_of_disk.max(records);
             *medium.pending_faults() = Default::default();
             (machine.directory, machine.dies_with_power) = (None, false);
             self.network.note(format_args!("node {node} gets {what}; backup {age}"));
         }
         let announced = self.rng.chance(400).then_some(survivor);
-        announced.inspect(|node| self.machines[*node].begins_timeline = true)
+        let first = announced.inspect(|node| self.machines[*node].begins_timeline = true);
+        Revert { first, records }
     }
 
-    fn evidence(&self, run: &Rollback) -> Evidence {
+    fn evidence(&self, run: &Rollback, revert: &Revert) -> Evidence {
         let acknowledged = run.acknowledged.lock();
         let counts = (acknowledged.znodes.len(), acknowledged.records.len());
         let mut evidence = Evidence { counts, ..Evidence::default() };
+        if revert.first.is_none() {
+            let values = acknowledged.records[revert.records..].iter().map(|(value, _)| value);
+            evidence.records_after_backups.extend(values.cloned());
+        }
         for machine in &self.machines {
             let medium = machine.medium.lock();
             let logs: Vec<Vec<u8>> = (0..PARTITIONS).filter_map(|it| log_of(&medium, it)).collect();
@@ -282,6 +308,7 @@ impl Simulation {
         for value in evidence.records.iter().chain(later) {
             let record = RevertedRecord {
                 was_lost_earlier: run.lost_records.contains(value),
+                was_acknowledged_after_backups: evidence.records_after_backups.contains(value),
                 was_committed_on_disk: evidence.committed_records.contains(value),
                 is_in_log: in_logs.contains(value),
                 is_on_disk: copies.contains(value),
