@@ -230,7 +230,7 @@ impl Partitions {
             self.note_lost(view, lost);
         }
         if self.has_absent.load(Ordering::Relaxed) {
-            self.report_missing(due);
+            self.report_missing(view, due);
         }
         if openings.is_empty() {
             return;

@@ -6,7 +6,7 @@
 use super::log_dirs::stray_affixes;
 use super::{Hosted, MissingLogReason, Partitions};
 use base::Mutex;
-use controller::view::TopicView;
+use controller::view::{ClusterView, TopicView};
 use log::TopicPartition;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,13 +20,19 @@ pub(super) type ReportedPartitions = Mutex<BTreeMap<TopicPartition, bool>>;
 
 impl Partitions {
     /// Reports the missing directories of these topics that no other ISR member can replace.
-    pub(super) fn report_missing(&self, topics: &[&TopicView]) {
+    pub(super) fn report_missing(&self, view: &ClusterView, topics: &[&TopicView]) {
         let node_id = self.peer_brokers.node_id();
         for topic in topics {
             for (index, state) in (0..).zip(&topic.partitions) {
                 // A broker that is down may have the records. The controller reports that the election waits for it.
                 let may_have_log = |id: &i32| *id != node_id && !state.offline.contains(id);
-                if !self.is_leader_or_in_isr(state) || state.isr.iter().any(may_have_log) {
+                // The election does not choose a log that has lost records while this replica is offline.
+                let is_damaged = |id: &i32| {
+                    let report = view.brokers.get(id).and_then(|it| state.evidence.report(*id, it.epoch));
+                    report.is_some_and(|report| report.is_damaged)
+                };
+                let can_replace = |id: &i32| may_have_log(id) && !is_damaged(id);
+                if !self.is_leader_or_in_isr(state) || state.isr.iter().any(can_replace) {
                     continue;
                 }
                 if !matches!(self.hosted(&topic.name, index), Some(Hosted::Offline(MissingLogReason::Lost))) {

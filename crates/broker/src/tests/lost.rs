@@ -2,6 +2,7 @@
 use super::cluster::{IsrOutcome, TestCluster, record};
 use crate::ErrorCode;
 use crate::requests::Acks;
+use controller::evidence::LogReport;
 
 /// A cluster whose nodes have forty acknowledged records of `t`, led by 1.
 async fn with_records(replicas: &[i32]) -> TestCluster {
@@ -96,6 +97,31 @@ async fn a_missing_directory_is_reported_once_no_other_isr_member_can_replace_it
     cluster.until("2 has a log outside the ISR", || says("elect --unclean")).await;
     cluster.elect(2, &[2]).await;
     cluster.until("the problem ends", || !says("t-0")).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_directory_is_reported_if_the_other_isr_member_has_lost_records() {
+    let mut cluster = with_records(&[1, 2]).await;
+    cluster.stop_node(1).await;
+    cluster.empty_disk(1);
+    // Only the test changes the ISR.
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    cluster.elect(1, &[1, 2]).await;
+    cluster.start_node(1).await;
+    let epoch = cluster.shared.change(|view| view.brokers[&2].epoch);
+    let report = |broker_epoch, is_damaged| {
+        let report = LogReport { broker_epoch, is_damaged, ..LogReport::default() };
+        cluster.shared.change_partition("t", 0, |it| it.evidence.log_reports = Some([(2, report)].into()));
+    };
+    let is_reported = || cluster.problems(1).iter().any(|it| it.kind == "partition_directory_missing");
+    // Neither an intact log nor the report of an earlier registration counts.
+    for (broker_epoch, is_damaged) in [(epoch, false), (epoch - 1, true)] {
+        report(broker_epoch, is_damaged);
+        cluster.settle().await;
+        assert!(!is_reported());
+    }
+    report(epoch, true);
+    cluster.until("the directory is reported", is_reported).await;
 }
 
 #[tokio::test(start_paused = true)]
