@@ -9,11 +9,13 @@
 //! file, and they write the number without a plus sign, which shows that it is the newer one.
 //!
 //! Invariant: the zxid is written after the directory entries are durable, and never covers a partition whose
-//! directory could not be created. The files are not fsynced: a power loss leaves an older zxid, which is safe.
-//! Tested in `crates/broker/src/tests/lost.rs`.
-use base::{Mutex, OpenMode, World};
+//! directory could not be created. It is fsynced before a new partition accepts records, because with an older zxid a lost directory
+//! would be replaced by an empty one.
+//! Tested in `crates/broker/src/tests/lost.rs` and `testing/sim/regressions/power-loss-before-reverted-znodes-list-a-deleted-topic.steps`.
+use base::{File, Mutex, OpenMode, World};
 use log::{Checkpoint, LogDir, TopicPartition};
 use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -75,14 +77,27 @@ impl CreatedDirectories {
         let contents = [(CHECKED_FILE, with_checksum(*known)), (FILE, format!("{:+020}\n", *known))];
         for dir in &self.dirs {
             for (name, text) in &contents {
-                let path = dir.join(name);
-                let file = self.world.disk.open(&path, OpenMode::ReadWrite);
-                if let Err(error) = file.and_then(|file| file.write_all_at(text.as_bytes(), 0)) {
+                // The checked file takes precedence, unless an older version has written the other one.
+                let needs_fsync = *name == CHECKED_FILE || is_inherited;
+                let file = overwrite(&self.world, dir, name, text);
+                if let Err(error) = file.and_then(|file| if needs_fsync { file.sync_data() } else { Ok(()) })
+                {
+                    let path = dir.join(name);
                     tracing::warn!(path = %path.display(), %error, "cannot record which partition directories exist");
                 }
             }
         }
     }
+}
+
+/// Overwrites a file of fixed length in a log directory. Its name is durable afterwards, but its content is not.
+pub(super) fn overwrite(world: &World, dir: &Path, name: &str, text: &str) -> io::Result<Arc<dyn File>> {
+    let file = world.disk.open(&dir.join(name), OpenMode::ReadWrite)?;
+    if file.length()? == 0 {
+        world.disk.sync_dir(dir)?;
+    }
+    file.write_all_at(text.as_bytes(), 0)?;
+    Ok(file)
 }
 
 fn with_checksum(zxid: i64) -> String {

@@ -8,14 +8,13 @@
 //! records, because a power loss can be the reason for a restore. An older, corrupt or missing file only proves less.
 //! Tested in `compat/restores/test_losses.py` and `testing/sim/regressions/power-loss-before-a-revert-of-the-znodes.steps`.
 use super::Partitions;
+use super::created::overwrite;
 use crate::znodes::ZNODES_DIR;
-use base::{File, OpenMode, World};
+use base::World;
 use controller::view::{ClusterView, TopicView};
 use ensemble::{Ensemble, EntryId, EntryStatus};
 use log::Notice;
-use std::io;
 use std::path::Path;
-use std::sync::Arc;
 
 const FILE: &str = ".zoolog_tree_position";
 const BYTES_MAX: u64 = 256;
@@ -118,7 +117,7 @@ impl Partitions {
         let created = if is_newer { ensemble.entry_id(created_zxid) } else { before.created };
         let text = known.insert(TreePosition { applied: ensemble.entry_id(applied), created }).encode();
         let dirs = self.dirs.all().iter().map(|directory| directory.dir.path());
-        let written: Vec<_> = dirs.map(|dir| (dir, write(&self.world, dir, &text))).collect();
+        let written: Vec<_> = dirs.map(|dir| (dir, overwrite(&self.world, dir, FILE, &text))).collect();
         // Applying a view takes this lock, and must not wait for the fsync of a periodic checkpoint.
         drop(known);
         for (dir, file) in written {
@@ -132,16 +131,6 @@ impl Partitions {
             }
         }
     }
-}
-
-/// Overwrites the file in a log directory. Its name is durable afterwards, but its content is not.
-fn write(world: &World, dir: &Path, text: &str) -> io::Result<Arc<dyn File>> {
-    let file = world.disk.open(&dir.join(FILE), OpenMode::ReadWrite)?;
-    if file.length()? == 0 {
-        world.disk.sync_dir(dir)?;
-    }
-    file.write_all_at(text.as_bytes(), 0)?;
-    Ok(file)
 }
 
 #[cfg(test)]
