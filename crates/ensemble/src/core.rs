@@ -432,7 +432,7 @@ impl Core {
 
     /// Replaces the log, the tree and the sessions atomically under the tree lock.
     fn install(self: &Arc<Self>, receiver: &SnapshotReceiver) -> Result<Event, String> {
-        let Some((snapshot, restored)) = replica::verify_snapshot(&self.world, receiver)? else {
+        let Some((snapshot, restored)) = replica::verify_snapshot(&self.world, &self.log, receiver)? else {
             return Ok(Event::SnapshotRejected);
         };
         let (end, bytes, voters) = (snapshot.end.offset, snapshot.size, snapshot.voters.clone());

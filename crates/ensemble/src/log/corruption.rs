@@ -29,6 +29,8 @@ pub(crate) struct Known<'a> {
     pub(crate) flushed: i64,
     /// Whether an earlier startup truncated entries that have not been fetched again.
     pub(crate) was_damaged: bool,
+    /// Whether that snapshot came from another node and was about to replace the log, which therefore need not reach its end.
+    pub(crate) was_installing: bool,
 }
 
 /// How a node recovers its log.
@@ -49,10 +51,11 @@ pub(crate) fn assess(
     is_only_voter: IsOnlyVoter<'_>,
 ) -> io::Result<RecoveryAction> {
     let end = examined.end_offset();
-    if end >= known.flushed && !known.was_damaged {
+    let covered = known.snapshot.map_or(0, |snapshot| snapshot.end.offset);
+    let intact_end = if known.was_installing { end.max(covered) } else { end };
+    if intact_end >= known.flushed && !known.was_damaged {
         return Ok(RecoveryAction::Whole);
     }
-    let covered = known.snapshot.map_or(0, |snapshot| snapshot.end.offset);
     let mut before = known.snapshot.and_then(|snapshot| snapshot.voters.clone());
     let read = |error: LogError| io::Error::other(error);
     examined.read_before(covered, |batch| newest(&mut before, batch)).map_err(read)?;

@@ -559,7 +559,7 @@ impl SnapshotReceiver {
     }
 
     /// Durably renames the validated snapshot to its final name.
-    pub(crate) fn keep(&self, disk: &dyn Disk, loaded: SnapshotFile) -> io::Result<SnapshotFile> {
+    pub(super) fn keep(&self, disk: &dyn Disk, loaded: SnapshotFile) -> io::Result<SnapshotFile> {
         disk.rename(&self.part, &self.path)?;
         if let Some(parent) = self.path.parent() {
             disk.sync_dir(parent)?;

@@ -26,6 +26,8 @@ use tokio::sync::Notify;
 
 /// The marker file that indicates that flushed entries were lost.
 const DAMAGE_MARK: &str = ".zoolog_damaged";
+/// Exists while a received snapshot replaces the log, and holds the snapshot's end offset.
+const INSTALL_MARK: &str = ".zoolog_installing";
 /// The marker file of [`quorum::Start::claims_vote`]. It names the replica, so that it does not apply to a copy on another node.
 const VOTE_CLAIM_MARK: &str = ".zoolog_claims_vote";
 /// That file holds a node ID and a directory ID.
@@ -452,7 +454,7 @@ impl LogView for ZnodeLog {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::log::{AclHorizon, Summary};
+    use crate::log::{AclHorizon, SnapshotReceiver, Summary};
     use tree::Zxid;
 
     fn open(dir: &Path) -> ZnodeLog {
@@ -496,22 +498,62 @@ mod tests {
         assert!(!log.has_vote_claim(own).unwrap());
     }
 
-    #[test]
-    fn replaced_snapshots_are_left_for_the_caller_to_remove() {
-        let dir = tempfile::tempdir().unwrap();
-        let log = ZnodeLog::open(World::system(), dir.path(), 1 << 20, 100, &|_| true, None).unwrap();
-        let secrecy = AclHorizon::default();
+    fn write_snapshot(log: &ZnodeLog, end: i64) -> SnapshotFile {
         let summary = Summary {
             records: 0,
             last_zxid: Zxid(0),
             time_ms: 1,
             voters: None,
-            secrecy,
+            secrecy: AclHorizon::default(),
             epochs: EpochHistory::default(),
         };
-        let snapshot = |end| log.begin_snapshot(end, &summary).unwrap().finish().unwrap();
-        log.add_snapshot(snapshot(5), 1).unwrap();
-        let replaced = log.start_over(snapshot(9)).unwrap();
+        log.begin_snapshot(end, &summary).unwrap().finish().unwrap()
+    }
+
+    /// Stores another node's snapshot in the log's directory. It does not replace the log yet.
+    fn receive_snapshot(log: &ZnodeLog, end: i64) -> SnapshotFile {
+        let source = tempfile::tempdir().unwrap();
+        let sent = write_snapshot(&open(source.path()), end);
+        let receiver = SnapshotReceiver::begin(&*log.world.disk, log.dir(), sent.end).unwrap();
+        receiver.write(&std::fs::read(&sent.path).unwrap(), 0).unwrap();
+        log.keep_received(&receiver, sent).unwrap()
+    }
+
+    #[test]
+    fn replaced_snapshots_are_left_for_the_caller_to_remove() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = ZnodeLog::open(World::system(), dir.path(), 1 << 20, 100, &|_| true, None).unwrap();
+        log.add_snapshot(write_snapshot(&log, 5), 1).unwrap();
+        let replaced = log.start_over(receive_snapshot(&log, 9)).unwrap();
         assert!(replaced.len() == 1 && replaced[0].exists());
+        assert!(!log.dir().join(INSTALL_MARK).exists());
+    }
+
+    #[test]
+    fn an_interrupted_snapshot_installation_is_completed_without_marking_the_log_as_damaged() {
+        for was_damaged in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let log = open(dir.path());
+            if was_damaged {
+                log.note_damage().unwrap();
+            }
+            receive_snapshot(&log, 9);
+            drop(log);
+            let log = open(dir.path());
+            assert_eq!((log.end(), log.is_damaged()), (9, was_damaged));
+            assert!(!log.dir().join(INSTALL_MARK).exists());
+        }
+    }
+
+    /// The entries that followed that snapshot may have been acknowledged since the last checkpoint of the flushed offset.
+    #[test]
+    fn a_log_that_ends_before_its_own_snapshot_is_damaged() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = open(dir.path());
+        write_snapshot(&log, 5);
+        // The process ends before the received snapshot has its final name.
+        std::fs::remove_file(receive_snapshot(&log, 9).path).unwrap();
+        drop(log);
+        assert!(open(dir.path()).is_damaged());
     }
 }

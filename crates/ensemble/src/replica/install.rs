@@ -3,7 +3,7 @@
 //!
 //! Invariant: the whole snapshot is verified before any of the old state is removed.
 //! Tested in `crates/ensemble/tests/suite/cluster.rs`.
-use crate::log::{SnapshotFile, SnapshotReceiver};
+use crate::log::{SnapshotFile, SnapshotReceiver, ZnodeLog};
 use crate::replica::Consensus;
 use crate::state::Restored;
 use base::{Disk, World};
@@ -40,6 +40,7 @@ impl Consensus {
 /// Verifies a received snapshot and renames it to its final name. Returns `None` if it is unusable and must be fetched again.
 pub(crate) fn verify_snapshot(
     world: &World,
+    log: &ZnodeLog,
     receiver: &SnapshotReceiver,
 ) -> Result<Option<(SnapshotFile, Restored)>, String> {
     let disk = &*world.disk;
@@ -54,7 +55,7 @@ pub(crate) fn verify_snapshot(
             return Ok(None);
         }
     };
-    let snapshot = receiver.keep(disk, snapshot).map_err(kept)?;
+    let snapshot = log.keep_received(receiver, snapshot).map_err(kept)?;
     let (end, voters, secrecy) = (snapshot.end, snapshot.voters.clone(), snapshot.secrecy);
     let restored = Restored { tree, end, voters, secrecy };
     Ok(Some((snapshot, restored)))

@@ -1,7 +1,7 @@
 //! Opens the znode log at startup: finds the newest intact snapshot, verifies the segments, and recovers from corruption.
 //!
 //! Invariant: files are modified only once it is certain that the node can start.
-use super::{DAMAGE_MARK, DIR, FLUSHED_MARK, ZnodeLog};
+use super::{DAMAGE_MARK, DIR, FLUSHED_MARK, INSTALL_MARK, ZnodeLog};
 use crate::log::abandoned;
 use crate::log::committed;
 use crate::log::corruption::{self, IsOnlyVoter, Known, RecoveryAction};
@@ -22,8 +22,8 @@ const TAIL_CACHE_BYTES: u64 = 1 << 20;
 /// How much of the segment is zero-filled in advance, so that most flushes only overwrite allocated blocks. The group commit that
 /// triggers the fill waits for it: 1 MiB delayed one write in a hundred by two milliseconds.
 const ZERO_FILL_BYTES: u64 = 256 << 10;
-/// The checkpoint of the flushed offset holds one number.
-const FLUSHED_MARK_BYTES_MAX: u64 = 64;
+/// The checkpoint of the flushed offset and the marker of a snapshot installation each hold one number.
+const OFFSET_FILE_BYTES_MAX: u64 = 64;
 
 impl ZnodeLog {
     /// Opens the log below `dir` and loads the newest intact snapshot into `tree`. A corrupt snapshot is set aside, and the log
@@ -89,9 +89,10 @@ impl ZnodeLog {
         }
         let was_damaged = disk.exists(&dir.join(DAMAGE_MARK));
         let snapshot = snapshots.last().map(|snapshot| &**snapshot);
+        let was_installing = was_installing(disk, &dir, end.offset);
         let verdict = corruption::assess(
             &examined,
-            &Known { disk, dir: &dir, snapshot, flushed, was_damaged },
+            &Known { disk, dir: &dir, snapshot, flushed, was_damaged, was_installing },
             is_only_voter,
         )?;
         // The node will start, so files may be modified from here on.
@@ -106,6 +107,7 @@ impl ZnodeLog {
             log.truncate_fully_and_start_at(end.offset).map_err(io::Error::other)?;
         }
         log.flush().map_err(io::Error::other)?;
+        abandoned::remove_mark(disk, &dir.join(INSTALL_MARK))?;
         debug_assert!(log.log_end_offset() >= end.offset, "the log ends before the newest snapshot");
         let noted = committed::noted(disk, &dir).filter(|end| is_in(&log, *end));
         if let Some(committed) = noted {
@@ -170,13 +172,21 @@ fn is_in(log: &Log, end: LogOffset) -> bool {
         && log.epoch_at(end.offset - 1) == Some(end.epoch)
 }
 
+/// Whether the previous process was replacing the log with a received snapshot that ends at `end`. An unreadable marker counts as
+/// absent, so the node then assumes that it has lost entries.
+fn was_installing(disk: &dyn Disk, dir: &Path, end: i64) -> bool {
+    let mark = dir.join(INSTALL_MARK);
+    disk.exists(&mark)
+        && disk.read_file(&mark, OFFSET_FILE_BYTES_MAX).is_ok_and(|it| it == end.to_string().into_bytes())
+}
+
 /// Reads the checkpoint of the flushed offset.
 fn noted_flushed(disk: &dyn Disk, dir: &Path) -> io::Result<Option<i64>> {
     let mark = dir.join(FLUSHED_MARK);
     if !disk.exists(&mark) {
         return Ok(None);
     }
-    let content = disk.read_file(&mark, FLUSHED_MARK_BYTES_MAX)?;
+    let content = disk.read_file(&mark, OFFSET_FILE_BYTES_MAX)?;
     let noted = std::str::from_utf8(&content).ok().and_then(|text| text.trim().parse().ok());
     let unreadable = || {
         let message = format!(

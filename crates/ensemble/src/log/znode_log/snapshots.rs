@@ -2,9 +2,10 @@
 //!
 //! Invariant: an unusable snapshot is retained until a newer one exists, because it records the epoch at which the log starts.
 //! Tested in `crates/ensemble/tests/suite/snapshots.rs`.
-use super::ZnodeLog;
+use super::{INSTALL_MARK, ZnodeLog};
+use crate::log::abandoned;
 use crate::log::archive::{self, Base, Catalog};
-use crate::log::snapshot::{self, SnapshotFile, SnapshotWriter, Summary};
+use crate::log::snapshot::{self, SnapshotFile, SnapshotReceiver, SnapshotWriter, Summary};
 use bytes::Bytes;
 use quorum::LogOffset;
 use std::io;
@@ -97,6 +98,18 @@ impl ZnodeLog {
         }
     }
 
+    /// Gives a verified snapshot from another node its final name. Until [`ZnodeLog::start_over`] has replaced the log, a marker
+    /// tells the next start why the log ends before its newest snapshot.
+    pub(crate) fn keep_received(
+        &self,
+        receiver: &SnapshotReceiver,
+        verified: SnapshotFile,
+    ) -> io::Result<SnapshotFile> {
+        let disk = &*self.world.disk;
+        disk.write_file_atomic(&self.dir.join(INSTALL_MARK), verified.end.offset.to_string().as_bytes())?;
+        receiver.keep(disk, verified)
+    }
+
     /// Replaces the log with a received snapshot, leaving an empty log that starts at the snapshot's end. Returns the old
     /// snapshot files, which the caller deletes in the background because large files take long.
     pub(crate) fn start_over(&self, snapshot: SnapshotFile) -> io::Result<Vec<PathBuf>> {
@@ -105,6 +118,7 @@ impl ZnodeLog {
         self.log.truncate_fully_and_start_at(snapshot.end.offset).map_err(io::Error::other)?;
         self.log.flush().map_err(io::Error::other)?;
         self.note_flushed()?;
+        abandoned::remove_mark(&*self.world.disk, &self.dir.join(INSTALL_MARK))?;
         *self.epochs.lock() = snapshot.epochs.clone();
         let path = snapshot.path.clone();
         let replaced = std::mem::replace(&mut *self.snapshots.write(), vec![Arc::new(snapshot)]);
