@@ -63,14 +63,24 @@ impl QuorumDriver<'_> {
     pub(crate) fn examine(
         &mut self,
         request: &mut QuorumRequest,
-        has_timeline: impl FnOnce() -> bool,
+        has_timeline: impl Fn() -> bool,
     ) -> Result<Option<Correction>, ErrorCode> {
+        if let Some(epoch) = self.consensus.leading
+            && let Some(sender) =
+                self.replica.sender_of_former_ensemble(&self.consensus, &request.request, epoch)
+            && !has_timeline()
+        {
+            // An only voter would win the next epoch at once, and the other ensemble would follow it. That is intended only
+            // after a recovery, which may have used a backup of an earlier disk.
+            self.replica.report_second_ensemble(sender);
+            return Err(ErrorCode::INCONSISTENT_CLUSTER_ID);
+        }
         if let message::Request::BeginQuorumEpoch(begin) = &request.request
             && begin.leader_epoch == self.quorum().epoch()
             && let Some(leader) = self.quorum().leader()
             && begin.leader_id != leader
             && begin.leader_id != self.replica.local.id
-            && begin.voter.names(self.replica.local)
+            && begin.voter.id == self.replica.local.id
         {
             // After a revert, two voter sets can elect the same epoch. Only a later epoch makes one leader follow the other.
             // Their common voter may be a follower, and no other node hears from both leaders.
@@ -81,11 +91,7 @@ impl QuorumDriver<'_> {
             return Ok(None);
         }
         let Some(epoch) = self.consensus.leading else { return Ok(None) };
-        let message::Request::Fetch(fetch) = &mut request.request else {
-            // An only voter would win the next epoch at once, and the other ensemble would follow it.
-            let is_rejected = self.replica.notes_second_ensemble(&self.consensus, &request.request, epoch);
-            return if is_rejected { Err(ErrorCode::INCONSISTENT_CLUSTER_ID) } else { Ok(None) };
-        };
+        let message::Request::Fetch(fetch) = &mut request.request else { return Ok(None) };
         // Nodes without a broker have no cluster ID. A node that elected itself must not replace the data of another ensemble.
         if let Some(identity) = &request.identity
             && self.quorum().voters().len() == 1
@@ -142,23 +148,26 @@ impl QuorumDriver<'_> {
 }
 
 impl Replica {
-    /// Raises a problem if this node is an only voter, and a request of `epoch` or later treats it as a voter with another disk. That
-    /// happens after a node that lists only itself has lost its disk. Returns whether it did.
-    pub(super) fn notes_second_ensemble(
+    /// The sender of a request of `epoch` or later that treats this node as a voter with another disk, if this node is an only voter.
+    /// That happens after a node that lists only itself has lost its disk.
+    pub(super) fn sender_of_former_ensemble(
         &self,
         consensus: &Consensus,
         request: &message::Request,
         epoch: i32,
-    ) -> bool {
+    ) -> Option<i32> {
         let (voter, sender, their_epoch) = match request {
             message::Request::Vote(vote) => (vote.voter, vote.candidate.id, vote.epoch),
             message::Request::BeginQuorumEpoch(begin) => (begin.voter, begin.leader_id, begin.leader_epoch),
-            _ => return false,
+            _ => return None,
         };
         let is_only_voter = consensus.leading.is_some() && consensus.quorum.voters().len() == 1;
-        if !is_only_voter || their_epoch < epoch || voter.id != self.local.id || voter.names(self.local) {
-            return false;
-        }
+        let has_other_disk = voter.id == self.local.id && !voter.names(self.local);
+        (is_only_voter && their_epoch >= epoch && has_other_disk).then_some(sender)
+    }
+
+    /// Raises the problem of a second ensemble, or extends it.
+    pub(super) fn report_second_ensemble(&self, sender: i32) {
         let message = format!(
             "node {sender} counts this node as a voter of its ensemble, but this node has lost that data and leads a second \
              ensemble; stop it, empty its data directories and add the other nodes to its configuration"
@@ -167,7 +176,6 @@ impl Replica {
         if self.world.problems.raise(SECOND_ENSEMBLE, "", message.clone()) {
             tracing::error!("{message}");
         }
-        true
     }
 
     /// Ends the problem of a second ensemble once the other one has been silent for a while.

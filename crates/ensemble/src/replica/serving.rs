@@ -50,7 +50,10 @@ impl Replica {
         match self.is_of_this_cluster(cluster.as_deref()) {
             true => Ok(QuorumRequest { request, identity, leader, received_time_ms }),
             false => {
-                self.notes_second_ensemble(&self.consensus.lock(), &request, 0);
+                let sender = self.sender_of_former_ensemble(&self.consensus.lock(), &request, 0);
+                if let Some(sender) = sender {
+                    self.report_second_ensemble(sender);
+                }
                 Err(ErrorCode::INCONSISTENT_CLUSTER_ID)
             }
         }

@@ -8,6 +8,10 @@ use kafka_wire::messages::begin_quorum_epoch::{
     BeginQuorumEpochRequestPartitionData, BeginQuorumEpochRequestTopicData,
 };
 use tree::{AclList, Create, CreateMode, Op, Request, Zxid};
+use uuid::Uuid;
+
+/// The directory ID of a disk that no node has.
+const OTHER_DISK: Uuid = Uuid::from_u128(1);
 
 /// Creates a znode whose data is its path.
 async fn create(node: &Ensemble, path: &str) -> Zxid {
@@ -80,7 +84,22 @@ async fn an_epoch_that_is_elected_twice_is_detected() {
 
 /// Sends a node a BeginQuorumEpoch. Returns the error, the leader and the epoch of the response.
 async fn announce(node: &Ensemble, leader_id: i32, leader_epoch: i32) -> (ErrorCode, i32, i32) {
-    let partition = BeginQuorumEpochRequestPartitionData { leader_id, leader_epoch, ..Default::default() };
+    announce_to_disk(node, node.config().directory_id, leader_id, leader_epoch).await
+}
+
+/// The same, from a leader that knows the node by this directory ID.
+async fn announce_to_disk(
+    node: &Ensemble,
+    voter_directory_id: Uuid,
+    leader_id: i32,
+    leader_epoch: i32,
+) -> (ErrorCode, i32, i32) {
+    let partition = BeginQuorumEpochRequestPartitionData {
+        voter_directory_id,
+        leader_id,
+        leader_epoch,
+        ..Default::default()
+    };
     let topic =
         BeginQuorumEpochRequestTopicData { topic_name: "__znodes".into(), partitions: vec![partition] };
     let voter_id = node.config().node_id;
@@ -116,6 +135,59 @@ async fn a_follower_fences_another_leader_of_its_epoch() {
         |node: &Ensemble| node.status().mode == Mode::Leader && node.status().epoch > epoch;
     eventually(|| cluster.nodes().any(leads_later_epoch)).await;
     assert!(cluster.nodes().all(|node| problems(node).is_empty() && data(node, "/kept").is_some()));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_fences_another_leader_of_its_epoch_that_knows_it_by_another_disk() {
+    let cluster = Cluster::start(3).await;
+    replicate(&cluster, "/kept").await;
+    let (follower, epoch) = (cluster.follower(), cluster.leader_node().status().epoch);
+    let response = announce_to_disk(&follower, OTHER_DISK, 99, epoch).await;
+    assert_eq!(response, (ErrorCode::FENCED_LEADER_EPOCH, -1, epoch + 1));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recovered_node_fences_another_leader_of_its_epoch_that_knows_it_by_another_disk() {
+    let mut cluster = Cluster::start(1).await;
+    create(cluster.node(0), "/kept").await;
+    cluster.kill(0).await;
+    cluster.recover(0);
+    cluster.restart(0).await;
+    let node = cluster.node(0);
+    let (id, epoch) = (node.config().node_id, node.status().epoch);
+    let response = announce_to_disk(node, OTHER_DISK, id + 1, epoch).await;
+    assert_eq!(response, (ErrorCode::FENCED_LEADER_EPOCH, id, epoch + 2));
+    assert!(problems(node).is_empty());
+    cluster.stop().await;
+}
+
+/// The other voters know the node by the directory ID of the disk that replaced the one in the backup.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_is_recovered_from_an_earlier_disk_is_followed_by_a_voter_with_a_higher_epoch() {
+    let mut cluster = Cluster::start(3).await;
+    replicate(&cluster, "/shared").await;
+    kill_all(&mut cluster, &[0, 1, 2]).await;
+    let timeline = cluster.recover(0);
+    let (backup, directory_id) = (cluster.backup(0), cluster.config(0).directory_id);
+    cluster.wipe(0);
+    // A repeated recovery puts the epoch ahead of the clock.
+    cluster.recover(1);
+    assert!(cluster.recover(1).epoch > timeline.epoch + 10);
+    cluster.converge(&[1]).await;
+    cluster.converge(&[0, 2]).await;
+    eventually(|| cluster.node(1).voter_ids().len() == 3).await;
+    let zxid = replicate(&cluster, "/later").await;
+    eventually(|| cluster.recorded_committed_end(1) > zxid.0).await;
+    kill_all(&mut cluster, &[0, 1, 2]).await;
+
+    cluster.restore(0, &backup);
+    cluster.config(0).directory_id = directory_id;
+    cluster.converge(&[0]).await;
+    cluster.converge(&[1]).await;
+    assert_lost_only_on(&cluster, 1, "/later").await;
+    assert!(cluster.nodes().all(|node| node.timeline() == Some(timeline)));
     cluster.stop().await;
 }
 
