@@ -89,15 +89,22 @@ impl PeerEndpoint {
         self.peers.call(address, lane, FETCH_VERSION, self.as_replica(request, view), options.timeout)
     }
 
-    /// Closing the session stops it from confirming a leader that this broker no longer follows. If the request is lost,
+    /// Closing the session stops it from confirming a leader that this broker no longer follows. If both attempts fail,
     /// the session stops counting when its last request is too old.
     pub(super) fn close_session(&self, session_id: i32, view: &ClusterView) {
-        let Some(address) = &self.last_address else { return };
+        let Some(address) = self.last_address.clone() else { return };
         // This replaces the session with an empty one, which the leader does not keep.
         let request =
             FetchRequest { max_wait_ms: 0, session_id, session_epoch: 0, ..FetchRequest::default() };
         let (lane, request) = (Lane::ReplicaFetch(self.first_lane + 1), self.as_replica(request, view));
-        drop(base::spawn(self.peers.call(address, lane, FETCH_VERSION, request, CLOSE_TIMEOUT)));
+        let first = self.peers.call(&address, lane, FETCH_VERSION, request.clone(), CLOSE_TIMEOUT);
+        let peers = self.peers.clone();
+        drop(base::spawn(async move {
+            // This lane is usually idle, so its connection may have broken unnoticed. The second attempt opens a new one.
+            if matches!(first.await, Err(CallError::Closed(_) | CallError::Lost { .. })) {
+                let _outcome = peers.call(&address, lane, FETCH_VERSION, request, CLOSE_TIMEOUT).await;
+            }
+        }));
     }
 
     /// Whether the leader may be at another address than the current one.

@@ -67,6 +67,8 @@ pub struct Shared {
     pub one_way_delay: Mutex<Duration>,
     /// Whether the next response with records arrives without them.
     pub loses_next_records: AtomicBool,
+    /// The followers whose next request to close a fetch session fails with a connection reset, before the leader receives it.
+    pub resets_next_close: Mutex<BTreeSet<i32>>,
     order: Mutex<Lanes>,
 }
 
@@ -121,6 +123,7 @@ impl TestCluster {
             bytes_per_ms: Mutex::default(),
             one_way_delay: Mutex::default(),
             loses_next_records: AtomicBool::new(false),
+            resets_next_close: Mutex::default(),
             order: Mutex::default(),
         });
         let dir = |id| (id, tempfile::tempdir().expect("a temporary directory"));
@@ -517,6 +520,10 @@ impl Transport for TestTransport {
             let lost = |reason: &str| CallError::Lost { to: address.clone(), reason: reason.to_owned() };
             let is_cut = || shared.cut.lock().contains(&(from, to));
             let Request::Fetch(request) = request else { return Err(lost("no fetch")) };
+            let is_close = request.session_epoch == 0 && request.topics.is_empty();
+            if is_close && shared.resets_next_close.lock().remove(&from) {
+                return Err(lost("the connection was reset"));
+            }
             let Some(broker) = shared.brokers.lock().get(&to).cloned() else {
                 shared
                     .unchanged_partitions

@@ -63,6 +63,19 @@ async fn followers_withdraw_their_confirmation_when_they_learn_of_another_leader
 }
 
 #[tokio::test(start_paused = true)]
+async fn followers_withdraw_their_confirmation_even_if_the_idle_connection_is_broken() {
+    let (cluster, _leases) = without_quorum(&[]).await;
+    cluster.shared.resets_next_close.lock().extend([2, 3]);
+    cluster.shared.blind(1, true);
+    cluster.shared.change_partition("t", 0, |state| {
+        (state.leader, state.leader_epoch, state.partition_epoch, state.isr) = (2, 1, 1, vec![2, 3]);
+    });
+    tokio::time::sleep(Duration::from_millis(150)).await;
+    assert!(cluster.shared.resets_next_close.lock().is_empty(), "the first attempts have failed");
+    assert!(!serves(&cluster));
+}
+
+#[tokio::test(start_paused = true)]
 async fn followers_cannot_confirm_a_leader_that_another_replica_may_replace() {
     let (cluster, _leases) = without_quorum(&[]).await;
     shrink(&cluster, &[1, 2]).await;
