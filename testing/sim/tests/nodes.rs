@@ -53,6 +53,16 @@ fn a_commit_marker_is_written_after_a_marker_from_a_clock_that_was_ahead() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
+/// Both members of a group time out before their first commit, so offset expiration deletes the group. If a change of timing
+/// removes the event from the trace, select another seed that has it.
+#[test]
+fn the_epochs_of_an_expired_group_start_again() {
+    let output = nodes(&["--scenario", "clock-jumps", "--seed", "2636010", "--seeds", "1", "--loud"]);
+    let trace = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{trace}");
+    assert!(trace.contains("GROUP_ID_NOT_FOUND"), "the seed no longer deletes the group");
+}
+
 /// One revert loses a record. A second one restores a disk from a time when that record was not committed yet.
 #[test]
 fn a_record_that_an_earlier_revert_lost_needs_a_copy_but_a_report_only_if_a_disk_shows_it_as_committed() {

@@ -87,7 +87,7 @@ impl Agent {
         }
         if plan.has_groups {
             for protocol in Protocol::ALL.repeat(PARTITIONS as usize) {
-                roles.push(Role::Member(Member::new(roles.len(), protocol)));
+                roles.push(Role::Member(Member::new(roles.len(), protocol, plan.settings.expires_often)));
             }
             for _ in 0..SHARERS {
                 roles.push(Role::Sharer(ShareConsumer::new(roles.len())));

@@ -55,6 +55,8 @@ pub(super) struct Owners {
     reported: BTreeMap<(i32, i32), Str>,
     /// The partitions that each client currently believes it owns.
     owned: BTreeMap<usize, BTreeSet<i32>>,
+    /// Whether a commit was acknowledged. The group's offsets then keep it from being deleted.
+    has_offsets: bool,
 }
 
 impl Owners {
@@ -65,9 +67,15 @@ impl Owners {
         all.into_iter().eq(0..PARTITIONS) && self.owned.values().all(|owned| !owned.is_empty())
     }
 
-    /// The coordinator has lost records, and may use epochs again.
+    /// The coordinator has lost records or deleted the group, and may use epochs again.
     pub(super) fn forget_epochs(&mut self) {
         self.reported.clear();
+    }
+
+    /// Whether a join in `epoch` can have created the group again. Offset expiration deletes an empty group without offsets,
+    /// as in Apache Kafka, and the epochs of the next group of that name start again.
+    fn may_be_recreated(&self, epoch: i32) -> bool {
+        !self.has_offsets && self.reported.keys().any(|(_, reported)| *reported >= epoch)
     }
 
     /// Whether the partition was assigned to another member in a later epoch.
@@ -79,6 +87,8 @@ impl Owners {
 pub(super) struct Member {
     name: usize,
     protocol: Protocol,
+    /// Whether offset expiration runs often enough to delete the group during the run.
+    expires_often: bool,
     lives: u32,
     epoch: i32,
     topic_id: Uuid,
@@ -91,10 +101,11 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(name: usize, protocol: Protocol) -> Member {
+    pub(super) fn new(name: usize, protocol: Protocol, expires_often: bool) -> Member {
         Member {
             name,
             protocol,
+            expires_often,
             lives: 0,
             epoch: JOINS,
             topic_id: Uuid::nil(),
@@ -264,6 +275,7 @@ impl Member {
                         self.id()
                     ));
                 }
+                owners.has_offsets |= error == ErrorCode::NONE;
                 self.acknowledged += u64::from(error == ErrorCode::NONE);
                 error
             }
@@ -291,6 +303,9 @@ impl Member {
     ) -> Result<(), String> {
         if epoch == LEAVES {
             return Ok(());
+        }
+        if self.expires_often && self.epoch == JOINS && owners.may_be_recreated(epoch) {
+            owners.forget_epochs();
         }
         self.epoch = epoch;
         let owned = owners.owned.entry(self.name).or_default();
