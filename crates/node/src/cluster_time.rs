@@ -11,6 +11,7 @@ use crate::node_query::{self, Reply};
 use base::{Clock, OpenMode, World};
 use ensemble::Ensemble;
 use net::Peers;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -45,6 +46,22 @@ const UNKNOWN: i64 = i64::MAX;
 struct Estimate {
     earliest: i64,
     latest: i64,
+}
+
+/// The last reading of each node's clock, as an offset from this node's monotonic clock.
+#[derive(Default)]
+struct LastReadings(BTreeMap<i32, i64>);
+
+impl LastReadings {
+    /// Stores a reading, and returns it if it agrees with the previous one of that clock.
+    ///
+    /// The readings of a round are not simultaneous, so clocks that are wrong one after another can look like a majority.
+    /// Clocks that are unchanged since the previous round had their offsets at the same time, between the rounds. A first
+    /// reading counts only while the node `is_starting`, because it has no other time for its timestamps.
+    fn confirm(&mut self, id: i32, offset: i64, is_starting: bool) -> Option<i64> {
+        let last = self.0.insert(id, offset);
+        last.map_or(is_starting, |last| last.abs_diff(offset) <= TOLERANCE_MS).then_some(offset)
+    }
 }
 
 /// A clock that shows the cluster time.
@@ -95,8 +112,9 @@ impl ClusterClock {
         let (world, file) = (ensemble.world(), ensemble.config().dir.join(ZNODES_DIR).join(RECORD_FILE));
         let recorded = world.disk.read_file(&file, RECORD_BYTES_MAX).unwrap_or_default();
         self.recorded_ms.store(String::from_utf8_lossy(&recorded).trim().parse().unwrap_or(0), Relaxed);
+        let mut last = LastReadings::default();
         loop {
-            self.read_clocks(&ensemble, &peers).await;
+            self.read_clocks(&ensemble, &peers, &mut last).await;
             self.report_skew(world);
             self.record(world, &file).await;
             let pause = if *self.has_estimate.borrow() { INTERVAL } else { FIRST_INTERVAL };
@@ -104,7 +122,7 @@ impl ClusterClock {
         }
     }
 
-    async fn read_clocks(&self, ensemble: &Ensemble, peers: &Peers) {
+    async fn read_clocks(&self, ensemble: &Ensemble, peers: &Peers, last: &mut LastReadings) {
         let (own_id, voters) = (ensemble.config().node_id, ensemble.voter_ids());
         if voters == [own_id] {
             return self.set(Estimate { earliest: SYSTEM, latest: SYSTEM });
@@ -118,19 +136,22 @@ impl ClusterClock {
                 (id, query.await, sent_ms, clock.monotonic_ms())
             }));
         }
-        let own = self.system.wall_ms() - self.elapsed_ms();
-        let (mut offsets, mut previous, mut outcome) = (vec![own], self.decided(), None);
+        last.0.retain(|id, _| *id == own_id || others.contains(id));
+        let is_starting = !*self.has_estimate.borrow();
+        let own = last.confirm(own_id, self.system.wall_ms() - self.elapsed_ms(), is_starting);
+        let mut offsets: Vec<i64> = own.into_iter().collect();
+        let (mut previous, mut outcome) = (self.decided(), None);
         while let Some(Ok((id, reply, sent_ms, received_ms))) = queries.join_next().await {
             let offset_of = |time_ms: i64| time_ms.saturating_sub(received_ms.cast_signed());
             match reply {
                 // A pause of this process can outlast the timeout.
                 Reply::Report(report) if report.node_id == id && received_ms - sent_ms < TOLERANCE_MS => {
-                    offsets.push(offset_of(report.system_time_ms));
+                    offsets.extend(last.confirm(id, offset_of(report.system_time_ms), is_starting));
                     previous =
                         previous.or((report.cluster_time_ms >= 0).then(|| offset_of(report.cluster_time_ms)));
                 }
                 // During a rolling upgrade, retention continues as it did before.
-                Reply::Unsupported => offsets.push(own),
+                Reply::Unsupported => offsets.extend(own),
                 _ => continue,
             }
             outcome = estimate(&mut offsets, others.len() + 1, previous);
@@ -280,6 +301,38 @@ mod tests {
     fn a_majority_moves_the_cluster_time_and_a_tie_leaves_it_open() {
         assert_eq!(range(&[NOW + YEAR, NOW + YEAR], 3, Some(NOW)), Some((NOW + YEAR, NOW + YEAR)));
         assert_eq!(range(&[NOW + YEAR, NOW], 3, None), Some((NOW, NOW + YEAR)));
+    }
+
+    /// The cluster time of three voters after each round of readings. The node starts with the first round.
+    fn times_after(rounds: &[[Option<i64>; 3]]) -> Vec<i64> {
+        let (mut last, mut time, mut times) = (LastReadings::default(), None, Vec::new());
+        for round in rounds {
+            let confirm = |(id, offset): (i32, &Option<i64>)| last.confirm(id, (*offset)?, time.is_none());
+            let mut offsets: Vec<i64> = (0..).zip(round).filter_map(confirm).collect();
+            time = estimate(&mut offsets, 3, time).map(|it| it.earliest).or(time);
+            times.push(time.unwrap());
+        }
+        times
+    }
+
+    #[test]
+    fn clocks_that_are_wrong_one_after_another_are_not_a_majority() {
+        for wrong in [Some(NOW - YEAR), Some(NOW + YEAR)] {
+            let right = Some(NOW);
+            // Twice, a clock is read just before its correction, and the next one just after its jump.
+            let rounds = [[wrong, right, right], [wrong, wrong, right], [right, wrong, wrong], [right; 3]];
+            assert_eq!(times_after(&rounds), [NOW; 4]);
+            let rounds = [[right, right, None], [wrong, right, None], [wrong, right, wrong]];
+            assert_eq!(times_after(&rounds), [NOW; 3], "a voter responds for the first time");
+        }
+    }
+
+    #[test]
+    fn a_jump_of_a_majority_counts_from_its_second_reading() {
+        for moved in [NOW - YEAR, NOW + YEAR] {
+            let after = [Some(moved), Some(moved), Some(NOW)];
+            assert_eq!(times_after(&[[Some(NOW); 3], after, after]), [NOW, NOW, moved]);
+        }
     }
 
     struct Machine(AtomicI64);
