@@ -2,6 +2,7 @@
 use crate::log::abandoned::{self, Diverged};
 use crate::log::epoch_history::{Divergence, EpochHistory, LogIdentity};
 use crate::log::{ZnodeLog, control};
+use base::File;
 use bytes::Bytes;
 use log::{Batch, CheckedBatches, ReadLimits};
 use quorum::{LogOffset, LogView};
@@ -138,6 +139,19 @@ impl ZnodeLog {
     /// Returns the path of the copy, which is durable.
     fn copy_uncommitted(&self, offset: i64) -> io::Result<PathBuf> {
         let (path, file) = abandoned::create_uncommitted_file(&self.world, self.dir(), offset)?;
+        let copied = self.copy_into(&*file, offset);
+        // An open file keeps its space.
+        drop(file);
+        if copied.as_ref().is_err_and(base::disk::is_out_of_space) {
+            // The copy has used up the reserve, which the truncation and the following appends need.
+            self.world.disk.remove_file(&path)?;
+        }
+        copied?;
+        self.world.disk.sync_dir(self.dir())?;
+        Ok(path)
+    }
+
+    fn copy_into(&self, file: &dyn File, offset: i64) -> io::Result<()> {
         let limits = ReadLimits { max_bytes: COPY_BYTES, at_least_one: true, until: self.end() };
         let (mut from, mut position) = (offset, 0);
         // A read also ends at the end of a segment.
@@ -149,9 +163,7 @@ impl ZnodeLog {
             position += batches.len() as u64;
             from = next.ok_or_else(|| io::Error::other(format!("cannot read beyond offset {from}")))?;
         }
-        file.sync_data()?;
-        self.world.disk.sync_dir(self.dir())?;
-        Ok(path)
+        file.sync_data()
     }
 
     /// Whether an operator has accepted a loss, and no timeline has begun since.
@@ -174,7 +186,39 @@ impl ZnodeLog {
 mod tests {
     use super::*;
     use base::World;
+    use base::test_disk::{Call, Faults, Operation, TestDisk};
     use log::{BatchBuilder, RecordHeader};
+    use std::sync::Arc;
+
+    /// Fails each write to a copy after its first bytes.
+    struct FailingCopy(io::ErrorKind);
+
+    impl Faults for FailingCopy {
+        fn intercept(&self, call: Call<'_>) -> io::Result<()> {
+            let is_copy = call.path.extension().is_some_and(|it| it == "uncommitted");
+            match call.operation {
+                Operation::Write { .. } if is_copy => call.tear(10, self.0.into()),
+                _ => call.perform(),
+            }
+        }
+    }
+
+    #[test]
+    fn a_partial_copy_is_removed_only_if_it_has_filled_the_disk() {
+        for (error, is_kept) in [(io::ErrorKind::StorageFull, false), (io::ErrorKind::Other, true)] {
+            let dir = tempfile::tempdir().unwrap();
+            let world = World { disk: Arc::new(TestDisk(Arc::new(FailingCopy(error)))), ..World::system() };
+            let log = ZnodeLog::open(world, dir.path(), 1 << 20, 100, &|_| false, None).unwrap();
+            let mut builder = BatchBuilder::new(0).leader_epoch(1);
+            let no_headers: [RecordHeader<'_>; 0] = [];
+            builder.append(0, None, Some(b"value".as_slice()), &no_headers).unwrap();
+            log.append(&[builder.build().unwrap()]).unwrap();
+            log.keep_uncommitted(0);
+            let mut paths = std::fs::read_dir(log.dir()).unwrap().map(|entry| entry.unwrap().path());
+            let has_copy = paths.any(|path| path.extension().is_some_and(|it| it == "uncommitted"));
+            assert_eq!(has_copy, is_kept, "{error:?}");
+        }
+    }
 
     /// Appends batches of one record each, restarts, and asserts that the copy has all but the first.
     fn assert_copy_is_complete(segment_bytes: u32, batch_count: i64, value_bytes: usize) {
