@@ -155,6 +155,15 @@ fn copies_and_older_states_never_mix_histories_in_the_bucket() {
 }
 
 #[test]
+fn a_lost_object_is_uploaded_again_from_the_disk() {
+    // In the first seed the disk has all the missing segments, and in the second only the last one.
+    for seed in ["2824017", "2824101"] {
+        let output = nodes(&["--scenario", "bucket-history", "--seed", seed, "--seeds", "1"]);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    }
+}
+
+#[test]
 fn linked_clusters_get_through_every_change_of_state() {
     for scenario in ["standby", "migration"] {
         let output = nodes(&["--scenario", scenario, "--count", "1", "--seed", "2"]);

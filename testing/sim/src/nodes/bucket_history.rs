@@ -25,7 +25,7 @@ use controller::admin::NewTopic;
 use controller::config::BrokerConfig;
 use controller::{ClusterLevel, Controller};
 use log::{BatchBuilder, CheckedBatches};
-use remote::{PartitionId, Store, topic_prefix};
+use remote::{PartitionId, SegmentId, Store, topic_prefix};
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
@@ -84,6 +84,10 @@ impl Site {
 
     fn has_problem(&self, kind: &str) -> bool {
         self.process.broker().is_some_and(|it| it.world().problems.list().iter().any(|it| it.kind == kind))
+    }
+
+    fn has_bucket_problem(&self) -> bool {
+        self.has_problem(NOT_OWNED) || self.has_problem(MISSING)
     }
 
     /// Whether all records are in committed segments, without a gap.
@@ -230,17 +234,26 @@ impl Run {
         self.lose(objects)
     }
 
-    /// The loss must be reported and need consent. Afterwards only the records of the missing segments may be absent.
+    /// The owner must upload each missing segment again from its disk, or report the loss and need consent. Afterwards only
+    /// the records of the reported segments may be absent.
     fn lose(&mut self, remaining: Objects) -> Result<(), String> {
         let id = self.sites[0].partition_id().ok_or("the topic is missing")?;
-        let mut lost = self.sites[0].controller()?.view().remote.log(id).segments.clone();
+        let controller = self.sites[0].controller()?;
+        let mut lost = controller.view().remote.log(id).segments.clone();
         lost.retain(|it| {
             [id.log_key(it.id), id.metadata_key(it.id)].iter().any(|key| !remaining.contains_key(key))
         });
         self.bucket.set_objects(remaining);
-        self.until("the loss is reported", |it| {
-            it.sites[0].has_problem(NOT_OWNED) || it.sites[0].has_problem(MISSING)
+        // A segment that is uploaded again gets a new ID.
+        let is_listed =
+            |segment: SegmentId| controller.view().remote.log(id).segments.iter().any(|it| it.id == segment);
+        self.until("the loss is reported or repaired", |it| {
+            it.sites[0].has_bucket_problem() || !lost.iter().any(|segment| is_listed(segment.id))
         })?;
+        lost.retain(|it| is_listed(it.id));
+        if lost.is_empty() {
+            return Ok(());
+        }
         let refused = self.take_over(false)?;
         if refused.applied || refused.missing.is_empty() {
             return Err(format!("the loss of {lost:?} needed no consent: {refused:?}"));
@@ -248,13 +261,12 @@ impl Run {
         // Local retention has had time to remove what it is going to remove.
         self.pass(500)?;
         let local_start = self.sites[0].leader().ok_or("there is no leader")?.log().log_start_offset();
+        lost.retain(|it| is_listed(it.id));
         self.take_over(true)?;
         let is_lost =
             |offset: &i64| lost.iter().any(|it| (it.id.base_offset..it.id.end_offset).contains(offset));
         self.sites[0].records.retain(|offset, _| *offset >= local_start || !is_lost(offset));
-        self.until("the problems have ended", |it| {
-            !it.sites[0].has_problem(NOT_OWNED) && !it.sites[0].has_problem(MISSING)
-        })
+        self.until("the problems have ended", |it| !it.sites[0].has_bucket_problem())
     }
 
     /// The bucket alone restores the owner's records, and the report counts them.
