@@ -250,12 +250,10 @@ impl Run {
         self.until("the loss is reported or repaired", |it| {
             it.sites[0].has_bucket_problem() || !lost.iter().any(|segment| is_listed(segment.id))
         })?;
-        lost.retain(|it| is_listed(it.id));
-        if lost.is_empty() {
-            return Ok(());
-        }
         let refused = self.take_over(false)?;
-        if refused.applied || refused.missing.is_empty() {
+        // A repair can also follow the report. The records of a segment that is no longer listed must all remain.
+        lost.retain(|it| is_listed(it.id));
+        if !lost.is_empty() && (refused.applied || refused.missing.is_empty()) {
             return Err(format!("the loss of {lost:?} needed no consent: {refused:?}"));
         }
         // Local retention has had time to remove what it is going to remove.
