@@ -100,7 +100,7 @@ impl Log {
         if matches!(checked, Err(LogError::OutOfOrderSequence { .. }))
             && writer.producers.needs_earlier_batches(first.header())
         {
-            self.read_earlier_batches(&mut writer.producers, first.header().producer_id)?;
+            self.read_earlier_batches(&mut writer.producers, first.header())?;
             checked = writer.producers.check(first.header(), start, &claim);
         }
         if let Some(original) = checked? {

@@ -166,7 +166,7 @@ pub(crate) struct Producers {
     decided: VecDeque<(i64, i64)>,
     /// Guards are the only state that is not derived from the log: a new leader verifies the first batch again.
     guards: Guards,
-    /// The producers from a snapshot whose earlier batches have not been searched for.
+    /// The producers from a snapshot for which the log may have further earlier batches.
     restored: HashSet<i64>,
     /// Whether a replay found offsets out of order and could not correct them. The offsets of transactions may then be in any order.
     has_corrupt_offsets: bool,
@@ -280,12 +280,17 @@ impl Producers {
         }
     }
 
-    /// Whether a batch may be a retry of one that a snapshot has omitted. It is true at most once for each producer.
-    pub(crate) fn needs_earlier_batches(&mut self, header: &BatchHeader) -> bool {
+    /// Whether a batch may be a retry of one that a snapshot has omitted.
+    pub(crate) fn needs_earlier_batches(&self, header: &BatchHeader) -> bool {
         let entry = self.entries.get(&header.producer_id).filter(|it| it.epoch == header.producer_epoch);
         let oldest = entry.and_then(|it| it.batches.front());
         oldest.is_some_and(|it| header.base_sequence < it.first_sequence())
-            && self.restored.remove(&header.producer_id)
+            && self.restored.contains(&header.producer_id)
+    }
+
+    /// Notes that a search has found no further batch of a producer, so that it is not repeated.
+    pub(crate) fn end_search(&mut self, producer_id: i64) {
+        self.restored.remove(&producer_id);
     }
 
     /// The first offset of a producer's oldest kept batch, if there is room for an earlier one of its epoch.
@@ -295,14 +300,19 @@ impl Producers {
         Some(oldest.first_offset())
     }
 
-    /// Keeps a batch of the log if it directly precedes its producer's oldest kept batch.
-    pub(crate) fn add_earlier_batch(&mut self, header: &BatchHeader) {
+    /// Whether a batch of the log directly precedes its producer's oldest kept batch, and there is room for it.
+    pub(crate) fn precedes_oldest_batch(&self, header: &BatchHeader) -> bool {
         let next = increment_sequence(header.last_sequence(), 1);
-        if let Some(entry) = self.entries.get_mut(&header.producer_id)
-            && entry.epoch == header.producer_epoch
-            && entry.batches.len() < BATCHES_KEPT
-            && entry.batches.front().is_some_and(|oldest| oldest.first_sequence() == next)
-        {
+        self.entries.get(&header.producer_id).is_some_and(|entry| {
+            entry.epoch == header.producer_epoch
+                && entry.batches.len() < BATCHES_KEPT
+                && entry.batches.front().is_some_and(|oldest| oldest.first_sequence() == next)
+        })
+    }
+
+    /// Keeps a batch for which [`Producers::precedes_oldest_batch`] is true.
+    pub(crate) fn add_earlier_batch(&mut self, header: &BatchHeader) {
+        if let Some(entry) = self.entries.get_mut(&header.producer_id) {
             entry.batches.push_front(BatchMetadata::of(header));
         }
     }

@@ -371,6 +371,9 @@ impl Partition {
                     count
                 }
                 Err((code, error)) => {
+                    // The corrupt batch is a stored one. CORRUPT_MESSAGE would blame the request, and librdkafka does not retry it.
+                    let is_corrupt = code == ErrorCode::CORRUPT_MESSAGE;
+                    let code = if is_corrupt { ErrorCode::KAFKA_STORAGE_ERROR } else { code };
                     let message = error.map(|error| error.to_string());
                     on_result(Err(ProducedPartition { message, ..self.refuse(code) }));
                     1

@@ -1,5 +1,6 @@
 //! Corrupt replicas leave the ISR and are fetched again; the last one stays.
 use super::cluster::{IsrOutcome, TestCluster, consumer_fetch, record};
+use super::{WALL_START_MS, builder};
 use crate::ErrorCode;
 use crate::requests::Acks;
 use std::os::unix::fs::FileExt;
@@ -101,6 +102,26 @@ async fn the_only_replica_serves_everything_but_the_corrupt_batch() {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
     assert_eq!(cluster.produce(1, Acks::All, record("a")).await.base_offset, 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retry_of_a_corrupt_batch_after_a_restart_gets_a_retriable_error() {
+    let mut cluster = TestCluster::start(1, &[]).await;
+    cluster.create(&[1], &[]).await;
+    let value = "x".repeat(3000);
+    let batch = |sequence| {
+        builder(WALL_START_MS, &[value.as_str()]).producer(9, 0, sequence).build().unwrap().to_bytes()
+    };
+    for sequence in 0..5 {
+        assert_eq!(cluster.produce(1, Acks::All, batch(sequence)).await.error, ErrorCode::NONE);
+    }
+    cluster.broker(1).partition_for_test("t", 0).log().roll().unwrap();
+    cluster.stop_node(1).await;
+    corrupt(&cluster, 1);
+    cluster.start_node_as_registered(1).await;
+    assert_eq!(cluster.produce(1, Acks::All, batch(2)).await.error, ErrorCode::KAFKA_STORAGE_ERROR);
+    assert!(cluster.broker(1).partition_for_test("t", 0).is_corrupt());
+    assert_eq!(cluster.produce(1, Acks::All, batch(5)).await.base_offset, 5);
 }
 
 #[tokio::test(start_paused = true)]

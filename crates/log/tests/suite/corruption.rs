@@ -117,6 +117,48 @@ fn a_corrupt_batch_is_found_when_producer_state_is_replayed_and_no_snapshot_hide
     }
 }
 
+/// A closed log in whose first segment producer 1 wrote offsets 0 to 19. Also returns that segment's path and the size of a batch.
+fn with_producer_snapshot() -> (Bench, PathBuf, usize) {
+    let bench = Bench::new();
+    let log = bench.open();
+    for sequence in 0..20 {
+        log.append(sequenced(1, 0, sequence, 1), 0, AppendOrigin::Client).unwrap();
+    }
+    log.roll().unwrap();
+    log.append(sequenced(2, 0, 0, 1), 0, AppendOrigin::Client).unwrap();
+    log.close().unwrap();
+    let path = bench.log_path().join(log_file(0));
+    (bench, path, sequenced(1, 0, 0, 1).size())
+}
+
+#[test]
+fn the_retry_of_a_batch_with_a_corrupt_header_fails_and_the_corruption_is_recorded() {
+    let (bench, path, size) = with_producer_snapshot();
+    // A flipped bit in byte 7 lowers offset 15 and raises offset 16.
+    for sequence in [15, 16] {
+        // The base offset, the length, the magic byte, the last offset delta, the timestamp, and the producer's ID, epoch and sequence.
+        for byte in [0, 7, 10, 11, 16, 26, 42, 50, 52, 56] {
+            let position = sequence as usize * size + byte;
+            flip(&path, position);
+            let log = reopen(&bench);
+            for _ in 0..2 {
+                let retried = log.append(sequenced(1, 0, sequence, 1), 0, AppendOrigin::Client);
+                assert!(matches!(retried, Err(LogError::Corrupt { .. })), "byte {byte} of {sequence}");
+            }
+            assert_eq!(log.refetch_offset(), Some(0), "byte {byte} of {sequence}");
+            flip(&path, position);
+        }
+    }
+}
+
+#[test]
+fn a_retry_succeeds_if_only_an_unrelated_batch_is_corrupt() {
+    let (bench, path, size) = with_producer_snapshot();
+    flip(&path, 2 * size + 50);
+    let retried = reopen(&bench).append(sequenced(1, 0, 16, 1), 0, AppendOrigin::Client).unwrap();
+    assert_eq!((retried.first_offset, retried.duplicate), (16, true));
+}
+
 #[test]
 fn producer_state_is_rebuilt_if_a_corrupt_batch_is_removed_before_its_repair() {
     // Records are deleted within the first segment or up to its end, or retention removes it.
