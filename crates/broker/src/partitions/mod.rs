@@ -309,8 +309,8 @@ impl Partitions {
     }
 
     /// The change that removes this node from the ISR, and so from the leadership, of a partition that it could not open,
-    /// provided that the ISR has other members. During an election by evidence the node stays, because the other members may have
-    /// lost records that are on a volume that is not mounted here. The election removes it from the ISR.
+    /// provided that another member is registered. Before and during an election by evidence the node stays, because the other members
+    /// may have lost records that are on a volume that is not mounted here. The election removes it from the ISR.
     pub(crate) fn resignation(&self, topic: &str, index: i32) -> Option<IsrChange> {
         let is_unopened =
             matches!(self.topics.read().get(topic)?.partitions.get(&index), Some(Hosted::Offline(_)));
@@ -318,7 +318,8 @@ impl Partitions {
         let counts = |state: &&PartitionView| state.leader == node_id || state.isr.contains(&node_id);
         let state = view.partition(topic, index).filter(|state| is_unopened && counts(state))?;
         let isr: Vec<i32> = state.isr.iter().copied().filter(|id| *id != node_id).collect();
-        (!isr.is_empty() && !state.evidence.awaits_reports()).then(|| IsrChange {
+        let has_successor = isr.iter().any(|id| view.brokers.contains_key(id));
+        (has_successor && !state.evidence.awaits_reports()).then(|| IsrChange {
             topic: topic.into(),
             partition: index,
             leader_epoch: state.leader_epoch,

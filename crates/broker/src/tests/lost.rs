@@ -141,6 +141,22 @@ async fn a_replica_with_a_missing_directory_stays_in_the_isr_during_an_election_
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_replica_with_a_missing_directory_stays_in_the_isr_if_no_other_member_is_registered() {
+    let mut cluster = with_records(&[1, 2]).await;
+    cluster.stop_node(1).await;
+    cluster.empty_disk(1);
+    // Only the test changes the ISR.
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    cluster.elect(1, &[1, 2]).await;
+    cluster.start_node(1).await;
+    let resigns = || cluster.broker(1).partitions().resignation("t", 0).is_some();
+    cluster.until("1 proposes to leave the ISR", resigns).await;
+    // The controller has not yet written the state without a leader.
+    cluster.deregister(2).await;
+    cluster.until("1 no longer proposes to leave the ISR", || !resigns()).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_partition_that_never_had_a_directory_gets_one() {
     let mut cluster = with_records(&[1]).await;
     // It is created for a node that died before it saw the topic.
