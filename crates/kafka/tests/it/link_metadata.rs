@@ -1,11 +1,12 @@
-//! A cluster link with an invalid topic znode, in a fail-back, and with delayed requests.
-use crate::forwarding::{SMALL, alter, end_offset, following, options};
+//! A cluster link with an invalid topic znode, with a recreated topic, in a fail-back, and with delayed requests.
+use crate::forwarding::{SMALL, alter, end_offset, errors, following, options};
 use crate::requests::TOPIC;
 use bytes::Bytes;
 use controller::link::{LinkRequest, PromoteOptions, StartOptions};
 use controller::{ClusterLevel, layout};
 use ensemble::link::{Promotion, StoredState, TreeRequest};
 use ensemble::{Coordinator, Identities, Write};
+use kafka_wire::{ApiKey, ErrorCode};
 use testkit::kafka::{Node, batch};
 use testkit::{until, wait_until};
 use uuid::Uuid;
@@ -75,6 +76,36 @@ async fn a_copy_with_an_invalid_znode_stays_linked_and_keeps_its_key_removals() 
     replace_znode(&target, valid).await;
     until(|| async { controller.key_removals().await.unwrap().is_empty() }).await;
     tokio::join!(target.stop(), source.stop());
+}
+
+#[tokio::test]
+async fn an_empty_predecessor_that_cannot_be_deleted_is_reused_only_if_no_group_has_an_offset_in_it() {
+    let no_deletion: &[(&str, &str)] = &[("delete.topic.enable", "false")];
+    for has_offset in [false, true] {
+        let (source, target) = (Node::with(&[SMALL, no_deletion].concat()).await, Node::with(SMALL).await);
+        source.client().await.create_topic(TOPIC, 1).await;
+        source.coordinators.groups().find("").await.expect("a coordinator");
+        source.coordinators.transactions().find("").await.expect("a coordinator");
+        if has_offset {
+            until(|| async { errors(&source, ApiKey::OffsetCommit, 8).await == [ErrorCode::NONE] }).await;
+        }
+        alter(&target, LinkRequest::Start(options(&source))).await.unwrap();
+        let promote = PromoteOptions { quiet_ms: 0, ..Default::default() };
+        alter(&target, LinkRequest::Promote(promote)).await.unwrap();
+        target.controller.delete_topic(TOPIC, None, 30_000).await.unwrap();
+        until(|| async { errors(&target, ApiKey::CreateTopics, 7).await == [ErrorCode::NONE] }).await;
+        until(|| async {
+            !target.client().await.produce(TOPIC, 0, batch(&["a"])).await.error_code.is_error()
+        })
+        .await;
+        if has_offset {
+            wait_until(|| target.controller.view().link.as_ref().unwrap().holds(TOPIC)).await;
+            assert_eq!(end_offset(&source, TOPIC), 0);
+        } else {
+            wait_until(|| end_offset(&source, TOPIC) == 1).await;
+        }
+        tokio::join!(target.stop(), source.stop());
+    }
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ use kafka_wire::messages::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-const SHARE: &str = "share";
+pub(super) const SHARE: &str = "share";
 
 type Offsets<T> = BTreeMap<(String, i32), T>;
 

@@ -2,11 +2,14 @@
 //!
 //! Invariants: nothing is written back to a topic that has the records of another. Only the source has those records, so they are
 //! deleted only after the delete delay, during which they must not change, or at an operator's request. A topic that the link has
-//! never copied or created is deleted only at that request.
-//! Tested in `compat/links/test_rights.py`.
-use super::{Result, Round, SyncError};
+//! never copied or created is deleted only at that request. A topic without records is not reused if a group has an offset above 0
+//! in it, because that group would skip the new records after a demotion.
+//! Tested in `compat/links/test_rights.py` and `crates/kafka/tests/it/link_metadata.rs`.
+use super::offsets::SHARE;
+use super::{Result, Round, SyncError, concurrently};
+use crate::check::optional;
 use client::Error;
-use client::kafka::{Isolation, OffsetSpec, Topic};
+use client::kafka::{Isolation, ListedGroup, OffsetSpec, Topic};
 use controller::link::LinkedTopic;
 use controller::view::TopicView;
 use log::id::format_id;
@@ -22,7 +25,7 @@ const UNRELATED: &str =
 
 /// What becomes of the source's topic.
 pub(super) enum Outcome {
-    /// It has never had a record, so it can take the local topic's.
+    /// It has never had a record and no group has an offset above 0 in it, so it can take the local topic's records.
     Unused,
     Deleted,
     Held(&'static str),
@@ -76,24 +79,49 @@ impl Round<'_> {
             let partitions: Vec<i32> = theirs.partitions.iter().map(|it| it.index).collect();
             let ends =
                 self.source.offsets(&ours.name, &partitions, OffsetSpec::End, Isolation::Uncommitted).await?;
-            let is_unused = !ends.is_empty() && ends.values().all(|end| *end == 0);
-            if is_unused && theirs.partitions.len() <= ours.partitions.len() {
-                return Ok(Outcome::Unused);
-            }
+            let is_empty = !ends.is_empty() && ends.values().all(|end| *end == 0);
             let now_ms = self.context.world.clock.monotonic_ms();
             let earlier = delays.0.remove(&ours.name).filter(|(earlier, _)| *earlier == ends);
             let due_ms = earlier.map_or(now_ms.saturating_add(self.link.delete_delay_ms), |it| it.1);
             delays.0.insert(ours.name.clone(), (ends, due_ms));
-            if reason == UNRELATED || (now_ms < due_ms && !is_unused) {
-                base::mark!("link.recreated_topic_held");
-                return Ok(Outcome::Held(reason));
+            let mut held = Ok(Outcome::Held(reason));
+            // An empty predecessor is deleted too, because that removes the offsets of its groups.
+            if reason == RECREATED && (is_empty || now_ms >= due_ms) {
+                match self.delete_at_source(&ours.name).await {
+                    Err(error) if error.is_limitation() => held = Err(error),
+                    deleted => return deleted.map(|()| Outcome::Deleted),
+                }
             }
-            self.delete_at_source(&ours.name).await.map(|()| Outcome::Deleted)
+            if is_empty
+                && theirs.partitions.len() <= ours.partitions.len()
+                && !self.has_offsets_at_source(&ours.name).await?
+            {
+                return Ok(Outcome::Unused);
+            }
+            base::mark!("link.recreated_topic_held");
+            held
         };
         Ok(match resolved.await {
             Ok(outcome) => (outcome, Ok(())),
             Err(error) => (Outcome::Held(reason), Err(error)),
         })
+    }
+
+    /// Whether a group has an offset above 0 in the source's topic. Only the groups that the link may describe count.
+    async fn has_offsets_at_source(&self, topic: &str) -> Result<bool> {
+        let groups = optional(self.source.groups().await)?.unwrap_or_default();
+        let reads: Vec<_> = groups.iter().map(|group| self.has_offset_at_source(group, topic)).collect();
+        let found = concurrently(reads).await.into_iter().collect::<Result<Vec<bool>>>()?;
+        Ok(found.contains(&true))
+    }
+
+    async fn has_offset_at_source(&self, group: &ListedGroup, topic: &str) -> Result<bool> {
+        if group.kind == SHARE {
+            let offsets = optional(self.source.share_offsets(&group.name).await)?.unwrap_or_default();
+            return Ok(offsets.iter().any(|((name, _), it)| name == topic && it.start > Some(0)));
+        }
+        let offsets = optional(self.source.committed(&group.name).await)?.unwrap_or_default();
+        Ok(offsets.iter().any(|((name, _), it)| name == topic && it.offset > 0))
     }
 
     /// Forgets the delays of the topics that are no longer held.
