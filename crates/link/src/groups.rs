@@ -4,6 +4,8 @@ use bytes::Bytes;
 use controller::ClusterLevel;
 use controller::layout::encode;
 use controller::link::{CopyEvidence, GroupsRequest, LinkView, NodeRequest};
+use controller::view::SHARE_STATE_TOPIC;
+use std::collections::BTreeSet;
 
 /// Executes another node's request.
 pub(crate) async fn serve(
@@ -22,7 +24,43 @@ pub(crate) async fn serve(
         GroupsRequest::Lower { topic, partition, offset } => {
             encode(&local_groups::lower_here(context, link, &topic, partition, offset).await?)
         }
+        GroupsRequest::DeleteShareStates { topic_ids } => {
+            let served = context.coordinators.groups().delete_states_of_topics(&topic_ids).await;
+            encode(&served.map_err(|error| error.to_string())?)
+        }
     })
+}
+
+/// Deletes the share states that remain of earlier copies of these topics, before the link creates new ones. A new copy has the same
+/// topic ID, but the source can have other records at the offsets that a share group has completed here.
+///
+/// A failure delays the copies only after a demotion or in a fail-back, where this cluster has had records of its own. Otherwise it
+/// is logged, so that an unavailable share coordinator or a node of an older version does not keep a standby from copying new topics.
+pub(crate) async fn delete_share_states(
+    context: &LinkContext,
+    link: &LinkView,
+    topic_ids: Vec<String>,
+) -> Result<(), String> {
+    let view = context.controller.view();
+    let count = view.topic(SHARE_STATE_TOPIC).map_or(0, |it| it.partitions.len());
+    if count == 0 || topic_ids.is_empty() {
+        return Ok(());
+    }
+    let request = NodeRequest::Groups(GroupsRequest::DeleteShareStates { topic_ids });
+    let reason = match context.call_nodes::<Vec<i32>>(link, request).await {
+        Ok(served) if BTreeSet::from_iter(served.values().flatten()).len() >= count => return Ok(()),
+        Ok(_) => format!("a partition of {SHARE_STATE_TOPIC} has no leader"),
+        Err(reason) => reason,
+    };
+    if view.level >= ClusterLevel::VERIFIED_LINKS && (link.demotions > 0 || link.is_failback) {
+        return Err(format!("cannot delete the share group state of earlier copies: {reason}"));
+    }
+    tracing::warn!(
+        reason = reason.as_str(),
+        "the link creates topics without checking for old share group state; if this cluster has recently deleted \
+         a copy of one of them, reset its share groups after a switch"
+    );
+    Ok(())
 }
 
 /// The evidence about every linked partition, with the markers since `since_ms`. `None` if some nodes may not know the request.

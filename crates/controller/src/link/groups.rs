@@ -72,7 +72,7 @@ impl TopicCheck {
     }
 }
 
-/// A request between nodes. It needs cluster level 5.
+/// A request between nodes. Below cluster level 5, a node may reject it as invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GroupsRequest {
@@ -102,6 +102,11 @@ pub enum GroupsRequest {
         partition: i32,
         /// The highest offset that stays.
         offset: i64,
+    },
+    /// Deletes the share states of deleted topics. The response has the partitions of `__share_group_state` that the node serves.
+    DeleteShareStates {
+        /// The IDs of the topics, base64 without padding.
+        topic_ids: Vec<String>,
     },
 }
 

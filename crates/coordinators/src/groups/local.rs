@@ -13,7 +13,7 @@ use crate::shard::read_entities;
 use controller::link::{ExportedGroups, LinkView, MovedOffset};
 use controller::view::ClusterView;
 use kafka_wire::ErrorCode;
-use log::id::format_id;
+use log::id::{format_id, parse_id};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -107,6 +107,13 @@ impl Groups {
     ) -> Result<Vec<i32>, ErrorCode> {
         let id = self.partitions.view().topic(topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?.id;
         self.share_store.lower((id, partition), offset).await
+    }
+
+    /// Deletes the share states of the deleted topics with these IDs. Returns the partitions of `__share_group_state` that this node
+    /// serves.
+    pub async fn delete_states_of_topics(&self, topic_ids: &[String]) -> Result<Vec<i32>, ErrorCode> {
+        let ids: BTreeSet<_> = topic_ids.iter().filter_map(|id| parse_id(id)).collect();
+        self.share_store.delete_states(&ids).await
     }
 
     /// Replaces all offsets of those groups that this node coordinates, and returns their IDs once that is committed.

@@ -13,7 +13,9 @@ use super::records::ShareKey;
 use super::state::{ANY_EPOCH, NO_EPOCH, STATE_TOPIC, StateOperation, StateResult};
 use broker::Partition;
 use kafka_wire::ErrorCode;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use uuid::Uuid;
 
 impl Persister {
     /// Reads a state for the node that has led since `epoch`, and fences earlier leaders. Rewinds the state if it is beyond the end
@@ -94,9 +96,7 @@ impl Persister {
     /// Makes the states that this node coordinates forget the records of a partition from `offset` on. Returns the partitions of
     /// the state topic that this node serves.
     pub(crate) async fn lower(&self, partition: PartitionId, offset: i64) -> Result<Vec<i32>, ErrorCode> {
-        let count = self.partitions.view().topic(STATE_TOPIC).map_or(0, |it| it.partitions.len());
-        let served = (0..).take(count).filter(|index| self.shards.shard(*index).is_ok()).collect();
-        let mut found = Vec::new();
+        let (served, mut found) = (self.served_partitions(), Vec::new());
         self.shards.visit(|state| found.extend(state.beyond(partition, offset)))?;
         for (key, StateResult { offsets_epoch, progress: Progress { start, .. }, .. }) in found {
             base::mark!("coordinators.share_state_lowered");
@@ -119,6 +119,34 @@ impl Persister {
             }
         }
         Ok(served)
+    }
+
+    /// Deletes the states that this node coordinates in these deleted topics, without waiting for the periodic pruning. Returns the
+    /// partitions of the state topic that this node serves.
+    ///
+    /// # Errors
+    /// `TOPIC_ALREADY_EXISTS` if the topic of a state exists, so that a delayed request deletes no current state.
+    pub(crate) async fn delete_states(&self, topics: &BTreeSet<Uuid>) -> Result<Vec<i32>, ErrorCode> {
+        let (served, mut keys) = (self.served_partitions(), Vec::<ShareKey>::new());
+        self.shards
+            .visit(|state| keys.extend(state.key().filter(|it| topics.contains(&it.partition.0)).cloned()))?;
+        for key in keys {
+            if self.partitions.view().topic_by_id(key.partition.0).is_some() {
+                return Err(ErrorCode::TOPIC_ALREADY_EXISTS);
+            }
+            base::mark!("coordinators.share_state_of_deleted_topic");
+            let orders = [(key.partition, StateOperation::Delete)];
+            for outcome in self.serve(&key.group, &orders).await {
+                outcome?;
+            }
+        }
+        Ok(served)
+    }
+
+    /// The partitions of the state topic that this node serves.
+    fn served_partitions(&self) -> Vec<i32> {
+        let count = self.partitions.view().topic(STATE_TOPIC).map_or(0, |it| it.partitions.len());
+        (0..).take(count).filter(|index| self.shards.shard(*index).is_ok()).collect()
     }
 
     /// Those of the partitions that exist, and in which a group has no state.

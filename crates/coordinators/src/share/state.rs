@@ -237,6 +237,11 @@ impl ShareState {
         progress.is_beyond(offset).then(|| (kept.key.clone(), kept.found(Progress::at(progress.start))))
     }
 
+    /// The key, once the state is initialized.
+    pub(crate) fn key(&self) -> Option<&ShareKey> {
+        self.0.as_ref().map(|kept| &kept.key)
+    }
+
     /// The earliest log offset that this state needs.
     pub(crate) fn snapshot_offset(&self) -> Option<i64> {
         self.0.as_ref().map(|kept| kept.snapshot_offset)

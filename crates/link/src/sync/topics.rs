@@ -109,6 +109,12 @@ impl Round<'_> {
             report.add(&format!("topic {}", local.name), outcome);
         }
         for chunk in new.chunks(TOPICS_PER_REQUEST) {
+            let ids = chunk.iter().map(|(_, topic)| topic.topic_id).filter(|id| !id.is_nil());
+            let ids: Vec<String> = ids.map(format_id).collect();
+            if let Err(reason) = crate::groups::delete_share_states(self.context, self.link, ids).await {
+                report.add("new topics", Err(SyncError::Refused(reason)));
+                break;
+            }
             let names: Vec<&str> = chunk.iter().map(|(name, _)| *name).collect();
             let described = configs::describe(self.source, configs::OF_TOPIC, &names).await?;
             let creations =
