@@ -545,6 +545,26 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_interrupted_snapshot_installation_leaves_no_entry_of_a_longer_diverging_log() {
+        for log_end in [9, 12] {
+            let dir = tempfile::tempdir().unwrap();
+            let log = open(dir.path());
+            for epoch in 1..=log_end {
+                let record =
+                    ControlRecord::LeaderChange { leader_id: 1, voters: vec![1], granting_voters: vec![1] };
+                log.append_control(epoch, vec![record]).unwrap();
+            }
+            log.flush().unwrap();
+            log.note_flushed().unwrap();
+            let end = receive_snapshot(&log, 9).end;
+            drop(log);
+            let log = open(dir.path());
+            assert_eq!((LogView::start(&log), LogView::end(&log)), (end, end), "{log_end}");
+            assert!(!log.is_damaged(), "{log_end}");
+        }
+    }
+
     /// The entries that followed that snapshot may have been acknowledged since the last checkpoint of the flushed offset.
     #[test]
     fn a_log_that_ends_before_its_own_snapshot_is_damaged() {

@@ -102,7 +102,8 @@ impl ZnodeLog {
         }
         let all_control_offsets = examined.control_offsets().to_vec();
         let log = examined.open().map_err(io::Error::other)?;
-        if log.log_end_offset() < end.offset {
+        // A log that was being replaced can end exactly at the snapshot's offset, with other entries or outdated epochs.
+        if log.log_end_offset() < end.offset || (was_installing && log.log_end_offset() == end.offset) {
             base::mark!("ensemble.log_ends_before_snapshot");
             log.truncate_fully_and_start_at(end.offset).map_err(io::Error::other)?;
         }

@@ -99,12 +99,17 @@ impl ZnodeLog {
     }
 
     /// Gives a verified snapshot from another node its final name. Until [`ZnodeLog::start_over`] has replaced the log, a marker
-    /// tells the next start why the log ends before its newest snapshot.
+    /// tells the next start to complete the installation.
     pub(crate) fn keep_received(
         &self,
         receiver: &SnapshotReceiver,
         verified: SnapshotFile,
     ) -> io::Result<SnapshotFile> {
+        // A leader sends a snapshot only if this log lacks its last entry, so any later entries diverge. After a crash, they
+        // would be taken for the entries that follow the snapshot.
+        if self.end() > verified.end.offset {
+            self.truncate_to(verified.end.offset)?;
+        }
         let disk = &*self.world.disk;
         disk.write_file_atomic(&self.dir.join(INSTALL_MARK), verified.end.offset.to_string().as_bytes())?;
         receiver.keep(disk, verified)
