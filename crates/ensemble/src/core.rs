@@ -432,7 +432,9 @@ impl Core {
 
     /// Replaces the log, the tree and the sessions atomically under the tree lock.
     fn install(self: &Arc<Self>, receiver: &SnapshotReceiver) -> Result<Event, String> {
-        let Some((snapshot, restored)) = replica::verify_snapshot(&self.world, &self.log, receiver)? else {
+        let abandon_log = |offset| self.replica.turn(&self.log).abandon_log(offset);
+        let verified = replica::verify_snapshot(&self.world, &self.log, receiver, abandon_log)?;
+        let Some((snapshot, restored)) = verified else {
             return Ok(Event::SnapshotRejected);
         };
         let (end, bytes, voters) = (snapshot.end.offset, snapshot.size, snapshot.voters.clone());

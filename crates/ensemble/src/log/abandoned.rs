@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `<time>.set-aside/` | a log with committed entries that the leader lacks | by the operator |
 //! | `<time>.previous-timeline/` | the log from before a timeline began on this node | like the history |
+//! | `<time>.replaced/` | a copy of a log that was too old to be compared with the snapshot that replaced it | by the operator |
 //! | `<time>-<offset>.uncommitted` | truncated entries that were not known to be committed | after newer ones |
 //!
 //! Invariant: a log is set aside only while it is closed, and after `.zoolog_diverged` has recorded the decision. A crash repeats the move.
@@ -20,9 +21,12 @@ const DIVERGED_MARK: &str = ".zoolog_diverged";
 const DIVERGED_MARK_BYTES_MAX: u64 = 4_096;
 const SET_ASIDE_SUFFIX: &str = ".set-aside";
 const PREVIOUS_TIMELINE_SUFFIX: &str = ".previous-timeline";
+const REPLACED_SUFFIX: &str = ".replaced";
 const UNCOMMITTED_SUFFIX: &str = ".uncommitted";
 /// How many files with uncommitted entries are kept.
 const UNCOMMITTED_FILES_MAX: usize = 4;
+/// How much of the log is copied at once.
+pub(super) const COPY_BYTES: usize = 1 << 20;
 
 /// The content of `.zoolog_diverged`. It exists from the detection until the node has the leader's committed entries.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,6 +143,34 @@ fn move_log(disk: &dyn Disk, dir: &Path, target: &Path, selects: impl Fn(&str) -
     }
     disk.sync_dir(target)?;
     disk.sync_dir(dir)
+}
+
+/// Durably copies files of a log that a snapshot is about to replace. Returns the new directory.
+pub(super) fn copy_replaced_log(world: &World, dir: &Path, files: &[PathBuf]) -> io::Result<PathBuf> {
+    let disk = &*world.disk;
+    let target = dir.join(format!("{}{REPLACED_SUFFIX}", world.clock.wall_ms()));
+    disk.create_dir_all(&target)?;
+    let copied = files.iter().try_for_each(|path| copy_file(disk, path, &target));
+    if copied.as_ref().is_err_and(base::disk::is_out_of_space) {
+        // The copy has used up the reserve, which the installation and the following appends need.
+        disk.remove_dir_all(&target)?;
+    }
+    copied?;
+    disk.sync_dir(&target)?;
+    disk.sync_dir(dir)?;
+    Ok(target)
+}
+
+fn copy_file(disk: &dyn Disk, path: &Path, target_dir: &Path) -> io::Result<()> {
+    let source = disk.open(path, OpenMode::Read)?;
+    let copy = disk.open(&target_dir.join(path.file_name().unwrap_or_default()), OpenMode::Truncate)?;
+    let (length, mut buffer) = (source.length()?, Vec::new());
+    for position in (0..length).step_by(COPY_BYTES) {
+        buffer.resize((length - position).min(COPY_BYTES as u64) as usize, 0);
+        source.read_exact_at(&mut buffer, position)?;
+        copy.write_all_at(&buffer, position)?;
+    }
+    copy.sync_data()
 }
 
 /// Deletes the logs of the timelines that ended at or before a time.

@@ -1,5 +1,5 @@
 //! How a znode log relates to other logs: comparing it with a follower's, abandoning it for the leader's, and ending its timeline.
-use crate::log::abandoned::{self, Diverged};
+use crate::log::abandoned::{self, COPY_BYTES, Diverged};
 use crate::log::epoch_history::{Divergence, EpochHistory, LogIdentity};
 use crate::log::{ZnodeLog, control};
 use base::File;
@@ -12,8 +12,17 @@ use std::sync::atomic::Ordering;
 
 /// Exists from the acceptance of a loss until a new timeline has begun.
 pub(super) const NEW_TIMELINE_MARK: &str = ".zoolog_needs_timeline";
-/// How much of the log is copied at once.
-const COPY_BYTES: usize = 1 << 20;
+
+/// How a log relates to a received snapshot that is about to replace it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SnapshotComparison {
+    /// The log can be deleted.
+    Replaceable,
+    /// The snapshot's epoch history does not show whether the snapshot includes the log's entries.
+    Unknown,
+    /// The log must be set aside, because it diverges at this offset or before it.
+    Diverges(i64),
+}
 
 impl ZnodeLog {
     pub(crate) fn epoch_history(&self) -> EpochHistory {
@@ -73,6 +82,48 @@ impl ZnodeLog {
             let differs = batch.header().partition_leader_epoch == end.epoch && batch.header().crc != crc;
             differs.then(|| Divergence { offset: history.start_of(end.epoch).unwrap_or(0), is_fork: true })
         })
+    }
+
+    /// Compares this log with the epoch history of a received snapshot, which can reach further back than the leader's.
+    pub(crate) fn compare_with_snapshot(&self, epochs: &EpochHistory) -> SnapshotComparison {
+        let end = LogView::end(self);
+        // The snapshots of version 0.2.0 have no history, and a conversion leaves Apache's files in place.
+        if end.offset == 0 || epochs.is_empty() || self.has_only_committed_a_conversion() {
+            return SnapshotComparison::Replaceable;
+        }
+        let committed = self.committed().max(self.newest_snapshot().map_or(0, |snapshot| snapshot.offset));
+        match epochs.divergence(&self.epoch_history(), end) {
+            Some(it) if it.is_fork || it.offset < committed => SnapshotComparison::Diverges(it.offset),
+            None if epochs.epoch_of(end.offset - 1).is_some() => SnapshotComparison::Replaceable,
+            _ => SnapshotComparison::Unknown,
+        }
+    }
+
+    /// Copies the newest snapshot and the segments after it, before a received snapshot replaces them. No loss is reported, because
+    /// an ordinary follower gets here after a long absence. A failure is only logged, as in [`ZnodeLog::keep_uncommitted`].
+    pub(crate) fn keep_replaced(&self) {
+        let snapshot = self.newest_snapshot_file();
+        let covered = snapshot.as_ref().map_or(0, |snapshot| snapshot.end.offset);
+        let bases = self.log.segment_offsets();
+        let needed = bases.iter().skip(bases.partition_point(|base| *base <= covered).saturating_sub(1));
+        let mut files: Vec<_> = needed.map(|base| self.dir().join(format!("{base:020}.log"))).collect();
+        files.push(self.dir().join("leader-epoch-checkpoint"));
+        files.extend(snapshot.map(|snapshot| snapshot.path.clone()));
+        files.retain(|path| self.world.disk.exists(path));
+        match abandoned::copy_replaced_log(&self.world, self.dir(), &files) {
+            Ok(copy) => tracing::warn!(
+                end = self.end(),
+                copy = %copy.display(),
+                "this node's __znodes is too old to be compared with the leader's snapshot, so a copy was kept. Delete the \
+                 copy unless the other nodes were reverted or recovered while this node was absent"
+            ),
+            Err(error) => tracing::warn!(
+                end = self.end(),
+                %error,
+                "this node's __znodes is too old to be compared with the leader's snapshot, and is replaced without a \
+                 complete copy"
+            ),
+        }
     }
 
     /// Durably records that the entries from `offset` on lose against the leader's. The next start sets the log aside.

@@ -31,6 +31,7 @@ pub(crate) use archive::{Base, Catalog, segment_path};
 pub(crate) use chunks::Chunks;
 pub(crate) use epoch_history::{Divergence, EpochHistory, EpochStart, LogIdentity};
 pub(crate) use last_acls::LastAcls;
+pub(crate) use lineage::SnapshotComparison;
 pub(crate) use origin::Origin;
 pub(crate) use records::{
     DecodeMemory, EncodeMemory, Entry, RecordFault, decode_snapshot_record, decode_txn, encode_txn,

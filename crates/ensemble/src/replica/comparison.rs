@@ -127,7 +127,7 @@ impl QuorumDriver<'_> {
 
     /// Abandons a log whose entries from `offset` on lose against the leader's. Returns why the node must restart: its tree, its sessions
     /// and its broker all depend on those entries.
-    pub(super) fn abandon_log(&mut self, offset: i64) -> String {
+    pub(crate) fn abandon_log(&mut self, offset: i64) -> String {
         let leader = self.quorum().leader();
         let address = leader.and_then(|id| self.consensus.node_address(&self.replica.cluster, id));
         // Apache's files do not say which transactions were committed, so a converted log can end with some that were not.

@@ -1,9 +1,9 @@
 //! Installs another node's snapshot in place of this node's log and tree, when this node is new or has fallen behind the leader's
 //! log.
 //!
-//! Invariant: the whole snapshot is verified before any of the old state is removed.
-//! Tested in `crates/ensemble/tests/suite/cluster.rs`.
-use crate::log::{SnapshotFile, SnapshotReceiver, ZnodeLog};
+//! Invariant: the whole snapshot is verified, and compared with the log, before any of the old state is removed.
+//! Tested in `crates/ensemble/tests/suite/cluster.rs` and `crates/ensemble/tests/suite/timelines.rs`.
+use crate::log::{SnapshotComparison, SnapshotFile, SnapshotReceiver, ZnodeLog};
 use crate::replica::Consensus;
 use crate::state::Restored;
 use base::{Disk, World};
@@ -38,10 +38,12 @@ impl Consensus {
 }
 
 /// Verifies a received snapshot and renames it to its final name. Returns `None` if it is unusable and must be fetched again.
+/// If it shows that the log has another history, `abandon_log` gets the offset of the divergence and returns the error.
 pub(crate) fn verify_snapshot(
     world: &World,
     log: &ZnodeLog,
     receiver: &SnapshotReceiver,
+    abandon_log: impl FnOnce(i64) -> String,
 ) -> Result<Option<(SnapshotFile, Restored)>, String> {
     let disk = &*world.disk;
     let kept = |error: io::Error| format!("storing a received snapshot: {error}");
@@ -55,6 +57,14 @@ pub(crate) fn verify_snapshot(
             return Ok(None);
         }
     };
+    match log.compare_with_snapshot(&snapshot.epochs) {
+        SnapshotComparison::Replaceable => {}
+        SnapshotComparison::Unknown => log.keep_replaced(),
+        SnapshotComparison::Diverges(offset) => {
+            receiver.discard(disk).map_err(|error| format!("removing a received snapshot: {error}"))?;
+            return Err(abandon_log(offset));
+        }
+    }
     let snapshot = log.keep_received(receiver, snapshot).map_err(kept)?;
     let (end, voters, secrecy) = (snapshot.end, snapshot.voters.clone(), snapshot.secrecy);
     let restored = Restored { tree, end, voters, secrecy };

@@ -268,10 +268,10 @@ impl Cluster {
         paths.find(|path| path.to_string_lossy().ends_with(suffix)).expect("the entry exists")
     }
 
-    /// The tree of the log that a node has set aside.
-    pub(crate) fn set_aside_tree(&self, index: usize) -> tree::Tree {
+    /// The tree of the log that a node has kept in the directory with this suffix.
+    pub(crate) fn kept_tree(&self, index: usize, suffix: &str) -> tree::Tree {
         let dir = tempfile::tempdir().unwrap();
-        copy_files(&self.entry_ending_with(index, ".set-aside"), &dir.path().join("__znodes-0"));
+        copy_files(&self.entry_ending_with(index, suffix), &dir.path().join("__znodes-0"));
         let config = EnsembleConfig { dir: dir.path().to_owned(), ..self.members[index].config.clone() };
         ensemble::stored_tree(base::World::system(), &config).unwrap()
     }

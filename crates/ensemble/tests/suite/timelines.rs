@@ -51,7 +51,10 @@ async fn assert_lost_only_on(cluster: &Cluster, loser: usize, lost: &str) {
         assert_eq!(problems(node), if index == loser { vec!["records_set_aside"] } else { Vec::new() });
         assert_eq!(node.measures().logs_set_aside.count(), u64::from(index == loser));
     }
-    assert!(cluster.set_aside_tree(loser).get(lost).is_some(), "the lost znode can be read from the files");
+    assert!(
+        cluster.kept_tree(loser, ".set-aside").get(lost).is_some(),
+        "the lost znode can be read from the files"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -295,6 +298,82 @@ async fn an_ordinary_failover_reports_nothing_and_keeps_a_copy_of_what_it_trunca
     assert!(cluster.nodes().all(|node| problems(node).is_empty() && data(node, "/unacknowledged").is_none()));
     let copy = std::fs::read(cluster.entry_ending_with(leader, ".uncommitted")).unwrap();
     assert!(String::from_utf8_lossy(&copy).contains("/unacknowledged"));
+    cluster.stop().await;
+}
+
+/// Starts a voter and an observer, writes `/old` and stops the observer. If `reverts`, the voter then loses `/old`.
+async fn cluster_with_absent_observer(reverts: bool) -> Cluster {
+    let mut cluster = Cluster::start_with(2, |config| {
+        config.cluster.voters.truncate(1);
+        config.cluster.auto_join = false;
+        config.segment_bytes = 16 << 10;
+        config.snapshots_kept = 1;
+    })
+    .await;
+    replicate(&cluster, "/shared").await;
+    kill_all(&mut cluster, &[0, 1]).await;
+    let backup = cluster.backup(0);
+    cluster.restart_all().await;
+    let zxid = replicate(&cluster, "/old").await;
+    eventually(|| cluster.recorded_committed_end(1) > zxid.0).await;
+    kill_all(&mut cluster, &[0, 1]).await;
+    if reverts {
+        cluster.restore(0, &backup);
+    }
+    cluster.restart(0).await;
+    cluster
+}
+
+/// Makes the only voter replace its first segments with a snapshot.
+async fn compact_log(cluster: &Cluster) {
+    for n in 0..100 {
+        create(cluster.node(0), &format!("/{n:0500}")).await;
+    }
+    cluster.node(0).write_snapshot().unwrap();
+    assert!(!cluster.log_dir(0).join("00000000000000000000.log").exists());
+}
+
+/// Makes the only voter elect itself more often than its epoch history records.
+async fn exceed_epoch_history(cluster: &mut Cluster) {
+    for _ in 0..101 {
+        cluster.kill(0).await;
+        cluster.restart(0).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_that_is_too_old_for_a_comparison_is_copied_and_no_loss_is_reported() {
+    for reverts in [false, true] {
+        let mut cluster = cluster_with_absent_observer(reverts).await;
+        exceed_epoch_history(&mut cluster).await;
+        compact_log(&cluster).await;
+        cluster.converge(&[1]).await;
+        replicate(&cluster, "/converged").await;
+        assert!(cluster.nodes().all(|node| problems(node).is_empty()));
+        assert_eq!(data(cluster.node(1), "/old").is_none(), reverts);
+        assert!(cluster.kept_tree(1, ".replaced").get("/old").is_some());
+        cluster.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_shows_a_divergence_that_is_older_than_the_epoch_history_of_the_leader() {
+    let mut cluster = cluster_with_absent_observer(true).await;
+    compact_log(&cluster).await;
+    exceed_epoch_history(&mut cluster).await;
+    cluster.converge(&[1]).await;
+    assert_lost_only_on(&cluster, 1, "/old").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_that_a_snapshot_includes_is_replaced_without_a_copy() {
+    let mut cluster = cluster_with_absent_observer(false).await;
+    compact_log(&cluster).await;
+    cluster.converge(&[1]).await;
+    replicate(&cluster, "/converged").await;
+    assert!(cluster.snapshot_pieces() > 0 && cluster.nodes().all(|node| problems(node).is_empty()));
+    assert!(std::fs::read_dir(cluster.log_dir(1)).unwrap().all(|entry| !entry.unwrap().path().is_dir()));
     cluster.stop().await;
 }
 
