@@ -2,17 +2,20 @@
 use super::groups::{check_group, each_of, is_described};
 use super::{BrokerClient, Group, Kafka, Member, check, only};
 use crate::Error;
+use kafka_wire::Uuid;
 use kafka_wire::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
 use kafka_wire::messages::delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic;
-use kafka_wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
+use kafka_wire::messages::describe_share_group_offsets::{
+    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
+};
 use kafka_wire::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
     ShareGroupDescribeRequest,
 };
 use net::Address;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The progress of a share group in a partition.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +84,32 @@ impl Kafka {
             Ok(all)
         })
         .await
+    }
+
+    /// Those of the partitions in which a share group has no start offset, by topic ID. The group need not list them or exist.
+    /// Partitions with an error are omitted, and the request is not retried.
+    pub async fn partitions_without_share_offset(
+        &self,
+        group: &str,
+        partitions: BTreeMap<String, Vec<i32>>,
+    ) -> Result<BTreeSet<(Uuid, i32)>, Error> {
+        let mut topics = Vec::new();
+        for (name, partitions) in partitions {
+            topics
+                .push(DescribeShareGroupOffsetsRequestTopic { topic_name: name.as_str().into(), partitions });
+        }
+        let groups =
+            vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: Some(topics) }];
+        let request = DescribeShareGroupOffsetsRequest { groups };
+        let found = only(self.call(&self.coordinator(group).await?, &request).await?.groups, group)?;
+        check_group(found.error_code, group)?;
+        let mut absent = BTreeSet::new();
+        for topic in &found.topics {
+            let lacking =
+                topic.partitions.iter().filter(|it| !it.error_code.is_error() && it.start_offset < 0);
+            absent.extend(lacking.map(|it| (topic.topic_id, it.partition_index)));
+        }
+        Ok(absent)
     }
 
     /// Sets the start offsets of a share group without members.

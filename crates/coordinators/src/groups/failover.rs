@@ -12,7 +12,7 @@ use crate::failover::{Copies, FailoverOptions, append_record, check_failing_over
 use crate::machine::{Context, Machine as _, Now, Record as _, RecordPosition};
 use crate::scan::scan_from;
 use crate::shard::read_entities;
-use crate::share::PartitionId;
+use crate::share::{PartitionId, StateOperation};
 use crate::transactions::outputs::Sequence;
 use broker::{EpochEndRequest, Partition};
 use controller::link::{FailoverReport, GroupOffset, LoweredOffset, OffsetReason};
@@ -269,6 +269,16 @@ impl Groups {
         starts: BTreeMap<PartitionId, i64>,
     ) -> Result<(), ErrorCode> {
         self.share_store.set_starts(group, starts).await
+    }
+
+    /// Deletes the states that [`Groups::copy_share_offsets`] has set in these partitions.
+    pub async fn delete_copied_share_offsets(
+        &self,
+        group: &Arc<str>,
+        partitions: Vec<PartitionId>,
+    ) -> Result<(), ErrorCode> {
+        let orders = partitions.into_iter().map(|partition| (partition, StateOperation::Delete)).collect();
+        self.share_store.carry(group, orders).await.into_values().try_for_each(|outcome| outcome.map(drop))
     }
 
     /// The end offsets of those of the partitions that exist.

@@ -600,3 +600,51 @@ async fn a_failover_delivers_the_records_that_were_waiting() {
     assert_eq!(polled, (vec![(4, 9, 1)], vec![]));
     assert_eq!(unknown, (vec![(0, 9, 1)], vec![OffsetReason::ShareGroup]));
 }
+
+/// The group's start offset in partition 0 of `t`, whether or not the group lists that partition.
+async fn stored_start(node: &Node) -> Option<i64> {
+    use describe_share_group_offsets::{
+        DescribeShareGroupOffsetsRequestGroup as Group, DescribeShareGroupOffsetsRequestTopic as Topic,
+    };
+    let topics = Some(vec![Topic { topic_name: "t".into(), partitions: vec![0] }]);
+    let request = DescribeShareGroupOffsetsRequest { groups: vec![Group { group_id: GROUP.into(), topics }] };
+    let response = call!(node.client().await, DescribeShareGroupOffsets 1, request);
+    let partition = &response.groups[0].topics.first()?.partitions[0];
+    (!partition.error_code.is_error()).then_some(partition.start_offset)
+}
+
+/// Fails over after the source has deleted the group or only its offsets, and returns what the group then receives.
+async fn received_after_deletion(deletes_group: bool) -> Acquired {
+    let ((source, topic_id), target) =
+        (prepared_node(SMALL).await, Node::with(&[SETTINGS, SMALL].concat()).await);
+    let (mut admin, mut session) = (source.client().await, Session::new(&source, "a", topic_id).await);
+    session.take(4).await;
+    assert_eq!(session.acknowledge(&[(0, 3, &[ACCEPT])]).await, ErrorCode::NONE);
+    alter(&target, LinkRequest::Start(options(&source))).await.unwrap();
+    until(|| async { offsets(&target).await == Ok(vec![(4, 6)]) }).await;
+    beat(&source, -1).await;
+    let error = if deletes_group {
+        let request = DeleteGroupsRequest { groups_names: vec![GROUP.into()] };
+        call!(admin, DeleteGroups 2, request).results[0].error_code
+    } else {
+        let topic =
+            delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic { topic_name: "t".into() };
+        let request = DeleteShareGroupOffsetsRequest { group_id: GROUP.into(), topics: vec![topic] };
+        call!(admin, DeleteShareGroupOffsets 0, request).responses[0].error_code
+    };
+    assert_eq!(error, ErrorCode::NONE);
+    until(|| async { stored_start(&target).await == Some(-1) }).await;
+    source.stop().await;
+    fail_over(&target).await;
+    configure(&target, &[("share.auto.offset.reset", Some("earliest"))]).await;
+    join(&target).await;
+    let received = Session::new(&target, "a", topic_id).await.take(100).await;
+    target.stop().await;
+    received
+}
+
+#[tokio::test]
+async fn a_link_copies_the_deletion_of_start_offsets_and_of_the_group() {
+    let received = tokio::join!(received_after_deletion(false), received_after_deletion(true));
+    assert_eq!(received, (vec![(0, 9, 1)], vec![(0, 9, 1)]));
+}

@@ -1,5 +1,5 @@
 //! Copies the source's metadata in rounds: `topics` and their `configs`, the ACLs, quotas and group configuration in `resources`,
-//! and polled group `offsets`. `replicas` follows the replication factors. Schemas are the records of a linked topic.
+//! and polled group `offsets`, with their `share_deletions`. `replicas` follows the replication factors. Schemas are the records of a linked topic.
 //! After a promotion, `reverse`, `recreated`, `reverse_access` and `reverse_resources` copy in the other direction, and
 //! `credentials` finds the passwords that they cannot copy.
 //! `translation` allows for different defaults, `fence_record` distinguishes the
@@ -22,6 +22,7 @@ mod resources;
 mod reverse;
 mod reverse_access;
 mod reverse_resources;
+mod share_deletions;
 mod topics;
 pub(crate) mod translation;
 pub(crate) mod uncopied;
@@ -68,12 +69,14 @@ impl SyncError {
 
 type Result<T, E = SyncError> = std::result::Result<T, E>;
 
-/// The state that the link's driver keeps between rounds. Losing it only causes more work or a longer delay.
+/// The state that the link's driver keeps between rounds. Losing it causes more work or a longer delay, and can leave
+/// a share group with a start offset that the source has deleted.
 pub struct MetadataSync {
     context: LinkContext,
     configs: configs::TopicConfigs,
     uncopied: uncopied::Uncopied,
     delays: recreated::Delays,
+    share_deletions: share_deletions::ShareDeletions,
     /// The users and groups in which the source differed before the last demotion paused writes.
     before_pause: Vec<String>,
     /// The driver's last check, which can be newer than the stored one.
@@ -117,8 +120,17 @@ impl Report {
 impl MetadataSync {
     /// The state before the first round.
     pub fn new(context: LinkContext) -> MetadataSync {
-        let (configs, uncopied, delays, before_pause) = Default::default();
-        MetadataSync { context, configs, uncopied, delays, before_pause, topic_check: None, copied_ms: None }
+        let (configs, uncopied, delays, share_deletions, before_pause) = Default::default();
+        MetadataSync {
+            context,
+            configs,
+            uncopied,
+            delays,
+            share_deletions,
+            before_pause,
+            topic_check: None,
+            copied_ms: None,
+        }
     }
 
     /// The newest check of the topics that are not held.
@@ -145,7 +157,10 @@ impl MetadataSync {
         round.copy_replication_factors(&metadata, &mut report).await;
         let outcome = self.configs.copy(&round, &metadata, &mut report).await;
         report.add("topic configuration", outcome);
-        round.copy_offsets(&metadata, &mut report).await;
+        let share_groups = round.copy_offsets(&metadata, &mut report).await;
+        if let Err(error) = Box::pin(self.share_deletions.copy(&round, share_groups)).await {
+            report.warn("cannot check which start offsets of share groups the source has deleted", error);
+        }
         if let Err(error) = Box::pin(round.delete_stale_offsets()).await {
             report.errors.push(format!("cannot delete the group offsets that the source lacks: {error}"));
         }

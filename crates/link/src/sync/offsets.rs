@@ -3,10 +3,11 @@
 //! Record offsets are equal on both sides, so nothing is translated. A committed offset can exceed the end of the copy; a failover
 //! lowers it. Each round costs one request to the source per broker and one per polled group.
 //!
-//! Polling deletes no offsets, because groups may also consume in this cluster. Only a fail-back does, once for each topic.
+//! Polling deletes no committed offsets, because groups may also consume in this cluster. Only a fail-back does, once for each topic.
 //!
 //! Invariant: an offset is stored or deleted only if the source had the same topic before and after it was read.
 //! Tested in `compat/links/test_following.py` and `crates/kafka/tests/it/linked_offsets.rs`.
+use super::share_deletions::GroupPartitions;
 use super::{Report, Result, Round, SyncError, broker_address, concurrently};
 use client::Error;
 use client::kafka::{BrokerClient, Committed, Kafka};
@@ -19,6 +20,7 @@ use kafka_wire::messages::{
     DescribeShareGroupOffsetsRequest, ListGroupsRequest, MetadataRequest, MetadataResponse,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 pub(super) const SHARE: &str = "share";
 
@@ -28,12 +30,17 @@ type Offsets<T> = BTreeMap<(String, i32), T>;
 #[derive(Default)]
 struct Polled {
     committed: Vec<(String, Offsets<Committed>)>,
-    shared: Vec<(String, Offsets<i64>)>,
+    shared: Vec<(String, Offsets<Option<i64>>)>,
 }
 
 impl Round<'_> {
-    pub(super) async fn copy_offsets(&self, metadata: &MetadataResponse, report: &mut Report) {
-        let mut polled = Polled::default();
+    /// Returns the linked partitions that the source lists for each share group, with or without a start offset.
+    pub(super) async fn copy_offsets(
+        &self,
+        metadata: &MetadataResponse,
+        report: &mut Report,
+    ) -> GroupPartitions {
+        let (mut polled, mut listed) = (Polled::default(), GroupPartitions::new());
         for broker in &metadata.brokers {
             let address = broker_address(broker);
             if !self.link.copies_coordinators {
@@ -50,7 +57,10 @@ impl Round<'_> {
         let names = committed.chain(shared).map(|(topic, _)| topic.clone()).collect();
         let same = match unchanged_topics(self.source, self.link, names).await {
             Ok(same) => same,
-            Err(error) => return report.add("group offsets", Err(error.into())),
+            Err(error) => {
+                report.add("group offsets", Err(error.into()));
+                return listed;
+            }
         };
         let commits: Vec<_> =
             polled.committed.into_iter().map(|(group, offsets)| self.commit(group, offsets, &same)).collect();
@@ -64,11 +74,15 @@ impl Round<'_> {
                     view.topic(&topic).filter(|it| same.contains(&topic) && it.partition(index).is_some())?;
                 Some(((topic.id, index), start))
             });
-            let (id, starts) = (group.as_str().into(), by_id.collect());
+            let (id, by_id) = (Arc::<str>::from(group.as_str()), by_id.collect::<Vec<_>>());
+            listed.insert(id.clone(), by_id.iter().map(|(partition, _)| *partition).collect());
+            let starts =
+                by_id.into_iter().filter_map(|(partition, start)| Some((partition, start?))).collect();
             if let Err(error) = self.context.coordinators.groups().copy_share_offsets(&id, starts).await {
                 report.warn("cannot copy the start offsets of share groups", format!("{group}: {error}"));
             }
         }
+        listed
     }
 
     /// Deletes the offsets from before a fail-back that the source lacks. The records that their groups had read or written
@@ -215,8 +229,7 @@ impl Round<'_> {
         for group in listed.groups.into_iter().map(|group| group.group_id.to_string()) {
             match self.source.share_offsets(&group).await.or_else(empty_if_missing) {
                 Ok(offsets) => {
-                    let starts =
-                        offsets.into_iter().filter_map(|(partition, it)| Some((partition, it.start?)));
+                    let starts = offsets.into_iter().map(|(partition, it)| (partition, it.start));
                     polled.shared.push((group, starts.collect()));
                 }
                 Err(error) => report.warn("cannot copy the start offsets of share groups", error),
