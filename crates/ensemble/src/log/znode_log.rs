@@ -85,8 +85,11 @@ impl ZnodeLog {
         if let Some(end) = self.flushed_committed_end() {
             committed::note_durably(&*self.world.disk, &self.dir, end)?;
         }
-        let content = self.flushed().to_string();
-        self.world.disk.write_file_atomic(&self.dir.join(FLUSHED_MARK), content.as_bytes())
+        self.write_flushed_mark(self.flushed())
+    }
+
+    fn write_flushed_mark(&self, offset: i64) -> io::Result<()> {
+        self.world.disk.write_file_atomic(&self.dir.join(FLUSHED_MARK), offset.to_string().as_bytes())
     }
 
     /// Records only the committed offset, without fsync.
@@ -179,7 +182,14 @@ impl ZnodeLog {
     /// Durably removes everything at and after `offset`.
     pub(crate) fn truncate_to(&self, offset: i64) -> io::Result<()> {
         self.fetched.lock().forget();
-        let end = self.log.truncate_to(offset).map_err(io::Error::other)?;
+        let end = {
+            // The checkpoint is lowered first. After a crash, the removed entries would otherwise look like lost ones.
+            let may_note = self.noting.lock();
+            if *may_note && offset < self.flushed() {
+                self.write_flushed_mark(offset)?;
+            }
+            self.log.truncate_to(offset).map_err(io::Error::other)?
+        };
         self.patches_end.fetch_min(end, Ordering::AcqRel);
         *self.epochs.lock() = self.epoch_history().before(end);
         self.log.flush().map_err(io::Error::other)?;
@@ -485,6 +495,29 @@ mod tests {
         log.close().unwrap();
         drop(log);
         assert_eq!(open(dir.path()).committed(), 0, "the note is of an entry that was cut off");
+    }
+
+    #[test]
+    fn an_interrupted_truncation_does_not_look_like_a_loss() {
+        let dir = tempfile::tempdir().unwrap();
+        let log = open(dir.path());
+        for epoch in 1..=3 {
+            let record =
+                ControlRecord::LeaderChange { leader_id: 1, voters: vec![1], granting_voters: vec![1] };
+            log.append_control(epoch, vec![record]).unwrap();
+        }
+        log.flush().unwrap();
+        log.note_flushed().unwrap();
+        // A directory in place of the committed offset's file makes the checkpoint after the truncation fail.
+        log.set_high_watermark(1);
+        let obstacle = log.dir().join(".zoolog_committed");
+        std::fs::remove_file(&obstacle).ok();
+        std::fs::create_dir(&obstacle).unwrap();
+        log.truncate_to(2).unwrap_err();
+        drop(log);
+        std::fs::remove_dir(obstacle).unwrap();
+        let log = open(dir.path());
+        assert_eq!((log.end(), log.is_damaged()), (2, false));
     }
 
     #[test]
