@@ -124,7 +124,7 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
     node.stop().await.map(|_left| ())
 }
 
-fn settings(parts: &Parts) -> node::Settings {
+pub(super) fn settings(parts: &Parts) -> node::Settings {
     let broker = broker_config(parts);
     let advertised = (parts.nodes > 1).then(|| broker.listeners.first().cloned()).flatten();
     node::Settings {

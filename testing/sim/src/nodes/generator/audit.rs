@@ -64,7 +64,7 @@ impl Simulation {
     }
 
     /// Ends the run if a cluster takes too long.
-    fn require_in_time(&self, began_ms: u64, check: Check, text: String) -> Result<(), Ended> {
+    pub(super) fn require_in_time(&self, began_ms: u64, check: Check, text: String) -> Result<(), Ended> {
         if self.hosts.now_ms > began_ms + RECOVERY_MS { Err(self.fail(check, text)) } else { Ok(()) }
     }
 

@@ -5,8 +5,8 @@
 use super::model::Incarnation;
 use super::simulation::Simulation;
 use super::steps::{
-    Action, BucketFault, DiskFault, Group, Placement, RecoveredNodes, ResetTarget, Setup, Step, TopicName,
-    TransactionEnd,
+    Action, BucketFault, DiskFault, Group, Placement, RecoveredNodes, ResetTarget, Setup, Step, Subtree,
+    TopicName, TransactionEnd,
 };
 use crate::nodes::Mutant;
 use crate::nodes::random::SeededRandom;
@@ -235,6 +235,15 @@ impl Generator {
             ),
             (Usually(u64::from(has_locks)), Action::DeleteAndUndo { node, undo_at: rng.index(nodes) }),
             (Usually(3), Action::RegisterSchema { node }),
+            (Usually(u64::from(simulation.can_restore_znodes())), Action::SaveSnapshot { node }),
+            (Usually(2 * u64::from(simulation.snapshot.is_some())), Action::RestoreSnapshot { node }),
+            (
+                Usually(3 * u64::from(model.restore_point.is_some())),
+                Action::RestoreSubtree {
+                    node,
+                    subtree: *rng.pick(&[Subtree::Locks, Subtree::Config, Subtree::Root]),
+                },
+            ),
         ]
     }
 
@@ -372,6 +381,12 @@ impl Generator {
             (Always(8 * has_clone), Action::DeleteTopicOnClone { topic: *rng.pick(&self.topics) }),
             (Usually(has_bucket * (3 - 2 * has_bucket_backup)), Action::BackUpBucket {}),
             (Always(2 * has_bucket_backup), Action::RestoreBucket {}),
+            (
+                Usually(2 * u64::from(simulation.can_import())),
+                Action::ImportFromBucket {
+                    late_writes_ms: *rng.pick(&[None, None, Some(0), Some(1_000), Some(2_000)]),
+                },
+            ),
             (Usually(3 * has_bucket), Action::LoseSegment { age: rng.index(3) }),
             (
                 Always(4 * u64::from(simulation.hosts.all.iter().any(|it| it.level < ClusterLevel::LATEST))),

@@ -113,6 +113,10 @@ impl Simulation {
             DeleteTopicOnClone { topic } => self.delete_topic_on_clone(topic),
             BackUpBucket {} => self.back_up_bucket(),
             RestoreBucket {} => self.restore_bucket(),
+            ImportFromBucket { late_writes_ms } => self.import_from_bucket(late_writes_ms),
+            SaveSnapshot { node } => self.save_snapshot(of_cluster(node)),
+            RestoreSnapshot { node } => self.restore_snapshot(of_cluster(node)),
+            RestoreSubtree { node, subtree } => self.restore_subtree(of_cluster(node), subtree),
             LoseSegment { age } => self.lose_segment(age),
             ReplaceDisk { node, corrupt_snapshots } => self.replace_disk(of_cluster(node), corrupt_snapshots),
 

@@ -489,6 +489,7 @@ impl Model {
             self.forget_losses();
             self.left_out = None;
             self.config_values.clear();
+            self.restore_point = None;
             self.share_group.confirmed.clear();
             self.share_group.is_configured = false;
             self.partitions().for_each(|it| (it.start_min, it.replicas) = (0, None));

@@ -7,6 +7,7 @@
 //! | `client`, `topics`, `producers`, `consumers`, `shares`, `local_groups`, `long_running` | Kafka applications |
 //! | `znodes`, `sessions`, `undo`, `schemas` | Other applications |
 //! | `links`, `link_status`, `status`, `maintenance`, `restores` | Operators |
+//! | `import`, `tree_restores` | Restores from a bucket, a snapshot or the history |
 //! | `faults`, `disks` | Faults |
 //! | `model`, `observation`, `judge`, `copies`, `audit` | What must exist, what exists, their comparison, and when it is made |
 //! | `campaign`, `shrink` | Many seeds, and the reduction of a failing one |
@@ -21,6 +22,7 @@ mod disks;
 mod draw;
 mod execute;
 mod faults;
+mod import;
 mod judge;
 mod link_status;
 mod links;
@@ -39,6 +41,7 @@ mod simulation;
 mod status;
 mod steps;
 mod topics;
+mod tree_restores;
 mod undo;
 mod znodes;
 

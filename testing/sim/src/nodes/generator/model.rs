@@ -220,6 +220,8 @@ pub(super) struct Model {
     pub(super) destroyed: BTreeSet<WriteId>,
     /// The records that have lost their object, and that only some disks have.
     pub(super) endangered: BTreeSet<WriteId>,
+    /// When a fault last removed an object with each record.
+    pub(super) object_lost_ms: BTreeMap<WriteId, u64>,
     /// The records that a failover has lost and that the old cluster must set aside, each with the time when it may expire.
     pub(super) lost_records: BTreeMap<WriteId, u64>,
     /// The same for znodes.
@@ -238,6 +240,8 @@ pub(super) struct Model {
     pub(super) transactional_producers: BTreeMap<&'static str, (i64, i16, bool)>,
     /// The values that the compare-and-set has written since the last switch or restore.
     pub(super) config_values: Vec<Znode>,
+    /// The zxid of the saved snapshot, until the next switch, restore of disks or import.
+    pub(super) restore_point: Option<i64>,
     pub(super) numbers: BTreeMap<Number, BTreeSet<i64>>,
     /// The schema IDs of registries that a failover has lost completely. Later IDs can be lower, but must differ.
     pub(super) lost_schema_ids: BTreeSet<i64>,

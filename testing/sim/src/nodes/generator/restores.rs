@@ -34,7 +34,7 @@ pub(super) struct Backup {
     history: History,
     taken_ms: u64,
     /// Whether a timeline has begun since.
-    predates_timeline: bool,
+    pub(super) predates_timeline: bool,
 }
 
 impl Simulation {
@@ -328,6 +328,7 @@ impl Simulation {
             before.iter().filter(|(key, _)| key.starts_with(SEGMENTS) && !remaining.contains_key(*key));
         let records = removed.flat_map(|(_, (bytes, _))| entries(bytes.clone())).filter_map(|it| it.id());
         let mut destroyed: BTreeSet<WriteId> = records.collect();
+        self.model.borrow_mut().object_lost_ms.extend(destroyed.iter().map(|id| (*id, self.hosts.now_ms)));
         self.hosts.buckets[0].set_objects(remaining);
         self.disturb(0);
         self.clusters[0].may_need_take_over = true;

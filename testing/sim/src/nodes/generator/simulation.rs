@@ -9,6 +9,7 @@ use super::model::{Check, Incarnation, Model};
 use super::restores::Backup;
 use super::sessions::Session;
 use super::steps::{Setup, TopicName};
+use super::tree_restores::Snapshot;
 use crate::nodes::bucket::Objects;
 use crate::nodes::hosts::{Exit, Hosts};
 use crate::nodes::network::{Network, NetworkConditions, Run, SimPeers};
@@ -122,6 +123,7 @@ pub(super) struct Simulation {
     /// It is discarded when a link starts, ends or changes the active cluster.
     pub(super) backup: Option<Backup>,
     pub(super) bucket_backup: Option<Objects>,
+    pub(super) snapshot: Option<Snapshot>,
     /// A started volume snapshot of a standalone node. It reaches only the bucket.
     pub(super) clone: Option<Process>,
     /// The node whose clock is wrong, and by how much.
@@ -216,6 +218,7 @@ impl Simulation {
             link_restored_ms: 0,
             backup: None,
             bucket_backup: None,
+            snapshot: None,
             clone: None,
             wrong_clock: None,
             has_had_wrong_clock: false,

@@ -111,6 +111,15 @@ pub(super) enum TransactionEnd {
     LeaveOpen,
 }
 
+/// The path of a `zoolog restore`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Subtree {
+    Locks,
+    Config,
+    Root,
+}
+
 /// Where the operator confirms `zoolog recover`. The manual says: on one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -326,6 +335,19 @@ pub(super) enum Action {
     },
     BackUpBucket {},
     RestoreBucket {},
+    ImportFromBucket {
+        late_writes_ms: Option<u64>,
+    },
+    SaveSnapshot {
+        node: usize,
+    },
+    RestoreSnapshot {
+        node: usize,
+    },
+    RestoreSubtree {
+        node: usize,
+        subtree: Subtree,
+    },
     Upgrade {
         node: usize,
     },

@@ -8,13 +8,13 @@ use history::History;
 use jute::history::{Accident, AccidentKind, HistoryRequest, HistoryResponse, Operation, Point};
 use tree::{ANY_VERSION, Op, Request};
 
-fn request(operation: Operation, path: &str) -> HistoryRequest {
+pub(super) fn request(operation: Operation, path: &str) -> HistoryRequest {
     let (depth, limit, data_bytes_max) = (-1, i32::MAX, i32::MAX);
     HistoryRequest { operation, path: path.into(), depth, limit, data_bytes_max, ..Default::default() }
 }
 
 impl Simulation {
-    fn call_history(
+    pub(super) fn call_history(
         &mut self,
         node: usize,
         request: HistoryRequest,

@@ -23,7 +23,7 @@ pub(super) enum ZnodeWrite {
 }
 
 /// The values of the applications' znodes.
-type Values = BTreeMap<String, WriteId>;
+pub(super) type Values = BTreeMap<String, WriteId>;
 
 fn value_of(node: NodeRef<'_>) -> Option<(String, WriteId)> {
     Some((node.path().to_string(), std::str::from_utf8(node.data()?).ok()?.parse().ok()?))
