@@ -268,6 +268,32 @@ def test_a_topic_that_is_recreated_after_the_promotion_is_recreated_at_the_sourc
 
 
 @pytest.mark.parametrize("kind", ["zoolog", *APACHE])
+def test_an_empty_predecessor_is_reused_if_the_link_may_not_create_topics(with_sasl, cluster, tmp_path, kind):
+    (source, address), target = with_sasl(kind, AUTHORIZER | PLAIN), cluster(settings=AUTHORIZER)
+    (file := tmp_path / "source.properties").write_text(PLAIN_LOGIN + WIDER_ACCESS)
+    options = ("--from", address, "--no-tree", "--source-config", file)
+    for name in ("orders", "other"):
+        topics.create(source.kafka, name)
+    commit(source, "billing", "other", 0)
+    transactions.producer(source.kafka, "writer")
+    for operations, *resources in (
+        ("read,write,delete,alter,describe-configs,alter-configs", "--topic", "*"),
+        ("read,delete,describe-configs,alter-configs", "--group", "*"),
+        ("write", "--transactional-id", "*"),
+        ("alter,describe-configs,alter-configs,cluster-action", "--cluster"),
+    ):
+        cli(source)("acl", "create", "--allow", "link", "--operation", operations, *resources)
+    eventually(lambda: len(acls(source)), 15)
+    target.link("start", *options)
+    target.cli(*PROMOTE)
+    target.cli("topic", "delete", "orders", "--yes")
+    topics.create(target.kafka, "orders")
+    write(target, "orders", "new")
+    target.cli(*DEMOTE)
+    assert cli(source)("read", "orders", "--template", "{value}").split() == ["new"]
+
+
+@pytest.mark.parametrize("kind", ["zoolog", *APACHE])
 def test_check_names_each_missing_permission_and_the_documented_acls_suffice(with_sasl, cluster, tmp_path, kind):
     (source, address), target = with_sasl(kind, AUTHORIZER | PLAIN), cluster(settings=AUTHORIZER)
     (file := tmp_path / "source.properties").write_text(PLAIN_LOGIN)

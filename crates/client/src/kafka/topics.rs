@@ -27,6 +27,29 @@ impl Kafka {
         Ok(())
     }
 
+    /// Fails if the ACLs do not allow creating this topic. It may already exist, and nothing is changed.
+    pub async fn check_create_permission(&self, name: &str) -> Result<(), Error> {
+        let topic = CreatableTopic {
+            name: name.into(),
+            num_partitions: 1,
+            replication_factor: 1,
+            assignments: Vec::new(),
+            configs: Vec::new(),
+        };
+        let request =
+            CreateTopicsRequest { topics: vec![topic], timeout_ms: self.timeout_ms(), validate_only: true };
+        self.with_retries(|| async {
+            let done = only(self.call(&self.controller().await?, &request).await?.topics, name)?;
+            match done.error_code {
+                ErrorCode::TOPIC_AUTHORIZATION_FAILED | ErrorCode::NOT_CONTROLLER => {
+                    check(done.error_code, done.error_message.as_ref(), format_args!("topic {name}"))
+                }
+                _ => Ok(()),
+            }
+        })
+        .await
+    }
+
     /// Increases a topic's partition count to `count`.
     pub async fn grow_topic(&self, name: &str, count: i32) -> Result<(), Error> {
         self.with_retries(|| async { self.at(self.controller().await?).grow_topic(name, count).await })

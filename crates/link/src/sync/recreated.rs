@@ -87,7 +87,7 @@ impl Round<'_> {
             let mut held = Ok(Outcome::Held(reason));
             // An empty predecessor is deleted too, because that removes the offsets of its groups.
             if reason == RECREATED && (is_empty || now_ms >= due_ms) {
-                match self.delete_at_source(&ours.name).await {
+                match self.delete_if_creatable(&ours.name).await {
                     Err(error) if error.is_limitation() => held = Err(error),
                     deleted => return deleted.map(|()| Outcome::Deleted),
                 }
@@ -144,6 +144,12 @@ impl Round<'_> {
             ))),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// The write-back of records needs the permission to delete, but not the one to create.
+    async fn delete_if_creatable(&self, name: &str) -> Result<()> {
+        self.source.check_create_permission(name).await?;
+        self.delete_at_source(name).await
     }
 
     async fn delete_at_source(&self, name: &str) -> Result<()> {
