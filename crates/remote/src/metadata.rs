@@ -93,6 +93,10 @@ pub struct SegmentMetadata {
     pub topic: String,
     /// What the segment's znode holds.
     pub segment: RemoteSegment,
+    /// The history of the committed segment that this one continues, or its own if it continues none. Version 0.3.0 neither
+    /// writes nor reads it.
+    #[serde(default)]
+    pub previous_history: Option<u16>,
     pub index: SegmentIndex,
     /// The producers at the segment's end. A transaction that is open here committed unless the index lists it.
     #[serde(skip)]

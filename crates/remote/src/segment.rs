@@ -61,7 +61,8 @@ pub struct SegmentId {
     pub base_offset: i64,
     /// The offset after the segment.
     pub end_offset: i64,
-    /// The leader epoch of the upload. A segment that fills a gap has that of the next segment.
+    /// The leader epoch of the upload. A segment that fills a gap has at most that of any later segment. It does not decrease
+    /// from one segment to the next within a history, but it can between histories.
     pub leader_epoch: i32,
     /// From the high bits down: 16 for the bucket's history, 16 for the partition's generation, and 32 random ones.
     pub nonce: u64,

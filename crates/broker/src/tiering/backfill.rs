@@ -144,28 +144,27 @@ fn restarts_with_records(follower: &Range<i64>, lost: &Range<i64>, local_start: 
     follower.end < local_start && follower.start.max(lost.start) < follower.end.min(lost.end)
 }
 
-/// Extends a run back towards `offset` by the uploads of the earlier histories that it continues. It stops where the uploads of
-/// several histories fit, because only one of them need have the right records.
-fn with_earlier_histories(mut run: Vec<SegmentId>, uploads: &[SegmentId], offset: i64) -> Vec<SegmentId> {
-    while let Some(first) = run.first().copied().filter(|id| id.base_offset > offset) {
-        let mut fitting = uploads.to_vec();
-        fitting.retain(|id| {
-            id.history() < first.history()
-                && id.end_offset == first.base_offset
-                && id.leader_epoch <= first.leader_epoch
-        });
-        let Some(last) = fitting.iter().copied().max_by_key(|id| id.leader_epoch) else { break };
-        if fitting.iter().any(|id| id.history() != last.history()) {
-            break;
-        }
-        let earlier = uploads.iter().copied().filter(|id| {
-            id.history() == last.history()
-                && id.end_offset <= last.end_offset
-                && id.leader_epoch <= last.leader_epoch
-        });
-        run.splice(..0, newest_run(earlier, offset));
-    }
-    run
+/// The uploads of an earlier history that lead from `offset` towards `first`, given its [`SegmentMetadata::previous_history`].
+/// Without that value, there are none if several histories fit, because only one of them need have the right records.
+///
+/// The leader epochs of different histories are not compared, because a restore of the tree can lower them.
+fn earlier_run(first: SegmentId, previous: Option<u16>, uploads: &[SegmentId], offset: i64) -> Vec<SegmentId> {
+    let mut fitting = uploads.to_vec();
+    fitting.retain(|id| {
+        id.history() < first.history()
+            && id.end_offset == first.base_offset
+            && previous.is_none_or(|history| history == id.history())
+    });
+    let last = fitting.iter().copied().max_by_key(|id| id.leader_epoch);
+    let Some(last) = last.filter(|last| fitting.iter().all(|id| id.history() == last.history())) else {
+        return Vec::new();
+    };
+    let earlier = uploads.iter().copied().filter(|id| {
+        id.history() == last.history()
+            && id.end_offset <= last.end_offset
+            && id.leader_epoch <= last.leader_epoch
+    });
+    newest_run(earlier, offset)
 }
 
 /// Whether two snapshots have different batches that end at the same offset. A producer that only one of them has may have expired.
@@ -416,11 +415,34 @@ impl Tiering {
                 && id.end_offset <= limit
         });
         let histories: BTreeSet<u16> = uploads.iter().map(|id| id.history()).collect();
-        let mut runs = histories.into_iter().rev().map(|history| {
-            newest_run(uploads.iter().copied().filter(|id| id.history() == history), gap.start)
-        });
-        let newest = runs.find(|run| !run.is_empty()).unwrap_or_default();
-        Ok(with_earlier_histories(newest, &uploads, gap.start))
+        let newest = histories
+            .into_iter()
+            .rev()
+            .map(|history| newest_run(uploads.iter().copied().filter(|id| id.history() == history), gap.start))
+            .find(|run| !run.is_empty());
+        self.with_earlier_histories(partition, newest.unwrap_or_default(), &uploads, gap.start).await
+    }
+
+    /// Extends a run back towards `offset` by the uploads of the earlier histories that it continues.
+    async fn with_earlier_histories(
+        &self,
+        partition: &Partition,
+        mut run: Vec<SegmentId>,
+        uploads: &[SegmentId],
+        offset: i64,
+    ) -> Result<Vec<SegmentId>, TieringError> {
+        while let Some(first) = run.first().copied().filter(|id| id.base_offset > offset) {
+            let previous = match self.store.metadata(partition.id(), first).await {
+                Err(error @ RemoteError::Unavailable(_)) => return Err(error.into()),
+                result => result.ok().and_then(|metadata| metadata.previous_history),
+            };
+            let earlier = earlier_run(first, previous, uploads, offset);
+            if earlier.is_empty() {
+                break;
+            }
+            run.splice(..0, earlier);
+        }
+        Ok(run)
     }
 
     /// Lets consumers continue after records that no longer exist anywhere.
@@ -467,7 +489,8 @@ impl Tiering {
                 let producers =
                     self.producers_after_loss(partition, previous.map(|it| it.id), lost.end).await?;
                 let (topic, index) = (partition.topic().to_string(), SegmentIndex::default());
-                let metadata = SegmentMetadata { topic, segment, index, producers };
+                let previous_history = Some(remote.history_before(id));
+                let metadata = SegmentMetadata { topic, segment, previous_history, index, producers };
                 self.owned_store().await?.put(&fence.partition.log_key(id), Bytes::new()).await?;
                 self.owned_store().await?.put_metadata(fence.partition, &metadata).await?;
                 self.commit(partitions, fence, id.generation(), &metadata.segment).await?;
@@ -548,21 +571,27 @@ mod tests {
     }
 
     #[test]
-    fn a_run_continues_the_only_earlier_history_that_fits() {
-        let id = |history, base_offset, end_offset| SegmentId {
+    fn an_upload_continues_its_recorded_history_or_else_the_only_one_that_fits() {
+        let id = |history, base_offset, end_offset, leader_epoch| SegmentId {
             base_offset,
             end_offset,
-            leader_epoch: 0,
+            leader_epoch,
             nonce: SegmentId::nonce_for(history, 0, 0),
         };
-        let own = [id(0, 0, 3), id(0, 3, 6), id(1, 6, 9), id(3, 9, 12)];
-        let extended = |other: SegmentId, offset| {
-            let uploads: Vec<SegmentId> = own.into_iter().chain([other]).collect();
-            with_earlier_histories(vec![own[3]], &uploads, offset)
+        // A restore has lowered the leader epoch after history 1.
+        let (own, first) = ([id(1, 0, 3, 900), id(1, 3, 6, 900)], id(3, 6, 9, 1));
+        let earlier = |other: SegmentId, previous, offset| {
+            let uploads: Vec<SegmentId> = own.into_iter().chain([first, other]).collect();
+            earlier_run(first, previous, &uploads, offset)
         };
-        assert_eq!(extended(id(0, 6, 8), 0), own);
-        assert_eq!(extended(id(0, 6, 8), 3), own[1..]);
-        assert_eq!(extended(id(2, 6, 9), 0), own[3..]);
+        assert_eq!(earlier(id(0, 0, 5, 0), None, 0), own);
+        assert_eq!(earlier(id(0, 0, 5, 0), None, 3), own[1..]);
+        for abandoned in [id(0, 0, 6, 0), id(2, 0, 6, 1_000)] {
+            assert_eq!(earlier(abandoned, Some(1), 0), own);
+            assert!(earlier(abandoned, None, 0).is_empty());
+        }
+        // The records before `first` were deleted without an upload.
+        assert!(earlier(id(0, 0, 5, 0), Some(3), 0).is_empty());
     }
 
     #[test]

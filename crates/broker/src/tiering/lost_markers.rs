@@ -207,6 +207,7 @@ mod tests {
                 epochs: Vec::new(),
                 compacted: 0,
             },
+            previous_history: None,
             index: SegmentIndex { chunks: Vec::new(), aborted: aborted.to_vec() },
             producers: ProducerSnapshot(open.iter().map(|(id, first)| (*id, entry(*first))).collect()),
         }

@@ -144,12 +144,10 @@ impl Tiering {
         if view.level >= ClusterLevel::TIMELINES && !ownership.covers(zxid) {
             return Err(TieringError::Outdated);
         }
-        // A restore relies on epochs that do not decrease from one segment to the next.
-        let next = remote.segments_after(offsets.end).first();
         Ok(SegmentId {
             base_offset: offsets.start,
             end_offset: offsets.end,
-            leader_epoch: next.map_or(fence.leader_epoch, |next| next.id.leader_epoch),
+            leader_epoch: remote.upload_epoch(offsets.end, fence.leader_epoch),
             nonce: SegmentId::nonce_for(
                 ownership.znode.history(),
                 remote.state.generation,
@@ -173,6 +171,7 @@ impl Tiering {
         let mut metadata =
             self.with_log(partition, move |log| describe(log, id, retention_timestamp, uploaded)).await?;
         open.add_to(&mut metadata);
+        metadata.previous_history = partition.tier().map(|tier| tier.log.load().history_before(id));
         // A log that was truncated meanwhile may have given other records, and a restore trusts any complete upload.
         check_fence(partition, fence)?;
         if partition.missing_producers().is_some() {
@@ -282,6 +281,7 @@ fn describe(
     Ok(SegmentMetadata {
         topic: log.partition().topic.clone(),
         segment,
+        previous_history: None,
         index: SegmentIndex { chunks, aborted },
         producers,
     })

@@ -59,6 +59,18 @@ impl RemoteLog {
         &self.segments[self.segments.partition_point(|segment| segment.id.end_offset <= offset)..]
     }
 
+    /// The epoch in the name of an upload that ends at `end`. A restore relies on epochs that do not decrease within a history.
+    /// The next segment may be of an earlier history with higher epochs, so all later ones count.
+    pub fn upload_epoch(&self, end: i64, leader_epoch: i32) -> i32 {
+        self.segments_after(end).iter().map(|it| it.id.leader_epoch).fold(leader_epoch, i32::min)
+    }
+
+    /// The history of the readable segment that an upload continues, or the upload's own if there is none.
+    pub fn history_before(&self, upload: SegmentId) -> u16 {
+        let previous = self.segments_after(upload.base_offset - 1).first().map(|it| it.id);
+        previous.filter(|id| id.end_offset == upload.base_offset).unwrap_or(upload).history()
+    }
+
     /// The offsets below the uploaded end that are neither deleted nor in a segment, oldest first. Version 0.2.0 could
     /// commit such a gap, and so does a restore or take-over that accepts missing objects.
     pub fn gaps(&self) -> impl Iterator<Item = Range<i64>> {
@@ -305,6 +317,30 @@ mod tests {
         assert!(log.payload(state.discarded().unwrap(), &[]).gap_epochs.is_empty());
         log.segments = complete.segments;
         assert_eq!(encode(&log.payload(state, &[])), encode(&state));
+    }
+
+    #[test]
+    fn an_upload_gets_its_epoch_and_previous_history_from_the_committed_segments() {
+        let id = |history, base_offset, end_offset, leader_epoch| SegmentId {
+            base_offset,
+            end_offset,
+            leader_epoch,
+            nonce: SegmentId::nonce_for(history, 0, 0),
+        };
+        let segment = |id| {
+            Arc::new(RemoteSegment {
+                id,
+                bytes: 1,
+                max_timestamp: 0,
+                retention_timestamp: 0,
+                epochs: Vec::new(),
+                compacted: 0,
+            })
+        };
+        let mut log = RemoteLog::empty(PartitionId { topic_id: Uuid::nil(), index: 0 });
+        log.segments = [id(1, 10, 20, 900), id(2, 30, 40, 1)].map(segment).into();
+        assert_eq!([10, 30, 50].map(|end| log.upload_epoch(end, 3)), [1, 1, 3]);
+        assert_eq!([0, 20, 25, 40].map(|base| log.history_before(id(3, base, base + 5, 3))), [3, 1, 3, 2]);
     }
 
     #[test]
