@@ -119,6 +119,16 @@ impl Log {
         self.epoch_at(offset).is_none_or(|epoch| epoch == span.epoch).then_some(span.writer_id)
     }
 
+    /// The leader epoch of the last record of a log that has deleted all its records, if it is known. It is too low if a span
+    /// is missing.
+    pub fn last_deleted_epoch(&self) -> Option<i32> {
+        let end = self.log_end_offset();
+        if self.log_start_offset() < end {
+            return None;
+        }
+        self.writers.read().containing(end - 1).map(|span| span.epoch)
+    }
+
     /// The spans that a replica needs for the records in `from..until`, if its last record is of `last_epoch`.
     #[inline]
     pub fn writers_for(&self, from: i64, until: i64, last_epoch: i32) -> Vec<WriterSpan> {

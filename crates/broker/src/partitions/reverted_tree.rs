@@ -6,28 +6,37 @@ use controller::view::PartitionView;
 use log::ReadLimits;
 
 impl Partitions {
-    /// Whether a replica has records of a higher leader epoch than its partition's state. If so, it is queued.
+    /// Whether a replica has, or has had, records of a higher leader epoch than its partition's state. If so, it is queued.
     pub(super) fn note_epoch_ahead(&self, partition: &Partition, state: &PartitionView) -> bool {
+        let Some(epoch) = self.epoch_ahead(partition, state) else { return false };
+        let ahead = EpochAhead { topic: partition.topic().clone(), partition: partition.index(), epoch };
+        self.epochs_ahead.put(partition, ahead);
+        true
+    }
+
+    fn epoch_ahead(&self, partition: &Partition, state: &PartitionView) -> Option<i32> {
         let is_ahead = |epoch: &i32| *epoch > state.leader_epoch;
-        if state.partition_epoch < 0 || !partition.log().latest_epoch().as_ref().is_some_and(is_ahead) {
-            return false;
+        if state.partition_epoch < 0 {
+            return None;
+        }
+        // The records of an empty log may be in the bucket. The writer spans have a CRC, so they need no confirmation.
+        if let Some(epoch) = partition.log().last_deleted_epoch() {
+            return Some(epoch).filter(is_ahead);
+        }
+        if !partition.log().latest_epoch().as_ref().is_some_and(is_ahead) {
+            return None;
         }
         // The epoch checkpoint has no checksum, and can list an epoch without records.
-        let Some(epoch) = last_batch_epoch(partition).filter(is_ahead).filter(|_| !partition.is_corrupt())
-        else {
-            return false;
-        };
+        let epoch = last_batch_epoch(partition).filter(is_ahead).filter(|_| !partition.is_corrupt())?;
         // No CRC covers the epoch of a batch either, so a single batch needs other evidence if a flipped bit can explain its epoch.
         let without_highest_bit = epoch.checked_ilog2().map_or(epoch, |bit| epoch ^ (1 << bit));
         if !is_ahead(&without_highest_bit)
             && !self.peer_brokers.has_lost_znodes()
             && partition.log().check_unconfirmed_epochs(|batch| batch.epoch == epoch).is_err()
         {
-            return false;
+            return None;
         }
-        let ahead = EpochAhead { topic: partition.topic().clone(), partition: partition.index(), epoch };
-        self.epochs_ahead.put(partition, ahead);
-        true
+        Some(epoch)
     }
 
     /// Waits for replicas whose records have a higher leader epoch than the tree. They do not lead until the epoch is raised.

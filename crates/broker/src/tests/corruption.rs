@@ -210,6 +210,20 @@ async fn a_raised_leader_epoch_in_a_batch_is_repaired_and_not_reported_as_a_loss
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_writer_span_of_an_empty_log_is_evidence_of_a_revert() {
+    let mut cluster = with_records(&[1], &[]).await;
+    cluster.elect(1, &[1]).await;
+    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
+    cluster.broker(1).partition_for_test("t", 0).log().delete_records_before(6).unwrap();
+    cluster.stop_node(1).await;
+    cluster.shared.change_partition("t", 0, |partition| partition.leader_epoch = 0);
+    cluster.start_node(1).await;
+    let broker = cluster.broker(1);
+    let ahead = tokio::time::timeout(Duration::from_secs(1), broker.partitions().epochs_ahead()).await;
+    assert_eq!(ahead.unwrap()[0].epoch, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_single_batch_is_evidence_of_a_revert_if_its_writer_span_confirms_the_epoch() {
     let mut cluster = with_records(&[1], &[]).await;
     cluster.elect(1, &[1]).await;

@@ -148,7 +148,12 @@ fn restarts_with_records(follower: &Range<i64>, lost: &Range<i64>, local_start: 
 /// Without that value, there are none if several histories fit, because only one of them need have the right records.
 ///
 /// The leader epochs of different histories are not compared, because a restore of the tree can lower them.
-fn earlier_run(first: SegmentId, previous: Option<u16>, uploads: &[SegmentId], offset: i64) -> Vec<SegmentId> {
+fn earlier_run(
+    first: SegmentId,
+    previous: Option<u16>,
+    uploads: &[SegmentId],
+    offset: i64,
+) -> Vec<SegmentId> {
     let mut fitting = uploads.to_vec();
     fitting.retain(|id| {
         id.history() < first.history()
@@ -418,7 +423,9 @@ impl Tiering {
         let newest = histories
             .into_iter()
             .rev()
-            .map(|history| newest_run(uploads.iter().copied().filter(|id| id.history() == history), gap.start))
+            .map(|history| {
+                newest_run(uploads.iter().copied().filter(|id| id.history() == history), gap.start)
+            })
             .find(|run| !run.is_empty());
         self.with_earlier_histories(partition, newest.unwrap_or_default(), &uploads, gap.start).await
     }
