@@ -211,6 +211,7 @@ fn step_lists_reach_their_coverage_marks() {
     for (list, mark) in [
         ("last-copy-in-an-open-transaction", "broker.transaction_outcome_is_lost"),
         ("retention-during-a-demotion", "link.cut_found_later_start"),
+        ("unclean-election-of-an-outdated-replica", "controller.unclean_election"),
     ] {
         let file = format!("{}/regressions/{list}.steps", env!("CARGO_MANIFEST_DIR"));
         // The output is the report of the run, which lists its marks.

@@ -1,5 +1,5 @@
 //! Ends the faults of a cluster, requires that it recovers, reacts to its problems as the manual says, and has it judged.
-use super::client::{Target, stored_entries};
+use super::client::{Entry, Target, entries, stored_entries};
 use super::judge::Occasion;
 use super::model::{Check, Finding, WriteId};
 use super::observation::Observation;
@@ -8,6 +8,7 @@ use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
 use super::steps::{Action, TopicName};
 use super::znodes::ZnodeWrite;
 use crate::nodes::bit_flips;
+use crate::nodes::bucket::SEGMENTS;
 use base::Problem;
 use bytes::Bytes;
 use health::Severity;
@@ -213,6 +214,10 @@ impl Simulation {
             self.changed_ms = self.hosts.now_ms;
         }
         self.settle(self.active)?;
+        if !matches!(occasion, Occasion::Steady) {
+            self.clusters.iter_mut().for_each(|it| it.balancing.replication_factors.clear());
+        }
+        self.check_replication_factors();
         self.abort_abandoned_transactions()?;
         self.with_paused_applications(|simulation| simulation.read_and_judge(occasion))
     }
@@ -279,9 +284,10 @@ impl Simulation {
                 };
                 for node in &observed.replicas {
                     let stored =
-                        self.segments_on_disk(*node as usize, *name).remove(&index).unwrap_or_default();
+                        self.batches_on_disk(*node as usize, *name).remove(&index).unwrap_or_default();
                     let differs = observed.records.iter().find(|(offset, (id, _))| {
-                        stored.get(offset).map_or_else(|| !may_be_absent(**offset, *id), |found| found != id)
+                        let found = stored.get(offset).and_then(Entry::id);
+                        found.map_or_else(|| !may_be_absent(**offset, *id), |found| found != *id)
                     });
                     if let Some((offset, _)) = differs {
                         let text = format!(
@@ -345,8 +351,12 @@ impl Simulation {
         Ok(())
     }
 
-    /// The records in the segments of a topic on a node's disk, by partition and offset.
-    fn segments_on_disk(&self, node: usize, name: TopicName) -> BTreeMap<usize, BTreeMap<i64, WriteId>> {
+    /// The batches in the segments of a topic on a node's disk, by partition and offset.
+    pub(super) fn batches_on_disk(
+        &self,
+        node: usize,
+        name: TopicName,
+    ) -> BTreeMap<usize, BTreeMap<i64, Entry>> {
         let (medium, prefix) = (self.hosts.all[node].medium.lock(), format!("{name}-"));
         let partition_of = |path: &Path| -> Option<usize> {
             let index = path.parent()?.file_name()?.to_str()?.strip_prefix(&prefix)?.parse().ok()?;
@@ -355,14 +365,21 @@ impl Simulation {
         let mut partitions = BTreeMap::<_, BTreeMap<_, _>>::new();
         for (path, bytes) in medium.list(Path::new("/")) {
             let Some(index) = partition_of(&path) else { continue };
-            let records = stored_entries(Bytes::copy_from_slice(bytes)).into_iter();
-            partitions.entry(index).or_default().extend(records.filter_map(|it| Some((it.offset, it.id()?))));
+            let batches = stored_entries(Bytes::copy_from_slice(bytes)).into_iter();
+            partitions.entry(index).or_default().extend(batches.map(|it| (it.offset, it)));
         }
         partitions
     }
 
     pub(super) fn records_on_disk(&self, node: usize, name: TopicName) -> Vec<WriteId> {
-        self.segments_on_disk(node, name).into_values().flat_map(BTreeMap::into_values).collect()
+        let batches = self.batches_on_disk(node, name).into_values().flat_map(BTreeMap::into_values);
+        batches.filter_map(|it| it.id()).collect()
+    }
+
+    pub(super) fn records_in_bucket(&self, cluster: usize) -> Vec<WriteId> {
+        let objects = self.hosts.buckets[cluster].objects().into_iter();
+        let segments = objects.filter(|(key, _)| key.starts_with(SEGMENTS));
+        segments.flat_map(|(_, (bytes, _))| entries(bytes)).filter_map(|it| it.id()).collect()
     }
 
     /// No replica keeps a record for much longer than `local.retention.ms`, if nothing has delayed its upload.

@@ -110,6 +110,7 @@ impl Generator {
             ),
             (commands, 0, 1_000),
             (self.maintenance(simulation), 400, 700),
+            (self.replica_changes(simulation), 400, 700),
             (self.restores(simulation), 500, if simulation.setup.two_clusters { 300 } else { 800 }),
             (self.faults(simulation), 400, if simulation.setup.nodes > 1 { 800 } else { 400 }),
         ];
@@ -266,6 +267,33 @@ impl Generator {
                 Usually(5 * u64::from(nodes > 3)),
                 Action::ChangeVoter { node: if rng.chance(600) { nodes - 1 } else { node } },
             ),
+        ]
+    }
+
+    /// Drains, balancing and unclean elections.
+    fn replica_changes(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
+        use Weight::{Always, Usually};
+        let (rng, nodes) = (&mut self.rng, simulation.setup.nodes);
+        let (topic, wait) = (*rng.pick(&self.topics), rng.chance(600));
+        let draining = simulation.draining_nodes(simulation.active).first().copied();
+        let node = draining.map_or(rng.index(nodes), |it| it % nodes);
+        // Only a fourth node can take the replicas of every partition.
+        let weight = match nodes {
+            ..3 => 0,
+            3 => 2,
+            _ => 6,
+        };
+        let can_elect = simulation.can_elect_uncleanly() && simulation.model.borrow().usable(topic).is_some();
+        let is_offline = can_elect && simulation.has_offline_partition(topic);
+        vec![
+            (Usually(weight), Action::Drain { node, wait }),
+            (Always(4 * draining.iter().count() as u64), Action::EndDrain { node }),
+            (Usually(weight), Action::Balance { wait }),
+            (
+                Usually(weight * u64::from(can_elect && !is_offline)),
+                Action::KillIsr { topic, replica: rng.index(3), records: *rng.pick(&[1, 8]) },
+            ),
+            (Always(40 * u64::from(is_offline)), Action::ElectUnclean { topic }),
         ]
     }
 

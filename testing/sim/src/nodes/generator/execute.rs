@@ -44,6 +44,7 @@ impl Simulation {
             (0..self.hosts.all.len()).for_each(|node| self.check_whole_transactions(node));
             self.inspect_standby()?;
             self.check_local_retention();
+            self.check_replication_factors();
         }
         Ok(outcome)
     }
@@ -102,6 +103,10 @@ impl Simulation {
             Status {} => self.run_status(cluster),
             Reassign { topic, first, replicas } => self.reassign(cluster, topic, first, replicas),
             ElectLeaders { topic } => self.elect_leaders(cluster, topic),
+            ElectUnclean { topic } => self.elect_uncleanly(topic),
+            Drain { node, wait } => self.drain(of_cluster(node), wait),
+            EndDrain { node } => self.end_drain(of_cluster(node)),
+            Balance { wait } => self.balance(cluster, wait),
             ChangeVoter { node } => self.change_voter(of_cluster(node)),
             BackUp {} => self.back_up(cluster),
             Restore { only_znodes, recover, nodes } => {
@@ -131,6 +136,7 @@ impl Simulation {
             BreakDisk { node, fault } => self.break_disk(of_cluster(node), fault),
             FlipBits { node, running } => self.flip_bits(of_cluster(node), running),
             KillCluster {} => self.stop_cluster(cluster, false).and_then(|()| done(cluster)),
+            KillIsr { topic, replica, records } => self.kill_isr(topic, replica, records),
             RestartCluster { clean, except } => self.restart_cluster(cluster, clean, except.map(of_cluster)),
             CutLink { node } => self.cut_link(node.map(of_cluster), cluster),
             BreakBucket { fault } => self.break_bucket(cluster, fault),
@@ -143,7 +149,7 @@ impl Simulation {
         }
     }
 
-    fn run_application(&mut self, action: Action, cluster: usize) -> Outcome {
+    pub(super) fn run_application(&mut self, action: Action, cluster: usize) -> Outcome {
         use Action::*;
         let name = match action {
             SetLocalRetention { .. } => TopicName::Tiered,
@@ -326,8 +332,10 @@ impl Simulation {
         // The loss of an object shows when it is read, and stops consumers until the operator reacts.
         let needs_take_over =
             self.clusters[cluster].may_need_take_over && failure.code == Some(ErrorCode::KAFKA_STORAGE_ERROR);
+        let lacks_nodes =
+            failure.code == Some(ErrorCode::INVALID_REPLICATION_FACTOR) && self.lacks_active_nodes(cluster);
         let text = format!("at {}, {failure}", CLUSTER_NAMES[cluster]);
-        if must_succeed && !has_timed_out && !needs_take_over {
+        if must_succeed && !has_timed_out && !needs_take_over && !lacks_nodes {
             self.report(Check::NoProgress, format!("without any fault {text}"));
         }
         Ok(text)

@@ -95,6 +95,7 @@ impl Simulation {
             let status = self.link_status(cluster)?.flatten();
             let is_waiting = status.as_ref().is_some_and(waits_for_operator);
             self.link.has_accident = is_waiting;
+            self.end_drains_for_link(status.as_ref().map_or(&[], |it| &it.errors))?;
             match status {
                 Some(status) if claims_no_lag(&status) => break status,
                 _ if is_waiting => return Ok("the link waits for the operator".to_owned()),

@@ -26,8 +26,14 @@ impl Simulation {
         let kafka = self.command_client(cluster);
         let result =
             self.complete(kafka.on_controller(async |it| it.reassign(name.as_str(), &targets).await))?;
+        self.clusters[cluster]
+            .balancing
+            .replication_factors
+            .retain(|(topic, ..), _| **topic != *name.as_str());
         if cluster == self.active {
-            let (mut model, is_certain) = (self.model.borrow_mut(), result.is_ok() && self.is_calm(cluster));
+            let is_certain =
+                result.is_ok() && self.is_calm(cluster) && !self.may_move_again(cluster, &target);
+            let mut model = self.model.borrow_mut();
             let topic = model.topic(incarnation);
             topic.local_retention.iter_mut().for_each(|(_, since_ms)| *since_ms = self.hosts.now_ms);
             for partition in &mut topic.partitions {

@@ -6,7 +6,7 @@
 //! | `simulation`, `execute` | The clusters, and the execution of a step |
 //! | `client`, `topics`, `producers`, `consumers`, `shares`, `local_groups`, `long_running` | Kafka applications |
 //! | `znodes`, `sessions`, `undo`, `schemas` | Other applications |
-//! | `links`, `link_status`, `status`, `maintenance`, `restores` | Operators |
+//! | `links`, `link_status`, `status`, `maintenance`, `balancing`, `unclean_elections`, `restores` | Operators |
 //! | `import`, `tree_restores` | Restores from a bucket, a snapshot or the history |
 //! | `faults`, `disks` | Faults |
 //! | `model`, `observation`, `judge`, `copies`, `audit` | What must exist, what exists, their comparison, and when it is made |
@@ -14,6 +14,7 @@
 //!
 //! Invariant: the steps are drawn from their own random numbers, so the list of a run replays it exactly.
 mod audit;
+mod balancing;
 pub mod campaign;
 mod client;
 mod consumers;
@@ -42,6 +43,7 @@ mod status;
 mod steps;
 mod topics;
 mod tree_restores;
+mod unclean_elections;
 mod undo;
 mod znodes;
 

@@ -124,7 +124,9 @@ pub(super) struct Partition {
     pub(super) share_start: i64,
     /// When the share group's first acknowledgement was confirmed.
     pub(super) share_since_ms: Option<u64>,
-    /// The target of the last reassignment, if that was acknowledged.
+    /// The offset after the records that an unclean election has kept, until the share group's next fetch has rewound the group.
+    pub(super) share_rewind: Option<i64>,
+    /// The target of the last reassignment, if that was acknowledged and the balancer has had no reason to change it.
     pub(super) replicas: Option<BTreeSet<i32>>,
 }
 

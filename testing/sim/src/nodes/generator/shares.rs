@@ -88,6 +88,7 @@ impl Client {
             ..Default::default()
         };
         let Response::ShareFetch(fetched) = self.send(target, fetch, 2).await? else { unreachable!() };
+        self.model.borrow_mut().end_share_rewind(topic_id, index);
         let mut acknowledgement_batches = Vec::new();
         let mut accepted: Vec<WriteId> = Vec::new();
         for data in fetched.responses.into_iter().flat_map(|it| it.partitions) {
@@ -144,6 +145,16 @@ impl Client {
 }
 
 impl Model {
+    /// A fetch has rewound the group if it was beyond the records that an unclean election has kept.
+    fn end_share_rewind(&mut self, topic_id: Uuid, index: usize) {
+        let topic = self.topic_ids.get(&topic_id).and_then(|it| self.history.topics.get_mut(it));
+        if let Some(partition) = topic.and_then(|it| it.partitions.get_mut(index))
+            && let Some(offset) = partition.share_rewind.take()
+        {
+            partition.share_start = partition.share_start.min(offset);
+        }
+    }
+
     pub(super) fn judge_share_group(
         &self,
         topic: &Topic,
@@ -166,6 +177,7 @@ impl Model {
                 );
                 continue;
             };
+            let start = partition.share_rewind.map_or(start, |offset| offset.min(start));
             let mut passed = observed.records.range(partition.share_start.min(start)..start);
             let skipped = passed.find(|(offset, (id, visibility))| {
                 *visibility == Visibility::Visible

@@ -3,6 +3,7 @@
 //! Invariant: one step runs at a time. Only faults, a steady producer, the long-running applications, sessions and a clone continue
 //! beside later steps.
 use super::Options;
+use super::balancing::Balancing;
 use super::client::Client;
 use super::long_running::Applications;
 use super::model::{Check, Incarnation, Model};
@@ -82,6 +83,7 @@ pub(super) struct Cluster {
     pub(super) may_need_take_over: bool,
     /// The node that may have lost records since the cluster was last healthy.
     pub(super) degraded_node: Option<usize>,
+    pub(super) balancing: Balancing,
 }
 
 /// What the simulator knows about the link that copies from the active cluster or writes back to the other one.

@@ -312,6 +312,19 @@ pub(super) enum Action {
     ElectLeaders {
         topic: TopicName,
     },
+    ElectUnclean {
+        topic: TopicName,
+    },
+    Drain {
+        node: usize,
+        wait: bool,
+    },
+    EndDrain {
+        node: usize,
+    },
+    Balance {
+        wait: bool,
+    },
     ChangeVoter {
         node: usize,
     },
@@ -368,6 +381,12 @@ pub(super) enum Action {
         node: usize,
     },
     KillCluster {},
+    KillIsr {
+        topic: TopicName,
+        /// The index, in the order of the node IDs, of the replica that misses the records.
+        replica: usize,
+        records: u64,
+    },
     RestartCluster {
         clean: bool,
         except: Option<usize>,
