@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The schema registry's topic, which is replicated like the offsets topic.
-const SCHEMAS_TOPIC: &str = "_schemas";
+pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// The new replicas, by partition.
 type Targets = BTreeMap<i32, Vec<i32>>;

@@ -2,6 +2,7 @@
 //!
 //! If too few brokers are running, brokers that are down get the remaining replicas and copy them later, so that
 //! topics can be created during a rolling restart. Internal topics wait for running brokers instead.
+use super::internal_topics::SCHEMAS_TOPIC;
 use super::{DiskUsage, NodeState, PlacementView, Rank, rack_numbers};
 use crate::admin::AdminError;
 use crate::view::{ClusterView, is_internal_topic};
@@ -31,7 +32,7 @@ enum Tier {
     Down,
     /// It may have left permanently.
     DownAndEmpty,
-    /// Only for internal topics, without which groups and transactions do not work.
+    /// Only for internal topics and `_schemas`, without which groups, transactions and the schema registry do not work.
     Draining,
 }
 
@@ -152,7 +153,7 @@ fn candidates(
         let tier = match (view.brokers.contains_key(&id), view.node_state(id) == NodeState::Draining) {
             (true, false) if without_bucket.contains(&id) => Tier::WithoutBucket,
             (true, false) => Tier::Running,
-            (true, true) if is_internal => Tier::Draining,
+            (true, true) if is_internal || *topic == SCHEMAS_TOPIC => Tier::Draining,
             (false, false) if !is_internal && view.knows_broker(id) => match load.replicas {
                 0 => Tier::DownAndEmpty,
                 _ => Tier::Down,

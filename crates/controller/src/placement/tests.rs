@@ -271,6 +271,8 @@ fn new_partitions_prefer_empty_nodes_and_avoid_draining_ones() {
     assert!(!cluster.assign("new", 6, 2, 0).unwrap().concat().contains(&2));
     assert_eq!(cluster.assign("new", 1, 3, 0), None);
     assert!(cluster.assign("__consumer_offsets", 1, 3, 0).is_some());
+    assert!(cluster.assign("_schemas", 1, 3, 0).is_some());
+    assert!(!cluster.assign("_schemas", 1, 2, 0).unwrap().concat().contains(&2));
 }
 
 #[test]
