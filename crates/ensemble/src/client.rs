@@ -303,6 +303,10 @@ impl Coordinator for EmbeddedClient {
         self.session.id()
     }
 
+    fn voter_ids(&self) -> Vec<i32> {
+        self.ensemble.voter_ids()
+    }
+
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (Zxid, Vec<Written>)> {
         let (ops, paths) = writes.into_iter().map(|write| op_of(write, &self.chroot, self.acl_of)).unzip();
         Box::pin(self.submit(ops, paths))

@@ -99,6 +99,8 @@ pub enum Written {
 pub trait Coordinator: Send + Sync + 'static {
     /// The id of the session, the owner of its ephemerals.
     fn session(&self) -> SessionId;
+    /// The IDs of the quorum's voters, as far as this node knows.
+    fn voter_ids(&self) -> Vec<i32>;
     /// Executes the writes as one atomic transaction and returns its zxid.
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (Zxid, Vec<Written>)>;
     /// A znode's data and stat; `None` if there is no such znode.

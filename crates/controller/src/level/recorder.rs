@@ -14,7 +14,7 @@ use ensemble::{Coordinator, CoordinatorError, Write};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The pause before a write that failed is tried again, unless a new view arrives first.
+/// The pause before a write that failed is tried again, or the voters are read again, unless a new view arrives first.
 const RETRY: Duration = Duration::from_millis(200);
 
 impl Controller {
@@ -65,15 +65,18 @@ impl Shared {
         let mut logged = None;
         loop {
             let view = views.borrow_and_update().clone();
-            let wanted = view.wanted_record(&probes.borrow_and_update());
+            let voters = self.coordinator.load_full().map(|it| it.voter_ids());
+            let (has_session, voters) = (voters.is_some(), voters.unwrap_or_default());
+            let wanted = view.wanted_record(&probes.borrow_and_update(), &voters);
             let must_retry = match wanted {
                 Some(wanted) if Some(&wanted) != view.members.record.as_ref() => {
-                    !self.write_record(&view, &wanted).await
+                    !(has_session && self.write_record(&view, &wanted).await)
                 }
-                _ => false,
+                // The removal of a voter produces no new view.
+                _ => voters.iter().any(|id| view.is_drained(*id) && !view.brokers.contains_key(id)),
             };
             if view.members.record.is_some() && logged != Some(view.level) {
-                log_level(&view, logged.replace(view.level));
+                log_level(&view, &voters, logged.replace(view.level));
             }
             drop(view);
             // Both senders live in `self`, so waiting can't fail.
@@ -99,9 +102,9 @@ impl Shared {
     }
 }
 
-fn log_level(view: &ClusterView, before: Option<ClusterLevel>) {
+fn log_level(view: &ClusterView, voters: &[i32], before: Option<ClusterLevel>) {
     let level = view.level;
-    let members = view.member_levels();
+    let members = view.member_levels_with(&BTreeMap::new(), voters.iter().copied());
     let lowest: Vec<i32> = members.iter().filter(|(_, it)| it.level <= level).map(|(id, _)| *id).collect();
     match before {
         Some(before) if level < before => tracing::warn!(
