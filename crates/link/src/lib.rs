@@ -6,6 +6,7 @@
 //! - `data` copies records, `sync` copies metadata, and `tree` copies znodes.
 //! - `groups` collects the evidence about offsets for a failover, and `local_groups` moves this cluster's own groups.
 //! - `follower` reads, compares and fetches from the source, also for imports. `verify` compares the two clusters.
+//! - `missing_topics` tracks the source's topics and partitions that this cluster lacks.
 //! - `key_removals` removes the keys whose tombstones a copy has missed from this node's replicas.
 //! - `schemas` forwards changes of the schema registry, and `compaction` limits the followers' compaction during a write-back.
 mod advice;
@@ -20,6 +21,7 @@ pub mod follower;
 mod groups;
 mod key_removals;
 mod local_groups;
+mod missing_topics;
 mod problems;
 pub mod schemas;
 mod service;

@@ -240,7 +240,8 @@ impl LinkService for LinkRuntime {
         let Some(link) = self.context.controller.view().link.clone() else { return status };
         let is_failing = !status.errors.is_empty();
         if self.context.controller.is_active() {
-            let NodeStatus { errors, warnings, .. } = self.driver_status.lock().clone();
+            let NodeStatus { errors, warnings, missing_topics, .. } = self.driver_status.lock().clone();
+            status.missing_topics = missing_topics;
             status.errors.extend(errors);
             status.warnings.extend(warnings);
             status.tree = (link.follows_tree && link.state.is_mirror()).then(|| self.tree.status());

@@ -5,6 +5,7 @@
 use super::LinkContext;
 use super::data::CONFIRMED_MS;
 use super::driver::SYNC_INTERVAL;
+use super::missing_topics;
 use controller::ClusterView;
 use controller::link::{
     DirectClient, LinkRecord, LinkState, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus,
@@ -162,6 +163,9 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     }
     status.warnings.extend(fenced_topics(view, link));
     let metadata_lag_ms = reports.iter().map(|(_, it)| it.metadata_lag_ms).max().unwrap_or(0);
+    let listed = reports.iter().find_map(|(_, it)| it.missing_topics.as_ref());
+    status.link.missing_topics =
+        missing_topics::remaining(view, link, listed.unwrap_or(&link.missing_topics).clone());
     let mut reported = BTreeMap::new();
     for (node, report) in reports {
         reported.extend(report.partitions.into_iter().map(|it| ((node, it.topic.clone(), it.partition), it)));
@@ -198,6 +202,12 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     if metadata_lag_ms > 0 && followed().next().is_none() {
         // No fetch shows whether the source responds.
         status.lag_records = None;
+    }
+    let failed =
+        takeover::examples(missing_topics::failed(&status.link.missing_topics).map(|(name, _)| name));
+    if !failed.is_empty() {
+        status.lag_records = None;
+        status.warnings.push(format!("the link has failed to create partitions of these topics: {failed}"));
     }
     for messages in [&mut status.errors, &mut status.warnings] {
         messages.sort();

@@ -120,6 +120,9 @@ pub struct LinkRecord {
     /// The last stored check of the topics that are not held. From cluster level 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic_check: Option<TopicCheck>,
+    /// Topics that the link has failed to create or to extend. From cluster level 5 on. The status has the controller's current list.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub missing_topics: MissingTopics,
     /// For the topics of both clusters that a fail-back has left out: the offset below which each partition has the same records in
     /// both. The source's group offsets are valid here only up to it. From cluster level 5 on.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -215,6 +218,19 @@ impl CompleteCopy {
         topic.linked_generation <= self.generation
     }
 }
+
+/// A selected topic of the source that this cluster lacks, or has with fewer partitions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MissingTopic {
+    /// The number of partitions at the source; 0 if the source has not listed them.
+    pub source_partitions: usize,
+    /// Why the last attempt to create them has failed; `None` until one has.
+    pub error: Option<String>,
+}
+
+/// The missing topics by name.
+pub type MissingTopics = BTreeMap<String, MissingTopic>;
 
 /// How the source is kept from accepting the writes of other clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

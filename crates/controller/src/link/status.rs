@@ -1,5 +1,5 @@
 //! The reports about a cluster link. Their JSON is the output of `zoolog link ... -o json`.
-use super::LinkRecord;
+use super::{LinkRecord, MissingTopics};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ pub struct LinkStatus {
     /// The state and the settings.
     #[serde(flatten)]
     pub link: LinkRecord,
-    /// The sum of the partitions' lags; `None` if one is unknown.
+    /// The sum of the partitions' lags; `None` if one is unknown, or if the link has failed to create a partition.
     pub lag_records: Option<i64>,
     /// The highest lag of a partition or of the source's metadata.
     pub lag_ms: i64,
@@ -45,6 +45,9 @@ pub struct NodeStatus {
     pub tree: Option<TreeStatus>,
     /// For how long the copy of the source's metadata is overdue, if this node makes it. Topics may be missing since then.
     pub metadata_lag_ms: i64,
+    /// The topics that were missing or held when this node last read the source's metadata as the controller.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_topics: Option<MissingTopics>,
     /// The direct clients of the source that this node has detected.
     pub direct_clients: Vec<DirectClient>,
     /// The shortest time for which it has looked for direct writes in a partition that had earlier records.

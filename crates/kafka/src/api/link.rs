@@ -55,6 +55,8 @@ pub(super) async fn status(call: &Call<'_>) -> Result<Bytes, Failure> {
         let is_visible = |topic: &str| permissions.on_topic(AclOperation::Describe, topic);
         status.partitions.retain(|it| is_visible(&it.topic));
         status.held_topics.retain(|topic, _| is_visible(topic));
+        status.link.missing_topics.retain(|topic, _| is_visible(topic));
+        status.link.missing_topics.values_mut().for_each(|it| it.error = None);
         status.direct_clients.retain(|it| {
             it.topic.as_deref().is_none_or(is_visible)
                 && it.group.as_deref().is_none_or(|group| permissions.on_group(AclOperation::Describe, group))

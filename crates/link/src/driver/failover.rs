@@ -6,7 +6,7 @@
 use super::run::Run;
 use super::{Driver, DriverError, Result, SYNC_INTERVAL};
 use crate::transition::require;
-use crate::{LinkRuntime, data, status};
+use crate::{LinkRuntime, data, missing_topics, status};
 use controller::ClusterView;
 use controller::link::{FailoverReport, LinkState, LinkView, NodeRequest, PartitionStatus};
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,7 +103,10 @@ impl LinkRuntime {
             lag_ms = lag_ms.max(now_ms.saturating_sub(link.complete_ms.unwrap_or(link.started_ms)));
         }
         status.lag_ms = lag_ms.max(data::CONFIRMED_MS);
-        let complete_ms = last_complete_ms(link, &status.partitions, now_ms);
+        let missing = std::mem::take(&mut status.link.missing_topics);
+        // A missing topic can have records of any age.
+        let complete_ms =
+            if missing.is_empty() { last_complete_ms(link, &status.partitions, now_ms) } else { 0 };
         let incomplete_since_ms = Some(complete_ms).filter(|ms| *ms < now_ms.saturating_sub(status.lag_ms));
         if incomplete_since_ms.is_some() {
             status.warnings.push(OLDER_RECORDS_WARNING.to_owned());
@@ -113,6 +116,10 @@ impl LinkRuntime {
             !is_confirmed(it) || it.stopped.is_some() || it.earlier_source_start_offset.is_some()
         });
         status.partitions.iter_mut().for_each(|it| it.lag_records = it.lag_records.filter(|lag| *lag > 0));
+        let view = self.context.controller.view();
+        let current = view.link.as_deref().unwrap_or(link);
+        status.partitions.extend(missing_topics::partitions(&view, current, &missing));
+        status.warnings.extend(missing.iter().map(|(name, topic)| missing_topics::describe(name, topic)));
         status.warnings.retain(|it| !it.starts_with(data::UNCHECKED_WARNING));
         status.warnings.extend(data::failover_warnings(&self.context.controller, link).await);
         let held = status.held_topics.iter().map(|(topic, reason)| held_warning(topic, reason));

@@ -140,6 +140,7 @@ impl Driver {
             self.end_releases(&link).await?;
             // One topic that cannot be copied must not keep the link from learning the source's brokers.
             let copied = self.copy_metadata(&link).await;
+            let link = self.store_missing_topics(&link).await?;
             let link = self.check_topics(&link).await?;
             let remembered = self.remember_source(&link, copied.is_ok()).await;
             copied?;
@@ -279,7 +280,7 @@ impl Driver {
     /// Copies topics, settings, ACLs, quotas and polled offsets. Returns the link with its new topics.
     async fn copy_metadata(&mut self, link: &LinkView) -> Result<Arc<LinkView>> {
         let source = self.source(link);
-        let warnings = self.sync.run(&source, &*self.current(link)?).await;
+        let warnings = self.sync.run(&source, &*self.current(link)?, &self.runtime.driver_status).await;
         if let Some(copied_ms) = self.sync.copied_ms {
             *self.runtime.metadata_age.lock() = MetadataAge::Copied(copied_ms);
         }

@@ -1,7 +1,7 @@
 //! The conditions of a promotion: a low lag, no open transactions, and no direct clients at the source.
 use super::cut::{POLL_INTERVAL, name_of};
 use super::{Driver, Result, SYNC_INTERVAL, listed};
-use crate::status;
+use crate::{missing_topics, status};
 use client::kafka::{Kafka, check};
 use controller::link::{DirectClient, LinkStatus, LinkView};
 use controller::view::is_internal_topic;
@@ -59,6 +59,9 @@ impl Driver {
             let status = status::collect(&self.context, link).await;
             if let Some((topic, reason)) = status.held_topics.first_key_value() {
                 return Err(format!("the topic {topic} is held: {reason}; see `zoolog link status`").into());
+            }
+            if let Some((name, topic)) = missing_topics::failed(&status.link.missing_topics).next() {
+                return Err(missing_topics::describe(name, topic).into());
             }
             let (mut lagging, is_last_attempt) = (Vec::new(), Instant::now() >= deadline);
             for partition in

@@ -124,12 +124,13 @@ impl Driver {
             Action::Confirm => self.confirm(&link).await?,
             Action::ClearCaches => self.reset(),
             Action::CopyMetadata => {
-                run.link = self.copy_metadata(&link).await.map_err(|error| match error {
+                let copied = self.copy_metadata(&link).await.map_err(|error| match error {
                     DriverError::Failed(reason) if link.state.copies() => {
                         format!("{reason}. {}", advice::IF_SOURCE_IS_LOST).into()
                     }
                     error => error,
                 })?;
+                run.link = self.store_missing_topics(&copied).await?;
             }
             Action::WriteBackMetadata => {
                 let mut warnings = self.sync.write_back(&source, &link, true).await?;

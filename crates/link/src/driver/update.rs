@@ -4,7 +4,7 @@
 //! Tested in `compat/links/test_control.py`.
 use super::{Driver, Result, SOURCE_TIMEOUT, listed};
 use crate::transition::{Refusal, require};
-use crate::{check, data, status, sync};
+use crate::{check, data, missing_topics, status, sync};
 use client::kafka::{Cluster, PORT_DEFAULT};
 use controller::ClusterLevel;
 use controller::link::LinkState::{Demoting, Draining, Following, Forwarding, Promoted, Starting, Switching};
@@ -97,6 +97,24 @@ impl Driver {
             obstacles.extend(self.forwarding_obstacles(planned).await?);
         }
         if obstacles.is_empty() { Ok(()) } else { Err(obstacles.join("; ").into()) }
+    }
+
+    /// Stores the topics that the last round has failed to create, so that another controller can report them without the source.
+    pub(super) async fn store_missing_topics(&self, link: &LinkView) -> Result<Arc<LinkView>> {
+        let (link, view) = (self.current(link)?, self.context.controller.view());
+        let listed = self.runtime.driver_status.lock().missing_topics.clone();
+        let Some(listed) = listed.filter(|_| view.level >= ClusterLevel::VERIFIED_LINKS) else {
+            return Ok(link);
+        };
+        let topics = missing_topics::to_store(&missing_topics::remaining(&view, &link, listed));
+        // The text of an error can differ in every round, so it causes no write.
+        let is_stored = topics.len() == link.missing_topics.len()
+            && topics.iter().all(|(name, topic)| {
+                link.missing_topics
+                    .get(name)
+                    .is_some_and(|it| it.source_partitions == topic.source_partitions)
+            });
+        if is_stored { Ok(link) } else { self.change(&link, |it| it.missing_topics = topics).await }
     }
 
     /// Stores the source's brokers when one is new, and at intervals when the copy was last complete. `has_all_topics` says

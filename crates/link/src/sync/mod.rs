@@ -37,9 +37,10 @@ pub(super) use topics::is_deselected;
 pub(crate) use topics::selects_name;
 
 use super::LinkContext;
+use base::Mutex;
 use client::kafka::Kafka;
 use controller::admin::AdminError;
-use controller::link::{LinkState, LinkView, TopicCheck};
+use controller::link::{LinkState, LinkView, NodeStatus, TopicCheck};
 use futures_util::{StreamExt as _, stream};
 use kafka_wire::messages::MetadataRequest;
 use std::collections::BTreeMap;
@@ -97,6 +98,8 @@ struct Round<'a> {
 struct Report {
     warnings: BTreeMap<String, Vec<String>>,
     errors: Vec<String>,
+    /// Why each topic could not be created or extended.
+    topic_errors: BTreeMap<String, String>,
 }
 
 impl Report {
@@ -106,6 +109,13 @@ impl Report {
 
     fn warnings(&self) -> Vec<String> {
         self.warnings.iter().map(|(message, subjects)| format!("{message}: {}", examples(subjects))).collect()
+    }
+
+    fn add_topic(&mut self, name: &str, outcome: Result<()>) {
+        if let Err(error) = &outcome {
+            self.topic_errors.insert(name.to_owned(), error.to_string());
+        }
+        self.add(&format!("topic {name}"), outcome);
     }
 
     fn add(&mut self, what: &str, outcome: Result<()>) {
@@ -139,18 +149,27 @@ impl MetadataSync {
     }
 
     /// Runs one round and returns its warnings. A failure of one resource does not keep the others from being copied.
-    pub async fn run(&mut self, source: &Kafka, link: &LinkView) -> Result<Vec<String>, String> {
+    /// It updates the missing topics in `status`, even if it fails or is cancelled later.
+    pub async fn run(
+        &mut self,
+        source: &Kafka,
+        link: &LinkView,
+        status: &Mutex<NodeStatus>,
+    ) -> Result<Vec<String>, String> {
         let began_ms = self.context.world.clock.monotonic_ms();
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         let metadata = source.call_any(&request).await.map_err(|error| error.to_string())?;
         let link = self.with_current_topics(link)?;
         let (round, mut report) = (Round { context: &self.context, source, link: &link }, Report::default());
+        round.list_missing_topics(&metadata, &mut status.lock());
         // ACLs come first, so that a new topic is protected from the start.
         round.copy_resources(&metadata, &mut report).await;
-        round
-            .copy_topics(&metadata, self.last_topic_check(&link), &mut report)
-            .await
-            .map_err(|error| error.to_string())?;
+        let copied = round.copy_topics(&metadata, self.last_topic_check(&link), &mut report).await;
+        let copied = copied.map_err(|error| error.to_string());
+        for (name, topic) in status.lock().missing_topics.iter_mut().flatten() {
+            topic.error = report.topic_errors.remove(name).or_else(|| copied.clone().err());
+        }
+        copied?;
         let link = self.with_current_topics(&link)?;
         let round = Round { link: &link, ..round };
         report.add("topic configuration", round.remove_size_fence().await);

@@ -6,11 +6,13 @@
 use super::configs::{self, SourceConfig, TOPICS_PER_REQUEST};
 use super::{Report, Result, Round, SyncError, TIMEOUT_MS, concurrently};
 use crate::error_code::check;
+use crate::missing_topics::is_missing;
 use client::kafka::{Isolation, OffsetSpec};
 use controller::admin::NewTopic;
 use controller::config::ConfigMap;
 use controller::link::{
-    HOLD_CONFLICT as CONFLICT, HOLD_RECREATED as RECREATED, LinkView, LinkedTopic, TopicCheck,
+    HOLD_CONFLICT as CONFLICT, HOLD_RECREATED as RECREATED, LinkView, LinkedTopic, MissingTopic, NodeStatus,
+    TopicCheck,
 };
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicView, is_internal_topic};
 use kafka_wire::ErrorCode;
@@ -35,6 +37,24 @@ pub(crate) fn is_deselected(link: &controller::link::LinkView, name: &str) -> bo
 }
 
 impl Round<'_> {
+    /// Lists the selected topics that are missing, with their last errors. It includes held topics, because a release deletes them.
+    pub(super) fn list_missing_topics(&self, metadata: &MetadataResponse, status: &mut NodeStatus) {
+        let view = self.context.controller.view();
+        let earlier = status.missing_topics.as_ref().unwrap_or(&self.link.missing_topics);
+        let listed = self.selected(metadata).into_iter().filter_map(|(name, topic)| {
+            let source_partitions = topic.partitions.len();
+            let error = earlier.get(name).and_then(|it| it.error.clone());
+            (self.link.holds(name) || is_missing(&view, self.link, name, source_partitions))
+                .then(|| (name.to_owned(), MissingTopic { source_partitions, error }))
+        });
+        status.missing_topics = Some(listed.collect());
+    }
+
+    fn selected<'m>(&self, metadata: &'m MetadataResponse) -> BTreeMap<&'m str, &'m MetadataResponseTopic> {
+        let named = metadata.topics.iter().filter_map(|topic| Some((topic.name.as_deref()?, topic)));
+        named.filter(|(name, topic)| self.selects(name, topic)).collect()
+    }
+
     /// A topic that is held from now on keeps `last_check`.
     pub(super) async fn copy_topics(
         &self,
@@ -43,12 +63,7 @@ impl Round<'_> {
         report: &mut Report,
     ) -> Result<()> {
         let (controller, view) = (&self.context.controller, self.context.controller.view());
-        let selected: BTreeMap<&str, &MetadataResponseTopic> = metadata
-            .topics
-            .iter()
-            .filter_map(|topic| Some((topic.name.as_deref()?, topic)))
-            .filter(|(name, topic)| self.selects(name, topic))
-            .collect();
+        let selected = self.selected(metadata);
         let partitions: usize = selected.values().map(|topic| topic.partitions.len()).sum();
         if partitions > LINKED_PARTITIONS_MAX {
             return Err(SyncError::Refused(format!(
@@ -71,8 +86,7 @@ impl Round<'_> {
         let (mut new, mut existing) = (Vec::new(), Vec::new());
         for (name, topic) in selected {
             if topic.partitions.is_empty() {
-                report
-                    .add(&format!("topic {name}"), check(topic.error_code, "the source").map_err(Into::into));
+                report.add_topic(name, check(topic.error_code, "the source").map_err(Into::into));
             } else if let Some(local) = view.topic(name) {
                 let mut entry = entry_for(local, self.link.topics.get(name).map(|it| &**it), topic);
                 if self.link.is_failback && !self.link.links(name) && entry.hold.is_none() {
@@ -106,12 +120,14 @@ impl Round<'_> {
                 Some(CONFLICT) if self.link.links(&local.name) => self.delete_if_unused(local).await,
                 _ => continue,
             };
-            report.add(&format!("topic {}", local.name), outcome);
+            report.add_topic(&local.name, outcome);
         }
-        for chunk in new.chunks(TOPICS_PER_REQUEST) {
+        for (index, chunk) in new.chunks(TOPICS_PER_REQUEST).enumerate() {
             let ids = chunk.iter().map(|(_, topic)| topic.topic_id).filter(|id| !id.is_nil());
             let ids: Vec<String> = ids.map(format_id).collect();
             if let Err(reason) = crate::groups::delete_share_states(self.context, self.link, ids).await {
+                let skipped = new.iter().skip(index * TOPICS_PER_REQUEST);
+                report.topic_errors.extend(skipped.map(|(name, _)| ((*name).to_owned(), reason.clone())));
                 report.add("new topics", Err(SyncError::Refused(reason)));
                 break;
             }
@@ -121,7 +137,7 @@ impl Round<'_> {
                 chunk.iter().zip(described).map(|((name, topic), config)| self.create(name, topic, config));
             let creations: Vec<_> = creations.collect();
             for (name, outcome) in names.iter().zip(concurrently(creations).await) {
-                report.add(&format!("topic {name}"), outcome);
+                report.add_topic(name, outcome);
             }
         }
         Ok(())
