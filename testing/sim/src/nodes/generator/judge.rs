@@ -1,7 +1,8 @@
 //! Compares what consumers can read with the model, and then makes it the basis of the next comparison.
 //!
 //! Invariant: an acknowledged record may be absent only if its deletion was requested, a fault has destroyed every copy, or a failover
-//! or a restore has reported its loss. What the product says is evidence only of what the operator was told.
+//! or a restore has reported its loss. What the product says is evidence only of what the operator was told. A restore of only the znodes
+//! can remove whole partitions, but no record of a partition that remains.
 use super::model::{Check, Finding, Incarnation, Model, NO_OFFSET, Outcome, Partition, Topic, WriteId};
 use super::observation::{Observation, ObservedPartition, ObservedTopic, Visibility};
 use super::steps::{Group, TopicName};
@@ -40,16 +41,24 @@ pub(super) enum Occasion {
         /// The topics that the restored znodes of all nodes lack. One that `zoolog loss restore` has brought back since the backup
         /// has older writes, which are in stray directories again.
         removed_topics: BTreeSet<Incarnation>,
+        /// Present if only the znodes were restored, so that all partition directories and the bucket are intact. These topics have
+        /// the same ID and number of partitions in the backup, and no report excuses a loss in them.
+        intact_topics: Option<BTreeSet<String>>,
     },
 }
 
 impl Occasion {
-    /// Whether the operator was told of a loss in this topic.
+    /// Whether the operator was told of a loss in this topic, and the occasion can explain one.
     pub(super) fn reports(&self, topic: &str) -> bool {
         match self {
+            Occasion::Loss { intact_topics: Some(intact), .. } if intact.contains(topic) => false,
             Occasion::Loss { reports, .. } => reports.iter().any(|it| it.contains(topic)),
             _ => false,
         }
+    }
+
+    pub(super) fn restores_only_znodes(&self) -> bool {
+        matches!(self, Occasion::Loss { intact_topics: Some(_), .. })
     }
 }
 
@@ -180,7 +189,10 @@ impl Model {
             let Some(topic) = self.history.topics.get(&incarnation).filter(|_| !has_other_history) else {
                 continue;
             };
-            if !occasion.reports(name.as_str()) {
+            if occasion.restores_only_znodes() {
+                findings.extend(self.judge_abandoned_records(*name, observed));
+            }
+            if occasion.restores_only_znodes() || !occasion.reports(name.as_str()) {
                 self.judge_content(topic, observed, &mut findings);
                 self.judge_share_group(topic, observed, occasion, now_ms, &mut findings);
                 if current == Some(&incarnation) || !failover.is_some_and(|it| it.lacks_topic_check) {
@@ -205,6 +217,16 @@ impl Model {
             });
         }
         findings
+    }
+
+    /// No record returns that an earlier restore or failover has discarded, even at an offset where the model has no record.
+    fn judge_abandoned_records(&self, name: TopicName, observed: &ObservedTopic) -> Option<Finding> {
+        observed.partitions.iter().enumerate().find_map(|(index, observed)| {
+            let (offset, (id, _)) =
+                observed.records.iter().find(|(_, (id, _))| self.abandoned.contains(id))?;
+            let text = format!("offset {offset} of {name}-{index} has record {id} of an abandoned history");
+            Some((Check::RecordsDiffer, text))
+        })
     }
 
     /// A copied offset is not beyond a record in whose place the source has another one.
@@ -289,6 +311,11 @@ impl Model {
                             format!("after a failover with a lag of {} ms, {text}", failover.report.lag_ms);
                         findings.push((Check::LossNotReported, text));
                     }
+                }
+                Occasion::Loss { intact_topics: Some(intact), .. }
+                    if observed.is_some() || intact.contains(name.as_str()) =>
+                {
+                    findings.push((Check::RecordLost, format!("after a restore of only the znodes, {text}")));
                 }
                 Occasion::Loss { backup_ms, removed_topics, .. } => {
                     let is_removed = found.is_none() && removed_topics.contains(&incarnation);
@@ -564,6 +591,8 @@ impl Model {
             false => !missing.contains(&(*offset, *id)),
         });
         records.extend(observed.records.iter().map(|(offset, (id, _))| (*offset, *id)));
+        self.abandoned.extend(missing.iter().filter(|_| is_lossy).map(|(_, id)| *id));
+        observed.records.values().for_each(|(id, _)| _ = self.abandoned.remove(id));
         let partition = self.partition(incarnation, index);
         partition.records = records;
         if is_lossy {

@@ -374,7 +374,12 @@ impl Simulation {
             })),
             (None, Some(message)) => {
                 self.problems_seen = vec![message.replace("/app-", ZNODES_TOPIC)];
-                Occasion::Loss { reports: Vec::new(), backup_ms: 0, removed_topics: BTreeSet::new() }
+                Occasion::Loss {
+                    reports: Vec::new(),
+                    backup_ms: 0,
+                    removed_topics: BTreeSet::new(),
+                    intact_topics: None,
+                }
             }
             (None, None) => Occasion::Switch,
         };

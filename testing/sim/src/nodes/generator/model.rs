@@ -220,6 +220,8 @@ pub(super) struct Model {
     pub(super) unfinished_records: BTreeSet<WriteId>,
     /// The records whose every copy a fault has destroyed.
     pub(super) destroyed: BTreeSet<WriteId>,
+    /// The records that a restore or a failover has discarded, and that no check has found since.
+    pub(super) abandoned: BTreeSet<WriteId>,
     /// The records that have lost their object, and that only some disks have.
     pub(super) endangered: BTreeSet<WriteId>,
     /// When a fault last removed an object with each record.

@@ -13,10 +13,12 @@ use crate::nodes::node::DATA;
 use crate::nodes::process::{Process, Start, WALL_MS};
 use base::Mutex;
 use controller::ClusterLevel;
+use ensemble::ZNODES_TOPIC;
 use health::{LossAction, TopicRestore};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
+use uuid::Uuid;
 
 /// How long a node may take to notice that it is a copy, or behind.
 const DETECTION_MS: u64 = 3_000;
@@ -26,15 +28,24 @@ const DELETION_MS: u64 = 100;
 const ZXIDS_PER_MS: i64 = 1_024;
 const ZXID_ORIGIN_MS: i64 = 1_735_689_600_000;
 
+/// The name, ID and number of partitions of each topic in the znodes, including the internal topics.
+type ListedTopics = BTreeSet<(String, Uuid, usize)>;
+
 /// A copy of all disks of a cluster, and what was acknowledged at that time.
 #[derive(Clone)]
 pub(super) struct Backup {
     cluster: usize,
     disks: Vec<Medium>,
     history: History,
+    topics: ListedTopics,
     taken_ms: u64,
     /// Whether a timeline has begun since.
     pub(super) predates_timeline: bool,
+}
+
+fn record_ids(history: &History) -> BTreeSet<WriteId> {
+    let partitions = history.topics.values().flat_map(|topic| &topic.partitions);
+    partitions.flat_map(|partition| partition.records.values().copied()).collect()
 }
 
 impl Simulation {
@@ -46,6 +57,13 @@ impl Simulation {
     /// Whether the steps apply that copy a node or change its bucket.
     pub(super) fn can_go_back(&self) -> bool {
         self.has_timelines() && !self.setup.two_clusters
+    }
+
+    fn listed_topics(&self, cluster: usize) -> ListedTopics {
+        let view =
+            self.hosts.nodes_of(cluster).find_map(|node| Some(self.serving(node)?.controller()?.view()));
+        let topics = view.iter().flat_map(|it| it.topics.values()).filter(|it| &*it.name != ZNODES_TOPIC);
+        topics.map(|it| (it.name.to_string(), it.id, it.partitions.len())).collect()
     }
 
     /// Takes a snapshot of all disks of a cluster at one moment.
@@ -62,14 +80,16 @@ impl Simulation {
                 return skipped();
             }
             let (history, taken_ms) = (simulation.model.borrow().history.clone(), simulation.hosts.now_ms);
-            simulation.backup = Some(Backup { cluster, disks, history, taken_ms, predates_timeline: false });
+            let topics = simulation.listed_topics(cluster);
+            simulation.backup =
+                Some(Backup { cluster, disks, history, topics, taken_ms, predates_timeline: false });
             done(cluster)
         })
     }
 
     /// Restores the first `count` nodes of the backup's cluster.
     pub(super) fn restore(&mut self, only_znodes: bool, recover: RecoveredNodes, count: usize) -> Outcome {
-        let Some(Backup { cluster, disks, history, taken_ms, .. }) = self.backup.clone() else {
+        let Some(Backup { cluster, disks, history, topics, taken_ms, .. }) = self.backup.clone() else {
             return skipped();
         };
         let (nodes, identity) = (self.hosts.nodes_of(cluster), Path::new(DATA).join("meta.properties"));
@@ -88,8 +108,14 @@ impl Simulation {
         }
         self.check()?;
         self.settle(cluster)?;
+        let intact_topics = only_znodes.then(|| {
+            topics.intersection(&self.listed_topics(cluster)).map(|(name, ..)| name.clone()).collect()
+        });
         self.stop_cluster(cluster, true)?;
-        self.give_up_single_copies();
+        match only_znodes {
+            true => self.stray_topics.clear(),
+            false => self.give_up_single_copies(),
+        }
         for (host, disk) in self.hosts.all[nodes.clone()].iter().zip(disks).take(count) {
             match only_znodes {
                 true => host.medium.lock().copy_directory(&disk, &Path::new(DATA).join(ZNODES)),
@@ -117,7 +143,7 @@ impl Simulation {
         self.audit(if is_whole {
             Occasion::Switch
         } else {
-            Occasion::Loss { reports: Vec::new(), backup_ms: taken_ms, removed_topics }
+            Occasion::Loss { reports: Vec::new(), backup_ms: taken_ms, removed_topics, intact_topics }
         })?;
         if reverts_all_znodes {
             let current = self.model.borrow().history.current.clone();
@@ -200,7 +226,11 @@ impl Simulation {
         model.destroyed.extend(deleted);
         match earlier {
             Some(earlier) if only_znodes => model.history.znodes = earlier.znodes,
-            Some(earlier) => model.history = earlier,
+            Some(earlier) => {
+                let abandoned = &record_ids(&model.history) - &record_ids(&earlier);
+                model.abandoned.extend(abandoned);
+                model.history = earlier;
+            }
             None => {}
         }
         // As the manual says, versions and sequence numbers continue from the backup, and without a new timeline all numbers do.

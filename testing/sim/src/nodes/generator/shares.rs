@@ -7,6 +7,7 @@ use super::model::{Check, Finding, Incarnation, Model, Topic, WriteId};
 use super::observation::{ObservedTopic, Visibility};
 use super::steps::{Group, TopicName};
 use crate::nodes::kafka::{ACCEPT, RELEASE, share_configuration};
+use controller::view::SHARE_STATE_TOPIC;
 use kafka_wire::messages::share_acknowledge::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch};
 use kafka_wire::messages::share_fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::{ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest};
@@ -170,7 +171,10 @@ impl Model {
                 let is_lost = partition.share_since_ms.is_some_and(|ms| match occasion {
                     Occasion::Steady => true,
                     Occasion::Failover(failover) => ms < failover.offsets_copied_ms,
-                    Occasion::Switch | Occasion::Loss { .. } => false,
+                    Occasion::Switch => false,
+                    Occasion::Loss { .. } => {
+                        occasion.restores_only_znodes() && !occasion.reports(SHARE_STATE_TOPIC)
+                    }
                 });
                 findings.extend(
                     is_lost.then(|| (Check::OffsetLost, format!("the share group has no offset in {place}"))),
