@@ -118,6 +118,41 @@ def test_a_restored_partition_continues_from_its_longest_replica(site):
     site.zoolog()("status", "--wait")
 
 
+def move_young(site, node):
+    site.zoolog()("partition", "move", YOUNG, 0, "--to", node, "--wait", "--yes")
+
+
+def test_a_replica_that_moved_after_the_backup_is_reported_and_served_again(site):
+    def change():
+        move_young(site, 2)
+        wait_until(lambda: not (site.cluster.nodes[1].data / f"{YOUNG}-0").exists(), what="the deletion of the replica")
+        topics.produce(site.cluster.kafka, YOUNG, [(None, b"late")])
+
+    topics.create(site.cluster.kafka, YOUNG, copies=1)
+    move_young(site, 1)
+    topics.produce(site.cluster.kafka, YOUNG, [(None, b"early")])
+    revert_znodes(site, change)
+    site.start(1, 2, 3)
+    zoolog = site.zoolog()
+    assert losses(site, YOUNG) == [(2, "records_stray", f"{YOUNG}-0")]
+    assert f"zoolog partition move {YOUNG} 0" in zoolog.fails(1, "status")
+    zoolog("partition", "move", YOUNG, 0, "--to", 2, "--yes")
+    wait_until(lambda: (site.cluster.nodes[2].data / f"{YOUNG}-0").exists(), what="the use of the stray directory")
+    zoolog("partition", "elect", YOUNG, 0, "--unclean", "--yes")
+    assert [it.value() for it in topics.read_all(site.cluster.kafka, YOUNG, 0)] == [b"early", b"late"]
+
+
+def test_a_replica_that_was_moved_while_its_node_was_down_is_not_reported(site):
+    topics.create(site.cluster.kafka, YOUNG, copies=3)
+    topics.produce(site.cluster.kafka, YOUNG, [(None, b"a")])
+    site.cluster.wait_in_sync([YOUNG])
+    site.stop(3)
+    move_young(site, 1)
+    site.start(3)
+    assert list(site.cluster.nodes[3].data.glob(f"{YOUNG}-0.*-stray"))
+    assert losses(site) == []
+
+
 def test_a_topic_that_was_deleted_while_a_node_was_down_is_not_reported(site):
     create_young(site)
     site.cluster.wait_in_sync([YOUNG])

@@ -106,7 +106,7 @@ fn blocked_elections(view: &ClusterView) -> Vec<(String, String)> {
             )
         } else {
             "had all acknowledged records and cannot open their logs. Restoring their log directories and restarting them loses \
-             nothing. To stop waiting"
+             nothing. If `zoolog loss list` shows records_stray for a partition, follow that advice first. To stop waiting"
                 .to_owned()
         };
         let message = format!(

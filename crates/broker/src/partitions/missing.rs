@@ -72,7 +72,8 @@ impl Partitions {
         };
         let message = format!(
             "a partition's directory is missing from log.dirs and no other in-sync replica is available, so {partition} is \
-             offline; mount this node's volume and restart{stray}. Only if the data is gone, {last_resort}. If a restore of the \
+             offline; mount this node's volume and restart{stray}. If `zoolog loss list` shows records_stray for this partition, \
+             follow that advice instead. Only if the data is gone, {last_resort}. If a restore of the \
              znodes has brought back a deleted topic, delete that topic again"
         );
         tracing::error!(%partition, "{message}");

@@ -1,14 +1,15 @@
 //! Detects that the tree is older than a log directory, by the file `.zoolog_tree_position`.
 //!
 //! The file names two entries of `__znodes`: the newest one that the broker has seen, and the one that created the newest partition. If
-//! the log has lost the first, znode changes are lost. If it has lost the second, a directory without a partition may belong to a topic
-//! that the tree never knew. Otherwise that topic was deleted.
+//! the log has lost the first, znode changes are lost, which can include the reassignment of a partition to this node. If it has lost the
+//! second, a directory without a partition may belong to a topic that the tree never knew. Otherwise that topic was deleted.
 //!
 //! Invariants: the file is replaced only after what it proves has been reported durably. It is fsynced before a new partition accepts
 //! records, because a power loss can be the reason for a restore. An older, corrupt or missing file only proves less.
 //! Tested in `compat/restores/test_losses.py` and `testing/sim/regressions/power-loss-before-a-revert-of-the-znodes.steps`.
 use super::Partitions;
 use super::created::overwrite;
+use super::unknown::has_partition;
 use crate::znodes::ZNODES_DIR;
 use base::World;
 use controller::view::{ClusterView, TopicView};
@@ -64,12 +65,18 @@ impl Partitions {
             let is_own = directory.had_extents() && !directory.found.lock().is_empty();
             let path = directory.dir.path();
             let Some(recorded) = TreePosition::read(&self.world, path).filter(|_| is_own) else { continue };
-            if ensemble.entry_status(recorded.applied) == EntryStatus::Reverted {
+            let applied = ensemble.entry_status(recorded.applied);
+            if applied == EntryStatus::Reverted {
                 is_reported &= self.report_revert(ensemble, path, recorded.applied);
             }
             if ensemble.entry_status(recorded.created) != EntryStatus::Kept {
-                is_reported &= self.set_unknown_aside(directory, view);
-            } else if recorded.created.offset > created.offset {
+                is_reported &= self.set_unknown_aside(directory, view, |_| true);
+                continue;
+            }
+            if applied != EntryStatus::Kept {
+                is_reported &= self.set_unknown_aside(directory, view, |found| has_partition(view, found));
+            }
+            if recorded.created.offset > created.offset {
                 created = recorded.created;
             }
         }

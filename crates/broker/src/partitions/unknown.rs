@@ -1,4 +1,4 @@
-//! The directories of partitions that the tree does not know, because it went back to a state before their creation.
+//! The directories of replicas that the tree does not know, because it went back to a state before their creation or reassignment.
 //!
 //! Such a directory gets the notice `records_stray`, the file `.zoolog_unknown_partition` with its name, and the suffix `-stray`.
 //! When a partition with its topic ID and index is assigned to this node again, under any topic name, the directory becomes its log.
@@ -35,10 +35,34 @@ pub(super) fn find(world: &World, log_dir: &LogDir) -> Vec<FoundLog> {
     strays.filter_map(|entry| describe(entry.path)).collect()
 }
 
+/// Whether the tree has the partition of this directory, with the same topic ID.
+pub(super) fn has_partition(view: &ClusterView, found: &FoundLog) -> bool {
+    let topic = view.topic(&found.partition.topic).filter(|topic| found.topic_id == Some(topic.id));
+    topic.is_some_and(|topic| topic.partition(found.partition.partition).is_some())
+}
+
+/// How the operator can have the records of a stray directory served again.
+fn advice(view: &ClusterView, found: &FoundLog) -> String {
+    let TopicPartition { topic, partition } = &found.partition;
+    match has_partition(view, found) {
+        true => format!(
+            "the partition is assigned to other nodes. If it has no leader, run `zoolog partition move {topic} {partition} --to \
+             NODES` with all nodes that report this, and then `zoolog partition elect {topic} {partition} --unclean`. If it has a \
+             leader, that replica may lack records: see \"Replicas that moved after the backup\" in docs/operating/failures.md"
+        ),
+        false => format!("`zoolog loss restore {topic}` serves it again"),
+    }
+}
+
 impl Partitions {
-    /// Reports and renames the directories that the tree does not assign to this node. Returns false if the next start has to
-    /// repeat that.
-    pub(super) fn set_unknown_aside(&self, directory: &LogDirectory, view: &ClusterView) -> bool {
+    /// Reports and renames the directories that the tree does not assign to this node, if the revert can be the reason
+    /// (`is_affected`). Returns false if the next start has to repeat that.
+    pub(super) fn set_unknown_aside(
+        &self,
+        directory: &LogDirectory,
+        view: &ClusterView,
+        is_affected: impl Fn(&FoundLog) -> bool,
+    ) -> bool {
         let is_known = |found: &FoundLog| {
             let TopicPartition { topic: name, partition } = &found.partition;
             view.unreadable.contains(name.as_str())
@@ -49,8 +73,9 @@ impl Partitions {
                         && topic.partition(*partition).is_some_and(|state| self.is_ours(state))
                 })
         };
+        let is_unknown = |found: &FoundLog| is_affected(found) && !is_known(found);
         let mut unknown: Vec<FoundLog> =
-            directory.found.lock().extract_if(|_, found| !is_known(found)).map(|(_, found)| found).collect();
+            directory.found.lock().extract_if(|_, found| is_unknown(found)).map(|(_, found)| found).collect();
         unknown.sort_by(|one, other| one.dir.cmp(&other.dir));
         let mut is_complete = true;
         for found in unknown {
@@ -58,8 +83,8 @@ impl Partitions {
             let partition = &found.partition;
             let text = format!(
                 "the znodes went back to a state without this replica of {partition}, so its records are not served. Do not \
-                 delete its directory, which may be the only copy; `zoolog loss restore {}` serves it again",
-                partition.topic
+                 delete its directory, which may be the only copy; {}",
+                advice(view, &found)
             );
             tracing::error!("{text}");
             Notice::RecordsStray.record(&self.world, &found.dir, &text);

@@ -127,8 +127,8 @@ fn assignment(
     let Some((last, last_replicas)) = assigned.last_key_value().map(|(index, it)| (*index, it.clone()))
     else {
         return refuse(format!(
-            "The topic {name} already has these partitions. A broker uses its stray directory when `zoolog partition move` \
-             assigns the partition to it."
+            "The topic {name} already has these partitions. To use their stray directories, see \"Replicas that moved \
+             after the backup\" in docs/operating/failures.md."
         ));
     };
     for index in first..=last {
