@@ -4,7 +4,7 @@
 //!
 //! The search reads only headers. It verifies each batch that it keeps. If it does not find the retried batch, it also verifies the
 //! batches that it has skipped, because a corrupt header may be the cause.
-//! Tested in `crates/log/tests/suite/producers.rs` and `corruption.rs`.
+//! Tested in `crates/log/tests/suite/producers.rs` and `crates/log/tests/suite/corruption.rs`.
 use crate::error::LogError;
 use crate::header::BatchHeader;
 use crate::partition_log::Log;
