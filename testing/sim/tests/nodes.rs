@@ -210,6 +210,7 @@ fn the_step_lists_of_fixed_faults_pass_part_4() {
 fn step_lists_reach_their_coverage_marks() {
     for (list, mark) in [
         ("last-copy-in-an-open-transaction", "broker.transaction_outcome_is_lost"),
+        ("replicas-moved-after-the-backup-of-the-znodes", "broker.unknown_partition_restored"),
         ("retention-during-a-demotion", "link.cut_found_later_start"),
         ("unclean-election-of-an-outdated-replica", "controller.unclean_election"),
     ] {

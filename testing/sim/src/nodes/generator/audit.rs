@@ -120,8 +120,9 @@ impl Simulation {
             .map(|path| format!("{} stays corrupt on node {node}", path.display()))
     }
 
-    /// Acknowledges losses and takes the bucket over. Returns a problem that the cluster had.
+    /// Reassigns partitions to their stray replicas, acknowledges losses and takes the bucket over. Returns a problem that the cluster had.
     fn attend_to_problems(&mut self, cluster: usize) -> Result<Option<String>, Ended> {
+        let unfinished_move = self.reassign_to_stray_replicas(cluster)?;
         let mut last = None;
         for node in self.hosts.nodes_of(cluster) {
             let Some(ensemble) = self.hosts.all[node].process.as_ref().and_then(|it| it.ensemble()) else {
@@ -153,11 +154,11 @@ impl Simulation {
                 self.problems_seen.push(text.clone());
                 last = Some(text);
             }
-            if has_loss && self.serving(node).is_some() {
+            if has_loss && unfinished_move.is_none() && self.serving(node).is_some() {
                 self.acknowledge_losses(node)?;
             }
         }
-        Ok(last)
+        Ok(unfinished_move.or(last))
     }
 
     /// Deletes the topic of a partition again, if the applications had deleted it before a restore of the znodes.

@@ -6,7 +6,7 @@
 //! | `simulation`, `execute` | The clusters, and the execution of a step |
 //! | `client`, `topics`, `producers`, `consumers`, `shares`, `local_groups`, `long_running` | Kafka applications |
 //! | `znodes`, `sessions`, `undo`, `schemas` | Other applications |
-//! | `links`, `link_status`, `status`, `maintenance`, `balancing`, `unclean_elections`, `restores` | Operators |
+//! | `links`, `link_status`, `status`, `maintenance`, `balancing`, `unclean_elections`, `restores`, `moved_replicas` | Operators |
 //! | `import`, `tree_restores` | Restores from a bucket, a snapshot or the history |
 //! | `faults`, `disks` | Faults |
 //! | `model`, `observation`, `judge`, `copies`, `audit` | What must exist, what exists, their comparison, and when it is made |
@@ -31,6 +31,7 @@ mod local_groups;
 mod long_running;
 mod maintenance;
 mod model;
+mod moved_replicas;
 mod observation;
 mod producers;
 mod restores;
