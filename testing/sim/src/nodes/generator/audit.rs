@@ -61,6 +61,7 @@ impl Simulation {
         }
         self.clusters[cluster].calm_since_ms.get_or_insert(self.hosts.now_ms);
         self.clusters[cluster].degraded_node = None;
+        self.clusters[cluster].balancing.removed_nodes.clear();
         Ok(())
     }
 
@@ -72,6 +73,7 @@ impl Simulation {
     /// Why a cluster is not healthy yet. `untested` are the nodes that must still accept a znode write.
     fn obstacle(&mut self, cluster: usize, untested: &mut Vec<usize>) -> Result<Option<String>, Ended> {
         let nodes = self.hosts.nodes_of(cluster);
+        self.end_move_throttle(cluster)?;
         let problem = self.attend_to_problems(cluster)?;
         if let Some(node) = nodes.clone().find(|node| self.serving(*node).is_none()) {
             return Ok(Some(format!("node {node} does not serve")));
@@ -217,8 +219,10 @@ impl Simulation {
         self.settle(self.active)?;
         if !matches!(occasion, Occasion::Steady) {
             self.clusters.iter_mut().for_each(|it| it.balancing.replication_factors.clear());
+            self.clusters.iter_mut().for_each(|it| it.balancing.kept_replicas.clear());
         }
         self.check_replication_factors();
+        self.check_kept_replicas(self.active);
         self.abort_abandoned_transactions()?;
         self.with_paused_applications(|simulation| simulation.read_and_judge(occasion))
     }

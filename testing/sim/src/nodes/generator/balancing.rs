@@ -1,12 +1,13 @@
 //! `zoolog node drain`, `zoolog node resume` and `zoolog balance`. Without `--wait`, their moves continue beside the later steps.
 //!
 //! Invariant: these steps allow the model no loss. Only the placement of the replicas may change, and never their number.
+use super::balancer_control::is_balancing;
 use super::execute::{ATTEMPT_MS, Outcome, PROGRESS_MS, done, skipped};
 use super::model::Check;
 use super::simulation::{Ended, Simulation};
 use super::steps::TopicName;
 use client::kafka::{BalancerAction, BalancerQuery};
-use controller::placement::NodeState;
+use controller::placement::{MoveReason, NodeState};
 use controller::view::{PartitionView, TopicView};
 use controller::{ClusterLevel, ClusterView, Controller};
 use serde_json::Value;
@@ -17,21 +18,27 @@ use uuid::Uuid;
 /// The replication factor with which the applications and the nodes create topics.
 const REPLICATION_FACTOR: usize = 3;
 /// How often the command line requests the balancer's report.
-const POLL_MS: u64 = 250;
+pub(super) const POLL_MS: u64 = 250;
 /// How long a drained node may take to delete its replicas.
 const DELETION_MS: u64 = 5_000;
 
 /// What the simulator knows about the placement of a cluster's replicas.
 #[derive(Default)]
 pub(super) struct Balancing {
-    /// Whether a drain or a balancing run was ever requested.
+    /// Whether a step has ever given the cluster a reason to move replicas by itself.
     was_requested: bool,
+    /// After a fault, the balancer can leave partitions in place for an hour.
+    pub(super) has_had_fault: bool,
     /// The replication factors when the cluster last had no fault, by topic name, topic ID and partition.
     pub(super) replication_factors: BTreeMap<(Arc<str>, Uuid, usize), usize>,
+    /// The replicas that the nodes in maintenance must keep: the node, the topic ID and the partition.
+    pub(super) kept_replicas: BTreeSet<(i32, Uuid, usize)>,
+    /// The nodes that the operator may have removed since the cluster was last healthy with all its nodes.
+    pub(super) removed_nodes: BTreeSet<usize>,
 }
 
 /// All partitions that the balancer can move, each with its topic and index.
-fn partitions(view: &ClusterView) -> impl Iterator<Item = (&TopicView, usize, &PartitionView)> {
+pub(super) fn partitions(view: &ClusterView) -> impl Iterator<Item = (&TopicView, usize, &PartitionView)> {
     let topics = view.topics.values().map(|topic| &**topic);
     topics
         .filter(|topic| &*topic.name != ensemble::ZNODES_TOPIC && !view.deleting.contains(&topic.name))
@@ -43,7 +50,7 @@ fn is_draining(view: &ClusterView, node: usize) -> bool {
 }
 
 impl Simulation {
-    fn controllers(&self, cluster: usize) -> impl Iterator<Item = Controller> {
+    pub(super) fn controllers(&self, cluster: usize) -> impl Iterator<Item = Controller> {
         let hosts = self.hosts.all[self.hosts.nodes_of(cluster)].iter();
         hosts.filter_map(|host| host.process.as_ref()?.controller())
     }
@@ -62,6 +69,13 @@ impl Simulation {
         self.hosts.nodes_of(cluster).filter(is_draining).collect()
     }
 
+    /// The nodes that are draining or in maintenance in any node's view.
+    pub(super) fn inactive_nodes(&self, cluster: usize) -> Vec<usize> {
+        let is_inactive =
+            |node: &usize| self.controllers(cluster).any(|it| it.view().avoids_leadership(*node as i32));
+        self.hosts.nodes_of(cluster).filter(is_inactive).collect()
+    }
+
     /// Whether drains leave too few nodes for a new partition.
     pub(super) fn lacks_active_nodes(&self, cluster: usize) -> bool {
         self.setup.nodes - self.draining_nodes(cluster).len() < REPLICATION_FACTOR.min(self.setup.nodes)
@@ -70,15 +84,24 @@ impl Simulation {
     /// Whether the balancer may move a partition that was just reassigned to these nodes.
     pub(super) fn may_move_again(&self, cluster: usize, replicas: &[i32]) -> bool {
         self.draining_nodes(cluster).iter().any(|node| replicas.contains(&(*node as i32)))
-            || self.controllers(cluster).any(|it| it.view().placement.is_balance_requested())
+            || self.controllers(cluster).any(|it| is_balancing(&it.view()))
     }
 
-    fn has_balancer(&self, cluster: usize) -> bool {
+    /// Whether a move is running or can start without another step.
+    pub(super) fn may_move_replicas(&self, cluster: usize) -> bool {
+        self.controller_view(cluster).is_none_or(|view| {
+            let is_leaving = |id: &i32| is_draining(&view, *id as usize);
+            is_balancing(&view)
+                || partitions(&view).any(|(.., it)| it.is_reassigning() || it.replicas.iter().any(is_leaving))
+        })
+    }
+
+    pub(super) fn has_balancer(&self, cluster: usize) -> bool {
         self.setup.nodes >= REPLICATION_FACTOR && self.level_of(cluster) >= ClusterLevel::BALANCER
     }
 
-    /// Sends a request to the balancer. Returns its error.
-    fn alter_balancer(&mut self, cluster: usize, action: BalancerAction) -> Result<Option<String>, Ended> {
+    /// Records that the cluster may move replicas. `may_change` selects the assignments that the model then no longer knows.
+    pub(super) fn expect_moves(&mut self, cluster: usize, may_change: impl Fn(&BTreeSet<i32>) -> bool) {
         self.clusters[cluster].balancing.was_requested = true;
         if cluster == self.active {
             let mut model = self.model.borrow_mut();
@@ -86,23 +109,75 @@ impl Simulation {
                 // A new replica copies old records.
                 topic.local_retention.iter_mut().for_each(|(_, since_ms)| *since_ms = self.hosts.now_ms);
                 for partition in &mut topic.partitions {
-                    partition.replicas.take_if(|replicas| match action {
-                        BalancerAction::Drain(node) => replicas.contains(&node),
-                        _ => action == BalancerAction::Balance,
-                    });
+                    partition.replicas.take_if(|replicas| may_change(replicas));
                 }
             }
         }
+    }
+
+    /// Sends a request to the balancer. Returns its error.
+    pub(super) fn alter_balancer(
+        &mut self,
+        cluster: usize,
+        action: BalancerAction,
+    ) -> Result<Option<String>, Ended> {
+        self.expect_moves(cluster, |replicas| match action {
+            BalancerAction::Drain(node) => replicas.contains(&node),
+            _ => action == BalancerAction::Balance,
+        });
+        if let BalancerAction::Drain(id) | BalancerAction::Resume(id) = action {
+            self.clusters[cluster].balancing.kept_replicas.retain(|(other, ..)| *other != id);
+        }
+        let draining = self.draining_nodes(cluster);
+        let must_fail = matches!(action, BalancerAction::Drain(id)
+            if self.hosts.nodes_of(cluster).all(|it| it == id as usize || draining.contains(&it)));
         let kafka = self.command_client(cluster);
         let error = self.complete(kafka.alter_balancer(action))?.err().map(|error| error.to_string());
-        if let Some(error) = error.as_ref().filter(|_| self.is_calm(cluster)) {
+        if let Some(error) = error.as_ref().filter(|_| self.is_calm(cluster) && !must_fail) {
             self.report(Check::NoProgress, format!("without any fault, {action:?} gets: {error}"));
+        }
+        let has_no_other_node = self
+            .controller_view(cluster)
+            .is_some_and(|view| self.hosts.nodes_of(cluster).all(|it| is_draining(&view, it)));
+        if must_fail && error.is_none() && has_no_other_node && self.is_calm(cluster) {
+            self.report(
+                Check::StatusUntrue,
+                format!("{action:?} succeeds, although all other nodes are draining"),
+            );
         }
         Ok(error)
     }
 
+    /// Polls until `obstacle` finds none. Without faults, that must happen in time. Returns the obstacle that remains.
+    pub(super) fn await_goal(
+        &mut self,
+        cluster: usize,
+        obstacle: impl Fn(&mut Simulation) -> Result<Option<String>, Ended>,
+    ) -> Result<Option<String>, Ended> {
+        self.await_goal_if(self.is_calm(cluster), obstacle)
+    }
+
+    /// The same for a caller that knows whether the goal must be reached.
+    pub(super) fn await_goal_if(
+        &mut self,
+        must_end: bool,
+        obstacle: impl Fn(&mut Simulation) -> Result<Option<String>, Ended>,
+    ) -> Result<Option<String>, Ended> {
+        let end_ms = self.hosts.now_ms + if must_end { PROGRESS_MS } else { ATTEMPT_MS };
+        while let Some(text) = obstacle(self)? {
+            if self.hosts.now_ms >= end_ms {
+                if must_end {
+                    self.report(Check::NoProgress, format!("without any fault, {text}"));
+                }
+                return Ok(Some(text));
+            }
+            self.wait(POLL_MS)?;
+        }
+        Ok(None)
+    }
+
     /// Polls the balancer's report until `is_final` accepts it. Without faults, that must happen in time.
-    fn await_report(
+    pub(super) fn await_report(
         &mut self,
         cluster: usize,
         is_final: impl Fn(&Simulation, &Value) -> bool,
@@ -131,10 +206,10 @@ impl Simulation {
         }
     }
 
-    /// Drains a node, unless another one is draining.
+    /// Drains a node, whatever the states of the other nodes are.
     pub(super) fn drain(&mut self, node: usize, waits: bool) -> Outcome {
         let cluster = node / self.setup.nodes;
-        if !self.has_balancer(cluster) || self.draining_nodes(cluster).iter().any(|other| *other != node) {
+        if !self.has_balancer(cluster) {
             return skipped();
         }
         if let Some(error) = self.alter_balancer(cluster, BalancerAction::Drain(node as i32))? {
@@ -143,6 +218,7 @@ impl Simulation {
         if !waits {
             return done(cluster);
         }
+        self.end_move_throttle(cluster)?;
         let is_drained = |report: &Value| {
             let mut nodes = report["nodes"].as_array().into_iter().flatten();
             nodes.any(|it| it["node"] == node && it["state"] == "drained")
@@ -164,10 +240,10 @@ impl Simulation {
     fn is_drain_blocked(&self, node: usize) -> bool {
         let cluster = node / self.setup.nodes;
         let Some(view) = self.controller_view(cluster) else { return false };
-        let draining = self.draining_nodes(cluster);
+        let inactive = self.inactive_nodes(cluster);
         let has_all_nodes = |partition: &PartitionView| {
             let mut nodes = self.hosts.nodes_of(cluster);
-            nodes.all(|it| draining.contains(&it) || partition.replicas.contains(&(it as i32)))
+            nodes.all(|it| inactive.contains(&it) || partition.replicas.contains(&(it as i32)))
         };
         let mut own = partitions(&view).filter(|(.., it)| it.replicas.contains(&(node as i32))).peekable();
         own.peek().is_some() && own.all(|(.., it)| has_all_nodes(it))
@@ -202,7 +278,7 @@ impl Simulation {
     }
 
     /// Describes a record that must exist, and that neither the bucket nor another node of the active cluster has.
-    fn record_without_other_copy(&self, node: usize) -> Option<String> {
+    pub(super) fn record_without_other_copy(&self, node: usize) -> Option<String> {
         let (model, nodes) = (self.model.borrow(), self.hosts.nodes_of(self.active));
         let names = TopicName::ALL.into_iter().filter(|_| nodes.contains(&node));
         names.filter_map(|name| model.usable(name)).find_map(|(incarnation, _)| {
@@ -223,7 +299,7 @@ impl Simulation {
         })
     }
 
-    /// Ends the drain of a node, which reverts its unfinished moves.
+    /// Ends the maintenance or the drain of a node, which reverts the unfinished moves of the drain.
     pub(super) fn end_drain(&mut self, node: usize) -> Outcome {
         let cluster = node / self.setup.nodes;
         if !self.has_balancer(cluster) {
@@ -232,11 +308,14 @@ impl Simulation {
         if let Some(error) = self.alter_balancer(cluster, BalancerAction::Resume(node as i32))? {
             return Ok(error);
         }
-        if self.is_calm(cluster) && self.controller_view(cluster).is_some_and(|view| is_draining(&view, node))
+        if self.is_calm(cluster)
+            && self.controller_view(cluster).is_some_and(|view| view.avoids_leadership(node as i32))
         {
-            self.report(Check::SettingLost, format!("node {node} was resumed, but is draining"));
+            self.report(Check::SettingLost, format!("node {node} was resumed, but is not active"));
         }
-        done(cluster)
+        self.await_reverts(cluster, |it| {
+            it.move_reason == Some(MoveReason::Drain) && it.removing.contains(&(node as i32))
+        })
     }
 
     /// The operator ends the drains that leave too few nodes, if a link's status names them as the reason why it cannot create a topic.
@@ -262,18 +341,29 @@ impl Simulation {
         if !waits {
             return done(cluster);
         }
-        let Some(report) = self.await_report(cluster, |_, report| report["requested"] == false)? else {
-            return Ok("the run continues".to_owned());
-        };
+        self.end_move_throttle(cluster)?;
+        let report = self.await_report(cluster, |simulation, report| {
+            // A run waits while a node is in maintenance.
+            let has_maintenance = simulation.inactive_nodes(cluster) != simulation.draining_nodes(cluster);
+            report["requested"] == false || (has_maintenance && report["paused"].is_string())
+        })?;
+        Ok(match report {
+            Some(report) if report["requested"] == false => self.judge_replica_counts(cluster, &report, true),
+            _ => "the run continues".to_owned(),
+        })
+    }
+
+    /// Describes the replica counts in a report without moves. With `must_be_even`, they differ by at most one if all nodes are active.
+    pub(super) fn judge_replica_counts(&self, cluster: usize, report: &Value, must_be_even: bool) -> String {
         let nodes = report["nodes"].as_array().into_iter().flatten();
         let counts: Vec<u64> = nodes.filter_map(|it| it["replicas"].as_u64()).collect();
         let is_uneven = counts.iter().any(|high| counts.iter().any(|low| *high > low + 1));
         let has_all_nodes =
-            self.draining_nodes(cluster).is_empty() && !self.clusters[cluster].may_need_take_over;
-        if is_uneven && has_all_nodes && self.is_calm(cluster) {
-            self.report(Check::NoProgress, format!("without any fault, a balancing run ends at {report}"));
+            self.inactive_nodes(cluster).is_empty() && !self.clusters[cluster].may_need_take_over;
+        if must_be_even && is_uneven && has_all_nodes && self.is_calm(cluster) {
+            self.report(Check::NoProgress, format!("without any fault, balancing ends at {report}"));
         }
-        Ok(format!("the nodes have {counts:?} replicas"))
+        format!("the nodes have {counts:?} replicas")
     }
 
     /// Compares the replication factors of each cluster without faults with those at the previous call.

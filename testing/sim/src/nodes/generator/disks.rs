@@ -68,7 +68,7 @@ impl Simulation {
     }
 
     /// Waits until the other replicas have everything, and stops the faults for as long as `damage` and the recovery take.
-    fn damage_disk(
+    pub(super) fn damage_disk(
         &mut self,
         node: usize,
         damage: impl FnOnce(&mut Simulation) -> Result<(), Ended>,

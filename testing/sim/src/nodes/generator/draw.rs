@@ -37,6 +37,11 @@ enum Weight {
     Usually(u64),
 }
 
+/// The index of a node in its cluster. With this chance, per mille, it is one of the `inactive` nodes if there are any.
+fn inactive_or_any(rng: &mut SeededRandom, inactive: &[usize], nodes: usize, chance: u64) -> usize {
+    if !inactive.is_empty() && rng.chance(chance) { rng.pick(inactive) % nodes } else { rng.index(nodes) }
+}
+
 impl Generator {
     pub(super) fn new(seed: u64, mutant: Option<Mutant>) -> (Setup, Generator) {
         let mut rng = SeededRandom::new(!seed).fork();
@@ -111,6 +116,7 @@ impl Generator {
             (commands, 0, 1_000),
             (self.maintenance(simulation), 400, 700),
             (self.replica_changes(simulation), 400, 700),
+            (self.node_changes(simulation), 400, 700),
             (self.restores(simulation), 500, if simulation.setup.two_clusters { 300 } else { 800 }),
             (self.faults(simulation), 400, if simulation.setup.nodes > 1 { 800 } else { 400 }),
         ];
@@ -275,8 +281,14 @@ impl Generator {
         use Weight::{Always, Usually};
         let (rng, nodes) = (&mut self.rng, simulation.setup.nodes);
         let (topic, wait) = (*rng.pick(&self.topics), rng.chance(600));
-        let draining = simulation.draining_nodes(simulation.active).first().copied();
-        let node = draining.map_or(rng.index(nodes), |it| it % nodes);
+        let inactive = simulation.inactive_nodes(simulation.active);
+        let node = inactive_or_any(rng, &inactive, nodes, 600);
+        let view = simulation.controller_view(simulation.active);
+        let is_requested = view.as_ref().is_some_and(|it| it.placement.is_balance_requested());
+        let is_continuous = view.is_some_and(|it| it.broker_config.balancer.enable);
+        let is_throttled = simulation.are_moves_throttled(simulation.active);
+        // Waiting ends the throttle.
+        let wait = wait && (!is_throttled || rng.chance(300));
         // Only a fourth node can take the replicas of every partition.
         let weight = match nodes {
             ..3 => 0,
@@ -287,13 +299,43 @@ impl Generator {
         let is_offline = can_elect && simulation.has_offline_partition(topic);
         vec![
             (Usually(weight), Action::Drain { node, wait }),
-            (Always(4 * draining.iter().count() as u64), Action::EndDrain { node }),
+            (Always(4 * inactive.len() as u64), Action::EndDrain { node }),
             (Usually(weight), Action::Balance { wait }),
+            (Usually(weight * if is_requested { 6 } else { 1 } / 2), Action::CancelBalance {}),
+            (
+                Usually(weight / 2),
+                Action::BalanceContinuously { enable: !is_continuous || rng.chance(200), wait },
+            ),
+            (Usually(weight * u64::from(!is_throttled) / 2), Action::ThrottleMoves {}),
             (
                 Usually(weight * u64::from(can_elect && !is_offline)),
                 Action::KillIsr { topic, replica: rng.index(3), records: *rng.pick(&[1, 8]) },
             ),
             (Always(40 * u64::from(is_offline)), Action::ElectUnclean { topic }),
+        ]
+    }
+
+    /// The maintenance and the removal of nodes, also in the wrong order and for several nodes at once.
+    fn node_changes(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
+        use Weight::Usually;
+        let (rng, nodes) = (&mut self.rng, simulation.setup.nodes);
+        let inactive = simulation.inactive_nodes(simulation.active);
+        let stopped =
+            simulation.hosts.nodes_of(simulation.active).find(|it| simulation.hosts.all[*it].stays_down);
+        let (node, is_replicated) = (inactive_or_any(rng, &inactive, nodes, 600), u64::from(nodes >= 3));
+        let weight = is_replicated * if inactive.is_empty() && stopped.is_none() { 1 } else { 3 };
+        let stop = rng.chance(700);
+        vec![
+            (Usually(2 * is_replicated), Action::Maintain { node: rng.index(nodes), wait: rng.chance(700) }),
+            (Usually(weight), Action::StopIfSafe { node, clean: rng.chance(700) }),
+            (
+                Usually(weight),
+                Action::RemoveNode {
+                    node: stopped.filter(|_| rng.chance(700)).map_or(node, |it| it % nodes),
+                    stop,
+                    new_disk: stop && rng.chance(300),
+                },
+            ),
         ]
     }
 

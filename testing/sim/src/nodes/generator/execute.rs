@@ -107,6 +107,12 @@ impl Simulation {
             Drain { node, wait } => self.drain(of_cluster(node), wait),
             EndDrain { node } => self.end_drain(of_cluster(node)),
             Balance { wait } => self.balance(cluster, wait),
+            CancelBalance {} => self.cancel_balance(cluster),
+            BalanceContinuously { enable, wait } => self.balance_continuously(cluster, enable, wait),
+            ThrottleMoves {} => self.throttle_moves(cluster),
+            Maintain { node, wait } => self.maintain(of_cluster(node), wait),
+            StopIfSafe { node, clean } => self.stop_if_safe(of_cluster(node), clean),
+            RemoveNode { node, stop, new_disk } => self.remove_node(of_cluster(node), stop, new_disk),
             ChangeVoter { node } => self.change_voter(of_cluster(node)),
             BackUp {} => self.back_up(cluster),
             Restore { only_znodes, recover, nodes } => {

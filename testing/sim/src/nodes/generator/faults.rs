@@ -19,6 +19,7 @@ const START_MS: u64 = 5_000;
 impl Simulation {
     pub(super) fn disturb(&mut self, cluster: usize) {
         self.clusters[cluster].calm_since_ms = None;
+        self.clusters[cluster].balancing.has_had_fault = true;
     }
 
     pub(super) fn inject_at_node(&mut self, action: Action, node: usize) -> Outcome {

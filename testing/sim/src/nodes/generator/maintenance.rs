@@ -22,6 +22,7 @@ impl Simulation {
             nodes.cycle().skip(first).take(count.clamp(2, 3)).map(|it| it as i32).collect();
         let targets: BTreeMap<i32, _> = (0..partitions as i32).map(|it| (it, Some(target.clone()))).collect();
         self.has_reassigned = true;
+        self.clusters[cluster].balancing.kept_replicas.clear();
         self.give_up_single_copies();
         let kafka = self.command_client(cluster);
         let result =

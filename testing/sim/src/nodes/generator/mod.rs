@@ -6,7 +6,8 @@
 //! | `simulation`, `execute` | The clusters, and the execution of a step |
 //! | `client`, `topics`, `producers`, `consumers`, `shares`, `local_groups`, `long_running` | Kafka applications |
 //! | `znodes`, `sessions`, `undo`, `schemas` | Other applications |
-//! | `links`, `link_status`, `status`, `maintenance`, `balancing`, `unclean_elections`, `restores`, `moved_replicas` | Operators |
+//! | `links`, `link_status`, `status`, `maintenance`, `unclean_elections`, `restores`, `moved_replicas` | Operators |
+//! | `balancing`, `balancer_control`, `node_maintenance`, `node_removal` | Drains, balancing, and the maintenance and removal of nodes |
 //! | `import`, `tree_restores` | Restores from a bucket, a snapshot or the history |
 //! | `faults`, `disks` | Faults |
 //! | `model`, `observation`, `judge`, `copies`, `audit` | What must exist, what exists, their comparison, and when it is made |
@@ -14,6 +15,7 @@
 //!
 //! Invariant: the steps are drawn from their own random numbers, so the list of a run replays it exactly.
 mod audit;
+mod balancer_control;
 mod balancing;
 pub mod campaign;
 mod client;
@@ -32,6 +34,8 @@ mod long_running;
 mod maintenance;
 mod model;
 mod moved_replicas;
+mod node_maintenance;
+mod node_removal;
 mod observation;
 mod producers;
 mod restores;

@@ -81,8 +81,10 @@ impl Simulation {
     fn lasting_fault(&self, cluster: usize) -> Option<String> {
         let nodes = self.hosts.nodes_of(cluster);
         let is_cut = |from: usize, to: usize| self.hosts.cuts.contains(&(u64::MAX, from, to));
-        // An observer may have no replica.
-        let of_node = nodes.clone().take(self.hosts.plan.settings.voters).find_map(|node| {
+        // An observer or a removed node may have no replica.
+        let voters = nodes.clone().take(self.hosts.plan.settings.voters);
+        let removed = &self.clusters[cluster].balancing.removed_nodes;
+        let of_node = voters.filter(|node| !removed.contains(node)).find_map(|node| {
             let host = &self.hosts.all[node];
             let state = match () {
                 () if host.stays_down => "is down",

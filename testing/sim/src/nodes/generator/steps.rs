@@ -325,6 +325,28 @@ pub(super) enum Action {
     Balance {
         wait: bool,
     },
+    CancelBalance {},
+    BalanceContinuously {
+        enable: bool,
+        wait: bool,
+    },
+    ThrottleMoves {},
+    Maintain {
+        node: usize,
+        wait: bool,
+    },
+    StopIfSafe {
+        node: usize,
+        clean: bool,
+    },
+    RemoveNode {
+        node: usize,
+        /// Whether the operator stops the node first.
+        stop: bool,
+        /// Whether the stopped node is replaced by an empty one with its ID.
+        #[serde(default)]
+        new_disk: bool,
+    },
     ChangeVoter {
         node: usize,
     },
