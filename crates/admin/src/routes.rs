@@ -157,8 +157,10 @@ impl Router {
                 page(StatusCode::OK, METRICS, metrics::text(state, &self.collectors, with_names).await)
             }
             Some(Route::SafeToStop) => {
+                // The time in the queue counts, so that the waits of concurrent checks do not add up.
+                let requested = tokio::time::Instant::now();
                 let _turn = self.stop_checks.acquire().await;
-                safe_to_stop::respond(state).await
+                safe_to_stop::respond(state, requested).await
             }
             Some(Route::ConsoleRedirect) => with(page(StatusCode::FOUND, TEXT, ""), LOCATION, "console/"),
             Some(Route::ConsoleFile(name)) => console::file(name).unwrap_or_else(nothing),

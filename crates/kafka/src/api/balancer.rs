@@ -55,6 +55,7 @@ pub(super) async fn query(
                 frontend.peers.as_ref(),
                 Some(&frontend.node),
                 request.node_id,
+                tokio::time::Instant::now(),
             );
             Ok(layout::encode(&check.await.ok_or(ErrorCode::BROKER_ID_NOT_REGISTERED)?))
         }

@@ -12,9 +12,6 @@ use controller::placement::NodeState;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// How long `safe-to-stop` may take to notice that another node is down or isolated.
-const DETECTION_MS: u64 = 3_000;
-
 impl Simulation {
     /// Puts a node into maintenance, whatever the states of the other nodes are.
     pub(super) fn maintain(&mut self, node: usize, waits: bool) -> Outcome {
@@ -101,7 +98,7 @@ impl Simulation {
     /// Repeats the check while its result differs from the simulator's. Returns why the node must not stop.
     fn await_safe_stop(&mut self, node: usize) -> Result<Option<String>, Ended> {
         let (cluster, began_ms) = (node / self.setup.nodes, self.hosts.now_ms);
-        let (kafka, mut wrong_since_ms) = (self.command_client(cluster), None);
+        let (kafka, mut was_wrong) = (self.command_client(cluster), false);
         loop {
             let quorum = self.complete(kafka.quorum())?.ok().flatten();
             let replicas = quorum.iter().flat_map(|it| &it.replicas);
@@ -114,12 +111,13 @@ impl Simulation {
                 };
             match (check["safe"] == true, self.risk_of_stop(node, &voters)) {
                 (true, None) => return Ok(None),
-                (true, Some(risk)) if asked_ms > *wrong_since_ms.get_or_insert(asked_ms) + DETECTION_MS => {
+                (true, Some(risk)) if was_wrong => {
                     let text = format!("node {node} is reported as safe to stop, but {risk}");
                     self.report(Check::StatusUntrue, text);
                     return Ok(Some(risk));
                 }
-                (true, Some(_)) => {}
+                // A fetch that the other node had sent before it stopped can arrive during the first check.
+                (true, Some(_)) => was_wrong = true,
                 (false, None) if self.is_calm(cluster) && asked_ms < began_ms + PROGRESS_MS => {}
                 (false, risk) => {
                     let text = format!(
