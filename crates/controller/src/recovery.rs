@@ -57,7 +57,7 @@ impl<'a> Recovery<'a> {
             let deletion = self.missed_deletion(report, &isr);
             return Ok(Choice { leader, isr, is_compared: true, deletion });
         }
-        let pending: Vec<i32> = self.unreported_replicas().filter(|id| self.can_report(*id)).collect();
+        let pending = self.pending_reports();
         if !pending.is_empty() {
             return Err(Obstacle::Reports(pending));
         }
@@ -84,6 +84,11 @@ impl<'a> Recovery<'a> {
         let deletion =
             self.longest_usable(self.eligible()).and_then(|(_, it)| self.missed_deletion(it, &isr));
         Ok(Choice { leader, isr, is_compared: true, deletion })
+    }
+
+    /// The live replicas that have not reported yet, and whose version reports logs.
+    pub(crate) fn pending_reports(&self) -> Vec<i32> {
+        self.unreported_replicas().filter(|id| self.can_report(*id)).collect()
     }
 
     /// The log start offset of the best eligible log, if one of `isr` has a lower one. Higher offsets of other logs do not count,

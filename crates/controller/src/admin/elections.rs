@@ -4,19 +4,23 @@ use crate::controller::Controller;
 use crate::election::{ElectionContext, NextState, NoElection};
 use crate::executor::set;
 use crate::fenced_writes::{Done, FencedSession};
+use crate::recovery::Recovery;
 use crate::view::ClusterView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// How long one attempt waits for the view to show a conflicting write, in milliseconds.
 const ATTEMPT_WAIT_MS: u64 = 200;
+/// The maximum time for which an unclean election waits for log reports, in milliseconds.
+const REPORT_WAIT_MAX_MS: u64 = 10_000;
 
 /// Which leader is wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionKind {
     /// The first replica of the assignment.
     Preferred,
-    /// Any live replica, in sync or not, for partitions without a leader.
+    /// The live replica with the longest log, in sync or not, for partitions without a leader.
     Unclean,
 }
 
@@ -31,6 +35,7 @@ pub struct ElectionResult {
 
 impl Controller {
     /// Elects leaders for these partitions, or with `None` for all; then those that need no election are left out of the results.
+    /// An unclean election uses up to half of the timeout to wait for the log reports of live replicas.
     pub async fn elect_leaders(
         &self,
         kind: ElectionKind,
@@ -50,14 +55,21 @@ impl Controller {
         let mut unclean = BTreeMap::new();
         let clock = &self.shared.options.world.clock;
         let deadline = clock.monotonic_ms().saturating_add(timeout_ms);
+        let report_deadline = clock.monotonic_ms().saturating_add(REPORT_WAIT_MAX_MS.min(timeout_ms / 2));
+        // The last report can let the controller elect a leader first. That also fulfills the request.
+        let mut awaited: BTreeSet<(Arc<str>, i32)> = BTreeSet::new();
         loop {
-            let view = self.view();
+            let mut view = self.view();
+            if kind == ElectionKind::Unclean {
+                awaited.extend(open.iter().filter(|key| !pending_reports(&view, key).is_empty()).cloned());
+                view = self.view_with_reports(&open, report_deadline).await;
+            }
             let mut states = Vec::new();
             for key in std::mem::take(&mut open) {
                 match validate(&view, kind, &key) {
                     Ok(state) => states.push(state),
                     // An election that an earlier attempt wrote is a success, not `ELECTION_NOT_NEEDED`.
-                    Err(AdminError::ElectionNotNeeded) if written.contains_key(&key) => {
+                    Err(AdminError::ElectionNotNeeded) if written.contains_key(&key) || awaited.contains(&key) => {
                         results.insert(key, Ok(()));
                     }
                     Err(error) => {
@@ -73,6 +85,7 @@ impl Controller {
                 let key = (next.topic.clone(), next.partition);
                 written.insert(key.clone(), next.state.leader_epoch);
                 if next.is_unclean_election(&view) {
+                    warn_of_pending_reports(&view, &key);
                     unclean.insert(key.clone(), next);
                 }
                 open.insert(key);
@@ -103,6 +116,20 @@ impl Controller {
             .collect())
     }
 
+    /// The first view in which none of these partitions has pending log reports, or else the view at the deadline.
+    async fn view_with_reports(
+        &self,
+        partitions: &BTreeSet<(Arc<str>, i32)>,
+        deadline_ms: u64,
+    ) -> Arc<ClusterView> {
+        let left_ms = deadline_ms.saturating_sub(self.shared.options.world.clock.monotonic_ms());
+        let has_reports =
+            |view: &Arc<ClusterView>| partitions.iter().all(|key| pending_reports(view, key).is_empty());
+        let mut views = self.subscribe();
+        let waited = tokio::time::timeout(Duration::from_millis(left_ms), views.wait_for(has_reports)).await;
+        waited.ok().and_then(Result::ok).map_or_else(|| self.view(), |view| view.clone())
+    }
+
     pub(super) async fn write_elections(
         &self,
         view: &ClusterView,
@@ -119,6 +146,25 @@ fn all_partitions(view: &ClusterView) -> BTreeSet<(Arc<str>, i32)> {
     topics
         .flat_map(|topic| (0..).zip(&topic.partitions).map(|(index, _)| (topic.name.clone(), index)))
         .collect()
+}
+
+/// The live replicas of a partition without a leader that have yet to report their logs. After a reassignment of its only replica,
+/// they do so once the controller has written a state that waits for reports.
+fn pending_reports(view: &ClusterView, (topic, index): &(Arc<str>, i32)) -> Vec<i32> {
+    let leaderless = view.partition(topic, *index).filter(|partition| partition.leader == -1);
+    leaderless.map_or_else(Vec::new, |partition| Recovery::new(view, partition).pending_reports())
+}
+
+fn warn_of_pending_reports(view: &ClusterView, key: &(Arc<str>, i32)) {
+    let ((topic, partition), brokers) = (key, pending_reports(view, key));
+    if !brokers.is_empty() {
+        tracing::warn!(
+            %topic,
+            partition,
+            ?brokers,
+            "these brokers have not reported their logs in time, so the unclean election may not choose the longest log"
+        );
+    }
 }
 
 fn validate(view: &ClusterView, kind: ElectionKind, key: &(Arc<str>, i32)) -> Result<NextState, AdminError> {

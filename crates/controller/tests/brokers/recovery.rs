@@ -1,6 +1,6 @@
 //! Clean shutdowns, log reports and leases, with real znodes (KIP-966).
 use super::{Broker, Cluster, TIMEOUT_MS};
-use controller::admin::{AdminError, NewTopic};
+use controller::admin::{AdminError, ElectionKind, NewTopic};
 use controller::evidence::{LogExtent, LogReport};
 use controller::{Lease, ReplicaLog};
 use ensemble::Coordinator;
@@ -107,6 +107,47 @@ async fn an_election_does_not_wait_for_a_broker_that_was_unregistered() {
     assert!(survivor.report(50).await.is_some(), "the partition waits for broker 2");
     watcher.controller.unregister_broker(2, TIMEOUT_MS).await.expect("it is gone");
     watcher.until_partition("t", |partition| partition.leader == 1).await;
+    cluster.stop().await;
+}
+
+/// Requests an unclean election for `t`, and only later lets `first` report a shorter log and `second` a longer one, which must win.
+async fn elect_before_the_reports(first: &Broker, second: &Broker) {
+    let reports = async {
+        for (broker, end_offset) in [(first, 40), (second, 60)] {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            broker.report(end_offset).await;
+        }
+    };
+    let election = async {
+        assert_eq!(first.elect(ElectionKind::Unclean, "t").await, Ok(()));
+        let leader = first.until_partition("t", |partition| partition.leader >= 0).await.leader;
+        assert_eq!(leader, second.controller.node_id());
+    };
+    tokio::join!(election, reports);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unclean_election_on_request_waits_for_the_reports_of_new_replicas() {
+    let cluster = Cluster::start().await;
+    let [first, second, former] = cluster.brokers().await;
+    first.until(|view| view.level == controller::ClusterLevel::LATEST).await;
+    first.create("t", &[2]).await;
+    first.until_partition("t", |partition| partition.leader == 2).await;
+    former.die().await;
+    first.until_partition("t", |partition| partition.leader == -1).await;
+    assert_eq!(first.reassign("t", Some(&[0, 1])).await, Ok(()));
+    elect_before_the_reports(&first, &second).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unclean_election_on_request_succeeds_if_the_reports_allow_a_clean_one() {
+    let cluster = Cluster::start().await;
+    let (watcher, _) = after_an_outage(&cluster).await;
+    let (first, second) = (restart(&cluster, 1, None).await, restart(&cluster, 2, None).await);
+    first.until(|view| view.brokers.len() == 3).await;
+    elect_before_the_reports(&first, &second).await;
+    assert!(!watcher.until_partition("t", |partition| partition.leader == 2).await.recovering);
     cluster.stop().await;
 }
 

@@ -115,8 +115,8 @@ impl Simulation {
             RemoveNode { node, stop, new_disk } => self.remove_node(of_cluster(node), stop, new_disk),
             ChangeVoter { node } => self.change_voter(of_cluster(node)),
             BackUp {} => self.back_up(cluster),
-            Restore { only_znodes, recover, nodes } => {
-                self.restore(only_znodes, recover, nodes.unwrap_or(size))
+            Restore { only_znodes, recover, nodes, skip_check } => {
+                self.restore(only_znodes, recover, nodes.unwrap_or(size), skip_check == Some(true))
             }
             RestoreTopic { topic } => self.restore_topic(topic),
             Recover { on } => self.recover(cluster, on),

@@ -88,7 +88,7 @@ impl Simulation {
     }
 
     /// Restores the first `count` nodes of the backup's cluster.
-    pub(super) fn restore(&mut self, only_znodes: bool, recover: RecoveredNodes, count: usize) -> Outcome {
+    pub(super) fn restore(&mut self, only_znodes: bool, recover: RecoveredNodes, count: usize, skips_check: bool) -> Outcome {
         let Some(Backup { cluster, disks, history, topics, taken_ms, .. }) = self.backup.clone() else {
             return skipped();
         };
@@ -106,8 +106,10 @@ impl Simulation {
         {
             return skipped();
         }
-        self.check()?;
-        self.settle(cluster)?;
+        if !skips_check {
+            self.check()?;
+            self.settle(cluster)?;
+        }
         let intact_topics = only_znodes.then(|| {
             topics.intersection(&self.listed_topics(cluster)).map(|(name, ..)| name.clone()).collect()
         });

@@ -355,6 +355,8 @@ pub(super) enum Action {
         only_znodes: bool,
         recover: RecoveredNodes,
         nodes: Option<usize>,
+        /// Skips the check before the restore, so that replicas that are down stay behind. The generator never draws it.
+        skip_check: Option<bool>,
     },
     RestoreTopic {
         topic: TopicName,
