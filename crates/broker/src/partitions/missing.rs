@@ -58,7 +58,7 @@ impl Partitions {
         let place = place.display();
         let stray = self.newest_stray(partition, topic_id).map_or(String::new(), |stray| {
             format!(
-                ". {} has records of this partition: to use them, rename it to {partition} and restart",
+                ". {} has records of this partition, but may be outdated. To use them, rename it to {partition} and restart",
                 stray.display()
             )
         });
@@ -72,8 +72,8 @@ impl Partitions {
         };
         let message = format!(
             "a partition's directory is missing from log.dirs and no other in-sync replica is available, so {partition} is \
-             offline; mount this node's volume and restart{stray}. If `zoolog loss list` shows records_stray for this partition, \
-             follow that advice instead. Only if the data is gone, {last_resort}. If a restore of the \
+             offline. If `zoolog loss list` shows records_stray for this partition on any node, follow only that advice. Otherwise, \
+             mount this node's volume and restart{stray}. Only if the data is gone, {last_resort}. If a restore of the \
              znodes has brought back a deleted topic, delete that topic again"
         );
         tracing::error!(%partition, "{message}");

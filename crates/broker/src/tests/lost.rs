@@ -90,6 +90,7 @@ async fn a_missing_directory_is_reported_once_no_other_isr_member_can_replace_it
     assert!(!says("t-0"));
     cluster.shared.change_partition("t", 0, |partition| partition.offline = vec![2]);
     cluster.until("no replica has a log", || says("create the empty directory")).await;
+    assert!(says("offline. If `zoolog loss list` shows records_stray"), "the safe advice comes first");
     cluster.shared.change_partition("t", 0, |partition| {
         partition.offline.clear();
         partition.isr = vec![1];

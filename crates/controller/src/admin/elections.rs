@@ -69,7 +69,9 @@ impl Controller {
                 match validate(&view, kind, &key) {
                     Ok(state) => states.push(state),
                     // An election that an earlier attempt wrote is a success, not `ELECTION_NOT_NEEDED`.
-                    Err(AdminError::ElectionNotNeeded) if written.contains_key(&key) || awaited.contains(&key) => {
+                    Err(AdminError::ElectionNotNeeded)
+                        if written.contains_key(&key) || awaited.contains(&key) =>
+                    {
                         results.insert(key, Ok(()));
                     }
                     Err(error) => {

@@ -434,7 +434,12 @@ impl Generator {
             (Usually(backups), Action::BackUp {}),
             (
                 Always(3 * has_backup),
-                Action::Restore { only_znodes: rng.chance(400) && !setup.two_clusters, recover, nodes, skip_check: None },
+                Action::Restore {
+                    only_znodes: rng.chance(400) && !setup.two_clusters,
+                    recover,
+                    nodes,
+                    skip_check: None,
+                },
             ),
             (
                 Always(20 * stray.iter().count() as u64),

@@ -20,6 +20,7 @@ fn advised_partition(loss: &Loss) -> Option<PartitionName> {
     let ((topic, index), message) = loss.partition.rsplit_once('-').zip(loss.events.last())?;
     let is_advised = loss.kind == Notice::RecordsStray.kind()
         && message.contains(&format!("`zoolog partition move {topic} {index} --to NODES`"))
+        && message.contains("plus current replicas if that is needed to keep the replication factor")
         && message.contains(&format!("`zoolog partition elect {topic} {index} --unclean`"));
     is_advised.then_some((topic.to_owned(), index.parse().ok()?))
 }
@@ -33,24 +34,19 @@ async fn find_offline(
     Ok(topics.flat_map(|it| it.partitions).find(|it| it.index == *index && it.leader < 0))
 }
 
-/// `zoolog partition move --yes` for an offline partition. Like that command, it refuses to lower the replication factor.
+/// `zoolog partition move` for an offline partition. That command refuses to lower the replication factor, so current replicas are added.
 async fn move_offline(
     kafka: &Kafka,
     name: &PartitionName,
     partition: &Partition,
     nodes: &[i32],
-) -> Result<(), String> {
-    let ongoing =
-        kafka.on_controller(async |it| it.reassignments().await).await.map_err(|it| it.to_string())?;
+) -> Result<(), client::Error> {
+    let ongoing = kafka.on_controller(async |it| it.reassignments().await).await?;
     let adding = ongoing.get(name).map_or(0, |it| it.adding_replicas.len());
-    if nodes.len() + adding < partition.replicas.len() {
-        return Err(format!(
-            "the command refuses to replace the offline replicas {:?} with fewer",
-            partition.replicas
-        ));
-    }
-    let targets = BTreeMap::from([(name.1, Some(nodes.to_vec()))]);
-    kafka.on_controller(async |it| it.reassign(&name.0, &targets).await).await.map_err(|it| it.to_string())
+    let missing = partition.replicas.len().saturating_sub(adding + nodes.len());
+    let kept = partition.replicas.iter().filter(|id| !nodes.contains(id)).take(missing);
+    let targets = BTreeMap::from([(name.1, Some(nodes.iter().chain(kept).copied().collect()))]);
+    kafka.on_controller(async |it| it.reassign(&name.0, &targets).await).await
 }
 
 /// `zoolog partition elect --unclean --yes`, which skips a partition that has a leader.

@@ -88,7 +88,13 @@ impl Simulation {
     }
 
     /// Restores the first `count` nodes of the backup's cluster.
-    pub(super) fn restore(&mut self, only_znodes: bool, recover: RecoveredNodes, count: usize, skips_check: bool) -> Outcome {
+    pub(super) fn restore(
+        &mut self,
+        only_znodes: bool,
+        recover: RecoveredNodes,
+        count: usize,
+        skips_check: bool,
+    ) -> Outcome {
         let Some(Backup { cluster, disks, history, topics, taken_ms, .. }) = self.backup.clone() else {
             return skipped();
         };
