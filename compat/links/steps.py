@@ -32,6 +32,15 @@ def write_error(cluster: Any, topic: str, **settings: object) -> str | None:
     return errors[0].name() if errors[0] else None
 
 
+def create_colliding(source: Any, target: Any, topic: str) -> None:
+    """Creates a topic that the link cannot create, because the target has the same name with `_` instead of `.`.
+
+    The link's `--topics` must exclude the name with `_`, or the target rejects it.
+    """
+    topics.create(target.kafka, topic.replace(".", "_"), 1, 1)
+    topics.create(source.kafka, topic, 1, 1)
+
+
 def config(cluster: Any, topic: str) -> dict[str, str]:
     """The effective configuration of a topic, which is empty if the topic does not exist."""
     admin = AdminClient({"bootstrap.servers": cluster.kafka, **QUICK})

@@ -6,7 +6,7 @@ import pytest
 
 from harness import ports, topics
 from links import logs
-from links.steps import eventually, write, write_error
+from links.steps import create_colliding, eventually, write, write_error
 
 pytestmark = pytest.mark.timeout(600)
 PROMOTE = ("link", "promote", "--yes", "--quiet-period", "0s")
@@ -64,6 +64,29 @@ def test_update_changes_the_topics_and_the_address_of_a_running_link(cluster, tm
     assert target.cli.json(*update, "--from", source.kafka)["source_brokers"] == [source.kafka]
     assert write(target, "orders", "forwarded") == [10]
     logs.wait_equal(source.kafka, target.kafka, "orders")
+
+
+def test_a_topic_that_cannot_be_created_blocks_a_promotion_until_it_is_deselected(cluster):
+    source, target = linked(cluster, "--topics", "orders|refunds[.]eu")
+    eventually(lambda: target.status()["lag_records"], 0)
+    create_colliding(source, target, "refunds.eu")
+    write(source, "refunds.eu", "not copied")
+    target.wait_status("failed to create partitions of these topics: refunds.eu")
+    status = target.status()
+    missing = status["missing_topics"]["refunds.eu"]
+    assert missing["source_partitions"] == 1 and "collides with existing topic: refunds_eu" in missing["error"]
+    assert status["lag_records"] is None
+    assert {it["lag_records"] for it in status["partitions"]} == {0}, "only the missing topic makes the lag unknown"
+    refusal = target.cli.fails(1, *PROMOTE)
+    assert "refunds.eu" in refusal and "collides with existing topic" in refusal
+    assert target.status()["state"] == "following"
+    assert write(source, "orders", "after the refusal") == [10]
+
+    assert "missing_topics" not in target.cli.json("link", "update", "--topics", "orders")
+    eventually(lambda: target.status()["lag_records"], 0)
+    assert target.cli.json(*PROMOTE)["state"] == "promoted"
+    assert write(target, "orders", "promoted") == [11]
+    assert write(source, "refunds.eu", "not fenced") == [1]
 
 
 def test_a_lost_source_makes_the_lag_unknown_and_the_status_names_the_failover(cluster):

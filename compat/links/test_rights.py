@@ -1,5 +1,6 @@
 """No client gains a permission and no guarantee weakens through a link: ACLs, authentication, defaults and rollback."""
 
+import json
 from contextlib import closing
 
 import pytest
@@ -7,10 +8,11 @@ from confluent_kafka import Producer
 from released.test_upgrade import release, replace
 
 from harness import ports, topics
+from harness.command import Zoolog
 from harness.waiting import wait_until
 from links import logs
 from links.clusters import SECONDS, ApacheCluster, ZoologCluster
-from links.steps import cli, commit, committed, config, eventually, write
+from links.steps import cli, commit, committed, config, create_colliding, eventually, write
 from moving.servers import AUTHORIZER
 from security.oauth import Service
 from transactions import clients as transactions
@@ -33,7 +35,7 @@ PLAIN_LOGIN = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.user
 
 @pytest.fixture
 def with_sasl(owned):
-    """Starts a source with a SASL listener for the link, and returns both. Tests use the plaintext inter-broker listener."""
+    """Starts a cluster with a SASL listener, and returns both. Tests use the plaintext inter-broker listener."""
     def start(kind, settings):
         one, address = owned(ZoologCluster() if kind == "zoolog" else ApacheCluster(kind)), f"127.0.0.1:{ports.block(1)}"
         server = one.nodes[1] if kind == "zoolog" else one.places[1]
@@ -329,6 +331,40 @@ def test_check_names_each_missing_permission_and_the_documented_acls_suffice(wit
     commit(target, "billing", "orders", 2)
     target.cli(*DEMOTE)
     assert (transactions.committed(source.kafka, "orders"), committed(source, "billing", "orders")) == (["promoted"], 2)
+
+
+def test_a_client_sees_only_the_missing_topics_that_it_may_describe(with_sasl, cluster, tmp_path):
+    source, (target, address) = cluster(), with_sasl("zoolog", AUTHORIZER | PLAIN)
+    (file := tmp_path / "client.properties").write_text(PLAIN_LOGIN)
+    client, names = Zoolog(ZOOLOG_KAFKA=address, ZOOLOG_COMMAND_CONFIG=str(file)), ["orders.eu", "salaries.eu"]
+
+    def client_status():
+        return json.loads(client.run("link", "status", "-o", "json", code=None).stdout)
+
+    def failed(status):
+        return [name for name, topic in status.get("missing_topics", {}).items() if topic["error"]]
+
+    target.link("start", "--from", source.kafka, "--no-tree", "--topics", ".*[.]eu")
+    target.cli("acl", "create", "--allow", "link", "--operation", "describe", "--topic", "orders.eu", "--cluster")
+    for name in names:
+        create_colliding(source, target, name)
+    eventually(lambda: failed(target.status()), names)
+    status = client_status()
+    assert status["missing_topics"] == {"orders.eu": {"source_partitions": 1, "error": None}}
+    # The error about the visible topic names another one, which the client may not describe.
+    assert "salaries" not in str(status) and "orders_eu" not in str(status)
+
+    source.kill_all()
+    for option in ("--dry-run", "--yes"):
+        refusal = client.fails(1, "link", "failover", option)
+        assert "AUTHORIZATION_FAILED" in refusal and "salaries" not in refusal
+    report = target.cli.json("link", "failover", "--yes")
+    assert set(names) <= {it["topic"] for it in report["incomplete_partitions"]}
+    status = client_status()
+    assert status["failover"] is None and "salaries" not in str(status)
+
+    target.cli("acl", "create", "--allow", "link", "--operation", "alter", "--cluster")
+    eventually(lambda: "salaries.eu" in str(client_status()["failover"]), True)
 
 
 def forward_until(target, is_done):
