@@ -203,10 +203,12 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
         // No fetch shows whether the source responds.
         status.lag_records = None;
     }
+    if !status.link.missing_topics.is_empty() {
+        status.lag_records = None;
+    }
     let failed =
         takeover::examples(missing_topics::failed(&status.link.missing_topics).map(|(name, _)| name));
     if !failed.is_empty() {
-        status.lag_records = None;
         status.warnings.push(format!("the link has failed to create partitions of these topics: {failed}"));
     }
     for messages in [&mut status.errors, &mut status.warnings] {

@@ -212,7 +212,7 @@ impl Driver {
             link = self.change(&link, |it| it.complete_copy = None).await?;
         }
         let source = self.source(&link);
-        let warnings = self.sync.release(&source, &link, name).await?;
+        let warnings = self.sync.release(&source, &link, name, &self.runtime.driver_status).await?;
         // Otherwise the periodic work ends the release.
         let _is_pending = tokio::time::timeout(RELEASE_TIMEOUT, self.complete_release(name)).await;
         Ok(warnings)

@@ -249,6 +249,7 @@ impl MetadataSync {
         source: &Kafka,
         link: &LinkView,
         topic: &str,
+        status: &Mutex<NodeStatus>,
     ) -> Result<Vec<String>, String> {
         let link = self.with_current_topics(link)?;
         let round = Round { context: &self.context, source, link: &link };
@@ -257,7 +258,7 @@ impl MetadataSync {
             return self.write_back(source, &link, false).await.map(|_| Vec::new());
         }
         let mut report = Report::default();
-        round.release(topic, &mut report).await.map_err(|error| error.to_string())?;
+        round.release(topic, status, &mut report).await.map_err(|error| error.to_string())?;
         self.configs.end_delay(topic);
         Ok(report.warnings())
     }

@@ -7,6 +7,7 @@ use super::configs::{self, SourceConfig, TOPICS_PER_REQUEST};
 use super::{Report, Result, Round, SyncError, TIMEOUT_MS, concurrently};
 use crate::error_code::check;
 use crate::missing_topics::is_missing;
+use base::Mutex;
 use client::kafka::{Isolation, OffsetSpec};
 use controller::admin::NewTopic;
 use controller::config::ConfigMap;
@@ -204,8 +205,13 @@ impl Round<'_> {
     }
 
     /// Deletes a held topic, which the next round copies again if the source has it. Any other topic may follow the
-    /// truncations and deletions that the source has made so far.
-    pub(super) async fn release(&self, name: &str, report: &mut Report) -> Result<()> {
+    /// truncations and deletions that the source has made so far. A topic that will be copied again is listed as missing in `status`.
+    pub(super) async fn release(
+        &self,
+        name: &str,
+        status: &Mutex<NodeStatus>,
+        report: &mut Report,
+    ) -> Result<()> {
         let (controller, view) = (&self.context.controller, self.context.controller.view());
         let (Some(entry), Some(local)) = (self.link.topics.get(name), view.topic(name)) else {
             return Err(SyncError::Refused(format!("the link does not copy a topic named {name}")));
@@ -228,6 +234,14 @@ impl Round<'_> {
             }
             Some(_) => {
                 let found = self.find(name).await?;
+                if let Some(topic) = &found {
+                    // The list lacks the topic if the last round began the hold, or if this controller has not run a round yet.
+                    let missing = MissingTopic { source_partitions: topic.partitions.len(), error: None };
+                    let mut status = status.lock();
+                    let listed =
+                        status.missing_topics.get_or_insert_with(|| self.link.missing_topics.clone());
+                    listed.insert(name.to_owned(), missing);
+                }
                 found.map(|topic| entry_for(local, Some(entry), &topic)).filter(|entry| entry.hold.is_none())
             }
         };
