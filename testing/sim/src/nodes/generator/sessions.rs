@@ -3,7 +3,9 @@ use super::execute::{ATTEMPT_MS, Outcome, done, skipped};
 use super::model::{Check, Finding};
 use super::simulation::{Simulation, run_in};
 use super::znodes::{creation, identities};
-use ensemble::{Closed, ConnectParams, Identities, Subscriber, WatchEvent};
+use ensemble::{
+    Closed, ConnectError, ConnectParams, Connected, Ensemble, Identities, Subscriber, WatchEvent,
+};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -31,6 +33,26 @@ impl Subscriber for Connection {
     }
 }
 
+fn connect_params(session: SessionId, password: Vec<u8>) -> ConnectParams {
+    ConnectParams { session, password, timeout_ms: TIMEOUT_MS, last_zxid_seen: Zxid(0) }
+}
+
+/// Attaches the session to a new connection to the same node. Gives up if it has expired, or after its timeout.
+async fn reconnect(ensemble: &Ensemble, closed: &Connected) -> Option<(Connected, Arc<Connection>)> {
+    let attempts = async {
+        loop {
+            let connection = Arc::new(Connection::default());
+            let params = connect_params(closed.session.id(), closed.password.to_vec());
+            match ensemble.connect(params, connection.clone()).await {
+                Ok(connected) => return Some((connected, connection)),
+                Err(ConnectError::Expired) => return None,
+                Err(_) => tokio::time::sleep(HEARTBEAT_INTERVAL).await,
+            }
+        }
+    };
+    tokio::time::timeout(Duration::from_millis(TIMEOUT_MS as u64), attempts).await.ok()?
+}
+
 pub(super) struct Session {
     path: String,
     cluster: usize,
@@ -51,19 +73,21 @@ impl Simulation {
         let request = Request::Op(creation(&path, None, CreateMode::Ephemeral));
         let mut session = Session { path, cluster, heartbeats: Arc::downgrade(&heartbeats), since_ms: None };
         let opening = run_in(process, ATTEMPT_MS, async move {
-            let (connection, password) = (Arc::new(Connection::default()), Vec::new());
-            let params = ConnectParams {
-                session: SessionId(0),
-                password,
-                timeout_ms: TIMEOUT_MS,
-                last_zxid_seen: Zxid(0),
-            };
-            let session = ensemble.connect(params, connection.clone()).await.ok()?.session;
-            ensemble.write(Some(session.id()), &identities(), request).await.ok()?;
+            let mut connection = Arc::new(Connection::default());
+            let params = connect_params(SessionId(0), Vec::new());
+            let mut connected = ensemble.connect(params, connection.clone()).await.ok()?;
+            ensemble.write(Some(connected.session.id()), &identities(), request).await.ok()?;
             drop(tokio::spawn(async move {
                 let _heartbeats = heartbeats;
-                while !abandons && !connection.is_closed.load(Relaxed) {
-                    session.touch();
+                if abandons {
+                    return;
+                }
+                loop {
+                    if connection.is_closed.load(Relaxed) {
+                        let Some(again) = reconnect(&ensemble, &connected).await else { return };
+                        (connected, connection) = again;
+                    }
+                    connected.session.touch();
                     tokio::time::sleep(HEARTBEAT_INTERVAL).await;
                 }
             }));
