@@ -380,7 +380,7 @@ fn has_caught_up(status: &Value, waited: Duration) -> bool {
         |part: &Value| part["lag_records"].is_number() && part["stopped"].is_null() && is_recent(part);
     status["state"] != "starting"
         && is_recent(status)
-        && status["missing_topics"].is_null()
+        && status["lag_records"].is_number()
         && items(status, "partitions").iter().all(is_current)
         && (status["tree"].is_null() || is_current(&status["tree"]))
 }

@@ -6,10 +6,10 @@ use super::LinkContext;
 use super::data::CONFIRMED_MS;
 use super::driver::SYNC_INTERVAL;
 use super::missing_topics;
-use controller::ClusterView;
 use controller::link::{
     DirectClient, LinkRecord, LinkState, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus,
 };
+use controller::{ClusterLevel, ClusterView};
 use futures_util::future::{join, join_all};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -164,6 +164,8 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     status.warnings.extend(fenced_topics(view, link));
     let metadata_lag_ms = reports.iter().map(|(_, it)| it.metadata_lag_ms).max().unwrap_or(0);
     let listed = reports.iter().find_map(|(_, it)| it.missing_topics.as_ref());
+    // The link's record has only the topics whose creation has failed. A controller of an earlier version never reports a list.
+    let may_lack_topics = listed.is_none() && link.state.copies() && view.level >= ClusterLevel::VERIFIED_LINKS;
     status.link.missing_topics =
         missing_topics::remaining(view, link, listed.unwrap_or(&link.missing_topics).clone());
     let mut reported = BTreeMap::new();
@@ -203,7 +205,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
         // No fetch shows whether the source responds.
         status.lag_records = None;
     }
-    if !status.link.missing_topics.is_empty() {
+    if may_lack_topics || !status.link.missing_topics.is_empty() {
         status.lag_records = None;
     }
     let failed =
@@ -258,6 +260,20 @@ mod tests {
         status.partitions.extend([partition("held", Some(0)), partition("later", Some(0))]);
         status.held_topics.insert("held".to_owned(), String::new());
         assert!(later_starts(&status).is_some_and(|it| it.ends_with(": later-0")));
+    }
+
+    #[test]
+    fn the_lag_in_records_is_unknown_until_the_controller_has_read_the_topics_of_the_source() {
+        let lag_records = |level, state, missing_topics| {
+            let view = ClusterView { level, ..Default::default() };
+            let link = LinkView { record: LinkRecord { state, ..Default::default() }, ..Default::default() };
+            combine(&view, &link, vec![(1, NodeStatus { missing_topics, ..Default::default() })], 0).lag_records
+        };
+        let level = ClusterLevel::VERIFIED_LINKS;
+        assert_eq!(lag_records(level, LinkState::Following, None), None);
+        assert_eq!(lag_records(level, LinkState::Following, Some(BTreeMap::new())), Some(0));
+        assert_eq!(lag_records(level, LinkState::Promoted, None), Some(0));
+        assert_eq!(lag_records(ClusterLevel::LINKS, LinkState::Following, None), Some(0));
     }
 
     #[test]

@@ -9,7 +9,7 @@ pub struct LinkStatus {
     /// The state and the settings.
     #[serde(flatten)]
     pub link: LinkRecord,
-    /// The sum of the partitions' lags; `None` if one is unknown, or if the link has not created a partition that it has seen at the source.
+    /// The sum of the partitions' lags; `None` if one is unknown, or if this cluster may lack a partition that the link has seen at the source.
     pub lag_records: Option<i64>,
     /// The highest lag of a partition or of the source's metadata.
     pub lag_ms: i64,
