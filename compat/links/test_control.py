@@ -77,7 +77,7 @@ def test_a_topic_that_cannot_be_created_blocks_a_promotion_until_it_is_deselecte
     assert missing["source_partitions"] == 1 and "collides with existing topic: refunds_eu" in missing["error"]
     assert status["lag_records"] is None
     assert {it["lag_records"] for it in status["partitions"]} == {0}, "only the missing topic makes the lag unknown"
-    assert "has not caught up" in target.cli.fails(1, "link", "status", "--wait=2")
+    assert "cannot while a topic name collides" in target.cli.fails(1, "link", "status", "--wait=1m")
     refusal = target.cli.fails(1, *PROMOTE)
     assert "refunds.eu" in refusal and "collides with existing topic" in refusal
     assert target.status()["state"] == "following"

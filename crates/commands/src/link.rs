@@ -364,10 +364,20 @@ fn needs_operator(status: &Value) -> Option<&'static str> {
         it["stopped"].is_string()
             && it["topic"].as_str().is_some_and(|topic| !status["held_topics"][topic].is_null())
     };
-    match status["is_paused"] == true {
-        true => Some(", and cannot until you run `zoolog link resume`"),
-        false => (items(status, "partitions").iter().any(is_held))
-            .then_some(", and cannot until you run `zoolog link release` for the held topics"),
+    // Other failures to create a topic can end by themselves, for example when a broker returns.
+    let collides =
+        |topic: &Value| topic["error"].as_str().is_some_and(|it| it.contains("collides with existing topic"));
+    if status["is_paused"] == true {
+        Some(", and cannot until you run `zoolog link resume`")
+    } else if items(status, "partitions").iter().any(is_held) {
+        Some(", and cannot until you run `zoolog link release` for the held topics")
+    } else if status["missing_topics"].as_object().is_some_and(|topics| topics.values().any(collides)) {
+        Some(
+            ", and cannot while a topic name collides with one in this cluster; delete the topic here, or deselect the \
+             source's topic with `zoolog link update --topics`",
+        )
+    } else {
+        None
     }
 }
 

@@ -165,7 +165,8 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     let metadata_lag_ms = reports.iter().map(|(_, it)| it.metadata_lag_ms).max().unwrap_or(0);
     let listed = reports.iter().find_map(|(_, it)| it.missing_topics.as_ref());
     // The link's record has only the topics whose creation has failed. A controller of an earlier version never reports a list.
-    let may_lack_topics = listed.is_none() && link.state.copies() && view.level >= ClusterLevel::VERIFIED_LINKS;
+    let may_lack_topics =
+        listed.is_none() && link.state.copies() && view.level >= ClusterLevel::VERIFIED_LINKS;
     status.link.missing_topics =
         missing_topics::remaining(view, link, listed.unwrap_or(&link.missing_topics).clone());
     let mut reported = BTreeMap::new();
@@ -267,7 +268,8 @@ mod tests {
         let lag_records = |level, state, missing_topics| {
             let view = ClusterView { level, ..Default::default() };
             let link = LinkView { record: LinkRecord { state, ..Default::default() }, ..Default::default() };
-            combine(&view, &link, vec![(1, NodeStatus { missing_topics, ..Default::default() })], 0).lag_records
+            combine(&view, &link, vec![(1, NodeStatus { missing_topics, ..Default::default() })], 0)
+                .lag_records
         };
         let level = ClusterLevel::VERIFIED_LINKS;
         assert_eq!(lag_records(level, LinkState::Following, None), None);
