@@ -86,6 +86,7 @@ impl Client {
         let position = model.partition(incarnation, index).groups.entry(group).or_default();
         position.reached = position.reached.max(offset);
         position.pending.insert(offset);
+        position.deleted_ms = None;
     }
 
     /// `unknown_outcomes` is the client's count before the commit. If it has risen, an earlier attempt may still arrive.

@@ -2,11 +2,12 @@
 //!
 //! Each seed leaves out some kinds of action and prefers others, so that long chains of related steps are likely. The weight of an
 //! action depends only on whether an operator or an application would consider it in the current state, never on the previous steps.
-use super::model::Incarnation;
+use super::model::{Incarnation, NO_OFFSET};
+use super::producers::TRANSACTION_TIMEOUT_MS;
 use super::simulation::Simulation;
 use super::steps::{
-    Action, BucketFault, DiskFault, Group, Placement, RecoveredNodes, ResetTarget, Setup, Step, Subtree,
-    TopicName, TransactionEnd,
+    Action, BucketFault, CleanupPolicy, Compatibility, DiskFault, Group, Placement, RecoveredNodes,
+    ResetTarget, Setup, Step, Subtree, TopicName, TransactionEnd,
 };
 use crate::nodes::Mutant;
 use crate::nodes::random::SeededRandom;
@@ -114,6 +115,7 @@ impl Generator {
                 1_000,
             ),
             (commands, 0, 1_000),
+            (self.data_commands(simulation), if is_forwarding { 400 } else { 20 }, 700),
             (self.maintenance(simulation), 400, 700),
             (self.replica_changes(simulation), 400, 700),
             (self.node_changes(simulation), 400, 700),
@@ -254,6 +256,53 @@ impl Generator {
         ]
     }
 
+    /// The operator's commands for groups, transactions, schemas and the settings of topics.
+    fn data_commands(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
+        use Weight::{Always, Usually};
+        let (rng, model, nodes) = (&mut self.rng, simulation.model.borrow(), simulation.setup.nodes);
+        let (topic, node, age, wait) =
+            (*rng.pick(&self.topics), rng.index(nodes), rng.index(2), rng.chance(500));
+        let is_shared = model.share_group.exists && rng.chance(500);
+        let group = if is_shared { Group::Share } else { *rng.pick(&self.groups) };
+        let usable = model.usable(topic).map(|(it, _)| &model.history.topics[&it].partitions[0]);
+        let has_offset = usable.is_some_and(|it| {
+            is_shared || it.groups.get(&group).is_some_and(|position| position.committed != NO_OFFSET)
+        });
+        let is_open = simulation.transactions_until_ms > simulation.hosts.now_ms + TRANSACTION_TIMEOUT_MS;
+        let [has_topic, has_offset, is_open, has_schema] =
+            [usable.is_some(), has_offset, is_open, !model.history.schemas.is_empty()].map(u64::from);
+        let policy = *rng.pick(&[CleanupPolicy::Compact, CleanupPolicy::Delete, CleanupPolicy::Both]);
+        vec![
+            (Usually(2 * has_offset), Action::DeleteGroup { group, wait }),
+            (Usually(3 * has_offset), Action::DeleteOffsets { topic, group, wait }),
+            (
+                Usually(3 * has_topic * u64::from(model.share_group.exists)),
+                Action::SeekShared { topic, to: *rng.pick(&[ResetTarget::Start, ResetTarget::End]), wait },
+            ),
+            (Always(10 * is_open), Action::AbortTransaction {}),
+            (
+                Usually(3 * has_topic * (is_open + u64::from(simulation.applications.is_some()))),
+                Action::AbortHanging { topic },
+            ),
+            (
+                Usually(3 * has_schema),
+                Action::DeleteSchema { node, age, permanent: rng.chance(600), version: rng.chance(300) },
+            ),
+            (
+                Usually(2 * has_schema),
+                Action::SetCompatibility { node, age, level: *rng.pick(&Compatibility::ALL) },
+            ),
+            (
+                Usually(u64::from(model.usable(TopicName::Compacted).is_some())),
+                Action::SetCleanupPolicy { policy },
+            ),
+            (
+                Usually(has_topic * u64::from(nodes >= 3)),
+                Action::SetMinIsr { topic, replicas: rng.between(2, 3) },
+            ),
+        ]
+    }
+
     fn local_consumer(&mut self, simulation: &Simulation) -> (Weight, Action) {
         let action =
             Action::ConsumeLocally { topic: *self.rng.pick(&self.topics), records: *self.rng.pick(&[5, 50]) };
@@ -265,9 +314,16 @@ impl Generator {
         let (rng, nodes) = (&mut self.rng, simulation.setup.nodes);
         let (topic, node) = (*rng.pick(&self.topics), rng.index(nodes));
         let can_move = u64::from(nodes > 1 && simulation.model.borrow().usable(topic).is_some());
+        let is_moving = !simulation.assignment(simulation.active, topic, true).is_empty();
+        let cancel_after_ms = *rng.pick(&[None, None, None, None, Some(0), Some(1_000)]);
         vec![
             (Usually(if simulation.is_all_calm() { 0 } else { 3 }), Action::Status {}),
-            (Usually(3 * can_move), Action::Reassign { topic, first: node, replicas: *rng.pick(&[2, 3, 3]) }),
+            (
+                Usually(3 * can_move),
+                Action::Reassign { topic, first: node, replicas: *rng.pick(&[2, 3, 3]), cancel_after_ms },
+            ),
+            (Usually(12 * can_move * u64::from(is_moving)), Action::CancelMoves { topic }),
+            (Usually(2 * can_move), Action::SetReplicationFactor { topic, factor: *rng.pick(&[2, 3]) }),
             (Usually(can_move), Action::ElectLeaders { topic }),
             (
                 Usually(5 * u64::from(nodes > 3)),

@@ -53,6 +53,10 @@ impl Simulation {
         use Action::*;
         let (action, size) = (step.action, self.setup.nodes);
         self.stop_applications_before(action)?;
+        // After these, a cluster can compact again, or have an earlier configuration for a while.
+        if matches!(action, SetCleanupPolicy { .. } | Restore { .. } | LinkStart { .. } | LinkUpdate { .. }) {
+            self.model.borrow_mut().history.topics.values_mut().for_each(|it| it.uncompacted_from = None);
+        }
         let of_cluster = |node: usize| cluster * size + node % size;
         match action {
             CreateTopic { .. }
@@ -62,6 +66,7 @@ impl Simulation {
             | DeleteRecords { .. }
             | SetRetention { .. }
             | SetLocalRetention { .. }
+            | SetMinIsr { .. }
             | Produce { .. }
             | DeleteKeys { .. }
             | StartProducer { .. }
@@ -74,6 +79,7 @@ impl Simulation {
                 self.changed_ms = self.hosts.now_ms;
                 outcome
             }
+            SetCleanupPolicy { policy } => self.set_cleanup_policy(cluster, policy),
             CompareAndSet { node } => self.use_znodes(ZnodeWrite::CompareAndSet, of_cluster(node)),
             TakeLock { node } => self.use_znodes(ZnodeWrite::Lock, of_cluster(node)),
             OpenSession { node, abandon } => self.open_session(of_cluster(node), abandon),
@@ -101,7 +107,25 @@ impl Simulation {
             | LinkFailover { .. }
             | LinkFinalize { .. } => self.run_link_command(step),
             Status {} => self.run_status(cluster),
-            Reassign { topic, first, replicas } => self.reassign(cluster, topic, first, replicas),
+            Reassign { topic, first, replicas, cancel_after_ms } => {
+                let start =
+                    |simulation: &mut Simulation| simulation.reassign(cluster, topic, first, replicas);
+                match cancel_after_ms {
+                    Some(ms) => self.interrupt_move(cluster, topic, start, ms),
+                    None => start(self),
+                }
+            }
+            CancelMoves { topic } => self.cancel_moves(cluster, topic, &Default::default()),
+            SetReplicationFactor { topic, factor } => self.set_replication_factor(cluster, topic, factor),
+            DeleteGroup { group, wait } => self.delete_offsets(cluster, group, None, wait),
+            DeleteOffsets { topic, group, wait } => self.delete_offsets(cluster, group, Some(topic), wait),
+            SeekShared { topic, to, wait } => self.seek_shared(cluster, topic, to, wait),
+            AbortTransaction {} => self.abort_transaction(cluster),
+            AbortHanging { topic } => self.abort_hanging(cluster, topic),
+            DeleteSchema { node, age, permanent, version } => {
+                self.delete_schema(of_cluster(node), age, permanent, version)
+            }
+            SetCompatibility { node, age, level } => self.set_compatibility(of_cluster(node), age, level),
             ElectLeaders { topic } => self.elect_leaders(cluster, topic),
             ElectUnclean { topic } => self.elect_uncleanly(topic),
             Drain { node, wait } => self.drain(of_cluster(node), wait),
@@ -159,13 +183,14 @@ impl Simulation {
         use Action::*;
         let name = match action {
             SetLocalRetention { .. } => TopicName::Tiered,
-            DeleteKeys { .. } => TopicName::Compacted,
+            DeleteKeys { .. } | SetCleanupPolicy { .. } => TopicName::Compacted,
             CreateTopic { topic, .. }
             | GrowTopic { topic }
             | DeleteTopic { topic }
             | RecreateTopic { topic }
             | DeleteRecords { topic, .. }
             | SetRetention { topic, .. }
+            | SetMinIsr { topic, .. }
             | Produce { topic, .. }
             | StartProducer { topic }
             | Consume { topic, .. }
@@ -279,6 +304,18 @@ impl Simulation {
             }
             SetLocalRetention { ms } => {
                 self.attempt(cluster, false, async |it| it.set_local_retention(id, ms).await)
+            }
+            SetCleanupPolicy { policy } => self
+                .attempt(cluster, true, async |it| it.configure(id, "cleanup.policy", policy.as_str()).await),
+            // With 1, a single fault could lose acknowledged records.
+            SetMinIsr { replicas, .. } if self.setup.nodes >= 3 => {
+                let (key, replicas) = ("min.insync.replicas", replicas.clamp(2, 3));
+                let outcome = self.attempt(cluster, true, async |it| it.configure(id, key, replicas).await);
+                // A link limits the value to the replication factor of its copy.
+                if self.setup.two_clusters {
+                    model.borrow_mut().topic(id).settings.remove(key);
+                }
+                outcome
             }
             Produce { records, .. } => {
                 self.attempt(cluster, true, async |it| it.produce(topic, records, false).await)

@@ -237,6 +237,6 @@ impl Partition {
             position.pending.extend(records_end..end.min(position.committed));
             (position.committed, position.reached) = (position.committed.min(end), position.reached.min(end));
         }
-        self.replicas = None;
+        (self.replicas, self.share_change) = (None, None);
     }
 }

@@ -3,6 +3,7 @@
 //! Invariant: an acknowledged record may be absent only if its deletion was requested, a fault has destroyed every copy, or a failover
 //! or a restore has reported its loss. What the product says is evidence only of what the operator was told. A restore of only the znodes
 //! can remove whole partitions, but no record of a partition that remains.
+use super::group_commands::judge_share_changes;
 use super::model::{Check, Finding, Incarnation, Model, NO_OFFSET, Outcome, Partition, Topic, WriteId};
 use super::observation::{Observation, ObservedPartition, ObservedTopic, Visibility};
 use super::steps::{Group, TopicName};
@@ -151,7 +152,7 @@ impl Model {
         let absent = records.filter(|(offset, id)| !observed.is_some_and(|it| it.has(*offset, *id)));
         let is_replaced = |offset: i64, id: WriteId| {
             let mut later = observed.into_iter().flat_map(|it| it.records.range(offset + 1..));
-            topic.name == TopicName::Compacted
+            topic.compacts(id)
                 && later.any(|(_, (other, visibility))| {
                     *visibility == Visibility::Visible && self.writes[other].key == self.writes[&id].key
                 })
@@ -195,6 +196,7 @@ impl Model {
             if occasion.restores_only_znodes() || !occasion.reports(name.as_str()) {
                 self.judge_content(topic, observed, &mut findings);
                 self.judge_share_group(topic, observed, occasion, now_ms, &mut findings);
+                findings.extend(judge_share_changes(topic, observed, occasion));
                 if current == Some(&incarnation) || !failover.is_some_and(|it| it.lacks_topic_check) {
                     judge_groups(topic, observed, occasion, &mut findings);
                 }
@@ -519,7 +521,7 @@ impl Model {
             self.restore_point = None;
             self.share_group.confirmed.clear();
             self.share_group.is_configured = false;
-            self.partitions().for_each(|it| (it.start_min, it.replicas) = (0, None));
+            self.partitions().for_each(|it| (it.start_min, it.replicas, it.share_change) = (0, None, None));
         }
         if matches!(occasion, Occasion::Failover(it) if it.is_of_one_history) {
             self.note_lost_records(observation, now_ms);
@@ -607,6 +609,7 @@ impl Model {
             }
             (position.committed, position.reached) = (*committed, position.reached.max(*committed));
             position.since_ms.take_if(|_| *committed == NO_OFFSET);
+            position.deleted_ms.take_if(|_| *committed != NO_OFFSET);
             position.pending.clear();
         }
     }
@@ -623,12 +626,16 @@ pub(super) fn judge_gaps(topic: &Topic, observed: &ObservedTopic) -> Option<Find
     })
 }
 
-/// A standby keeps a longer retention during its delete delay.
+/// During its delete delay, a standby keeps a longer retention, and does not add a cleanup policy.
 pub(super) fn judge_settings(topic: &Topic, observed: &ObservedTopic, is_standby: bool) -> Option<Finding> {
     let duration = |value: &str| value.parse().unwrap_or(u64::MAX);
     topic.settings.iter().find_map(|(key, expected)| {
         let found = observed.settings.get(key).map_or("", String::as_str);
-        let is_delayed = is_standby && key.ends_with("retention.ms") && duration(found) > duration(expected);
+        let removes_more = match key.as_str() {
+            "cleanup.policy" => expected.split(',').any(|policy| !found.contains(policy)),
+            _ => key.ends_with("retention.ms") && duration(found) > duration(expected),
+        };
+        let is_delayed = is_standby && removes_more;
         (found != expected && !is_delayed)
             .then(|| (Check::SettingLost, format!("{} has {key}={found} instead of {expected}", topic.name)))
     })
@@ -678,6 +685,8 @@ fn judge_groups(topic: &Topic, observed: &ObservedTopic, occasion: &Occasion, fi
             let text = format!("{group:?} has offset {found} in {name}-{index}");
             if found > reached {
                 findings.push((Check::GroupSkips, format!("{text}, but has read only up to {reached}")));
+            } else if position.has_returned(found, occasion) {
+                findings.push((Check::DeletedDataReturns, format!("{text}, which the operator has deleted")));
             } else if is_lost {
                 findings
                     .push((Check::OffsetLost, format!("{text}, but has committed {}", position.committed)));

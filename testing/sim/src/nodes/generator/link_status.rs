@@ -13,7 +13,7 @@ use std::path::Path;
 
 /// How old the status may be: topics are polled every 2 s, and a response of the source counts for 2 s.
 const STATUS_AGE_MS: u64 = 4_500;
-const NO_LAG: &str = "no lag";
+pub(super) const NO_LAG: &str = "no lag";
 /// The differences that a link without lag cannot have.
 const DATA_DIFFERENCES: [DifferenceKind; 6] = [
     DifferenceKind::EndOffset,

@@ -343,6 +343,9 @@ impl Simulation {
         if record.state.is_mirror() == was_mirror || (!was_mirror && cluster != self.active) {
             return Ok(());
         }
+        if cluster == self.active {
+            self.model.borrow_mut().allow_offsets_from_before(self.clusters[cluster].activated_ms);
+        }
         self.active = 1 - self.active;
         let was_active = std::mem::replace(&mut self.clusters[self.active].was_active, true);
         self.clusters[self.active].activated_ms = self.hosts.now_ms;

@@ -1,10 +1,10 @@
 //! The operator's changes of replicas, leaders and voters. They continue beside the later steps.
 use super::execute::{Outcome, done, skipped};
 use super::model::Check;
+use super::reassignments::Assignment;
 use super::simulation::Simulation;
 use super::steps::TopicName;
 use crate::nodes::network::address;
-use std::collections::BTreeMap;
 
 impl Simulation {
     /// Moves all partitions of a topic to consecutive nodes.
@@ -16,29 +16,51 @@ impl Simulation {
         count: usize,
     ) -> Outcome {
         let (nodes, usable) = (self.hosts.nodes_of(cluster), self.model.borrow().usable(name));
-        let Some((incarnation, partitions)) = usable.filter(|_| nodes.len() >= 3) else { return skipped() };
-        // `min.insync.replicas` is 2.
+        let Some((_, partitions)) = usable.filter(|_| nodes.len() >= 3) else { return skipped() };
+        // `min.insync.replicas` is at least 2.
         let target: Vec<i32> =
             nodes.cycle().skip(first).take(count.clamp(2, 3)).map(|it| it as i32).collect();
-        let targets: BTreeMap<i32, _> = (0..partitions as i32).map(|it| (it, Some(target.clone()))).collect();
+        self.move_partitions(cluster, name, &(0..partitions as i32).map(|it| (it, target.clone())).collect())
+    }
+
+    /// Precedes a request that changes the replicas of a topic.
+    pub(super) fn expect_reassignment(&mut self, cluster: usize) {
         self.has_reassigned = true;
         self.clusters[cluster].balancing.kept_replicas.clear();
         self.give_up_single_copies();
-        let kafka = self.command_client(cluster);
-        let result =
-            self.complete(kafka.on_controller(async |it| it.reassign(name.as_str(), &targets).await))?;
+    }
+
+    pub(super) fn forget_replication_factors(&mut self, cluster: usize, name: TopicName) {
         self.clusters[cluster]
             .balancing
             .replication_factors
             .retain(|(topic, ..), _| **topic != *name.as_str());
+    }
+
+    /// Starts to move the partitions of a topic.
+    pub(super) fn move_partitions(
+        &mut self,
+        cluster: usize,
+        name: TopicName,
+        targets: &Assignment,
+    ) -> Outcome {
+        let Some((incarnation, _)) = self.model.borrow().usable(name) else { return skipped() };
+        self.expect_reassignment(cluster);
+        let kafka = self.command_client(cluster);
+        let request = targets.iter().map(|(index, replicas)| (*index, Some(replicas.clone()))).collect();
+        let result =
+            self.complete(kafka.on_controller(async |it| it.reassign(name.as_str(), &request).await))?;
+        self.forget_replication_factors(cluster, name);
         if cluster == self.active {
-            let is_certain =
-                result.is_ok() && self.is_calm(cluster) && !self.may_move_again(cluster, &target);
+            let is_certain = |target: &[i32]| {
+                result.is_ok() && self.is_calm(cluster) && !self.may_move_again(cluster, target)
+            };
             let mut model = self.model.borrow_mut();
             let topic = model.topic(incarnation);
             topic.local_retention.iter_mut().for_each(|(_, since_ms)| *since_ms = self.hosts.now_ms);
-            for partition in &mut topic.partitions {
-                partition.replicas = is_certain.then(|| target.iter().copied().collect());
+            for (index, partition) in (0..).zip(&mut topic.partitions) {
+                let target = targets.get(&index).filter(|it| is_certain(it));
+                partition.replicas = target.map(|it| it.iter().copied().collect());
             }
         }
         let Err(error) = result else { return done(cluster) };

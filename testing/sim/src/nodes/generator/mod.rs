@@ -8,6 +8,7 @@
 //! | `znodes`, `sessions`, `undo`, `schemas` | Other applications |
 //! | `links`, `link_status`, `status`, `maintenance`, `unclean_elections`, `restores`, `moved_replicas` | Operators |
 //! | `balancing`, `balancer_control`, `node_maintenance`, `node_removal` | Drains, balancing, and the maintenance and removal of nodes |
+//! | `commands`, `group_commands`, `transaction_aborts`, `schema_commands`, `reassignments`, `cleanup_policy` | Commands for groups, transactions, schemas and topics |
 //! | `import`, `tree_restores` | Restores from a bucket, a snapshot or the history |
 //! | `faults`, `disks` | Faults |
 //! | `model`, `observation`, `judge`, `copies`, `audit` | What must exist, what exists, their comparison, and when it is made |
@@ -18,13 +19,16 @@ mod audit;
 mod balancer_control;
 mod balancing;
 pub mod campaign;
+mod cleanup_policy;
 mod client;
+mod commands;
 mod consumers;
 mod copies;
 mod disks;
 mod draw;
 mod execute;
 mod faults;
+mod group_commands;
 mod import;
 mod judge;
 mod link_status;
@@ -38,7 +42,9 @@ mod node_maintenance;
 mod node_removal;
 mod observation;
 mod producers;
+mod reassignments;
 mod restores;
+mod schema_commands;
 mod schemas;
 mod sessions;
 mod shares;
@@ -47,6 +53,7 @@ mod simulation;
 mod status;
 mod steps;
 mod topics;
+mod transaction_aborts;
 mod tree_restores;
 mod unclean_elections;
 mod undo;

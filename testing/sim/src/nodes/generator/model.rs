@@ -1,7 +1,7 @@
 //! What the applications have sent, what was acknowledged to them, and what they have allowed to be deleted.
 //!
 //! Invariant: the model changes only by requests and responses of clients, and by observations that the judge has checked.
-use super::steps::{Group, TopicName};
+use super::steps::{Compatibility, Group, TopicName};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -99,12 +99,29 @@ pub(super) struct Position {
     pub(super) pending: BTreeSet<i64>,
     /// When its first commit was acknowledged.
     pub(super) since_ms: Option<u64>,
+    /// When the deletion of its offset was acknowledged, until its next commit. It is not set if links poll offsets.
+    pub(super) deleted_ms: Option<u64>,
 }
 
 impl Default for Position {
     fn default() -> Position {
-        Position { reached: 0, committed: NO_OFFSET, pending: BTreeSet::new(), since_ms: None }
+        Position {
+            reached: 0,
+            committed: NO_OFFSET,
+            pending: BTreeSet::new(),
+            since_ms: None,
+            deleted_ms: None,
+        }
     }
+}
+
+/// An acknowledged reset or deletion of the share group's start offset.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ShareChange {
+    /// It is absent after a deletion.
+    pub(super) start: Option<i64>,
+    /// Whether the standby must have the change.
+    pub(super) is_copied: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -126,6 +143,8 @@ pub(super) struct Partition {
     pub(super) share_since_ms: Option<u64>,
     /// The offset after the records that an unclean election has kept, until the share group's next fetch has rewound the group.
     pub(super) share_rewind: Option<i64>,
+    /// The operator's last change, until the share group uses the topic again or the next switch or restore.
+    pub(super) share_change: Option<ShareChange>,
     /// The target of the last reassignment, if that was acknowledged and the balancer has had no reason to change it.
     pub(super) replicas: Option<BTreeSet<i32>>,
 }
@@ -142,6 +161,8 @@ pub(super) struct Topic {
     pub(super) local_retention: Option<(u64, u64)>,
     /// The values that were acknowledged, and that no request may have changed since.
     pub(super) settings: BTreeMap<String, String>,
+    /// The later writes must not be compacted, because every cluster has had time to apply `cleanup.policy=delete`.
+    pub(super) uncompacted_from: Option<WriteId>,
     /// When it was last created or configured.
     pub(super) changed_ms: u64,
     /// Whether a request that changes it may still take effect. Applications then leave it alone until the next check.
@@ -152,12 +173,40 @@ pub(super) struct Topic {
     pub(super) rewound_groups: BTreeSet<(usize, Group)>,
 }
 
+impl Topic {
+    /// Whether compaction can apply to a record.
+    pub(super) fn compacts(&self, id: WriteId) -> bool {
+        self.name == TopicName::Compacted && self.uncompacted_from.is_none_or(|first| id < first)
+    }
+}
+
 /// The last acknowledged value of a znode. Values only grow.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Znode {
     pub(super) value: WriteId,
     pub(super) zxid: i64,
     pub(super) sent_ms: u64,
+}
+
+/// The state of the subject of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Subject {
+    /// With its own compatibility level, if it has one.
+    Live(Option<Compatibility>),
+    SoftDeleted,
+    Deleted,
+}
+
+/// A registered schema, which is the only version of its subject.
+#[derive(Clone, Debug)]
+pub(super) struct Schema {
+    /// The number in its name and in that of its subject.
+    pub(super) number: WriteId,
+    pub(super) sent_ms: u64,
+    /// There are several after a request with an unknown outcome.
+    pub(super) states: Vec<Subject>,
+    /// The earlier states, each with the time of the request that changed it.
+    pub(super) replaced: Vec<(Subject, u64)>,
 }
 
 /// What a group that stays with one cluster has done there.
@@ -195,8 +244,8 @@ pub(super) struct History {
     pub(super) current: BTreeMap<TopicName, Incarnation>,
     pub(super) transactions: BTreeMap<usize, Transaction>,
     pub(super) znodes: BTreeMap<String, Znode>,
-    /// The number in the name of the schema that has each ID, and when it was sent.
-    pub(super) schemas: BTreeMap<i64, (WriteId, u64)>,
+    /// By ID.
+    pub(super) schemas: BTreeMap<i64, Schema>,
 }
 
 /// A kind of number that must never have two meanings.
@@ -251,6 +300,8 @@ pub(super) struct Model {
     pub(super) lost_schema_ids: BTreeSet<i64>,
     /// Whether a restore or an accepted loss has allowed the two clusters to have different schemas with one ID.
     pub(super) may_repeat_schema_ids: bool,
+    /// Whether a command has changed a subject. Only then does the judge read the subjects.
+    pub(super) has_changed_subjects: bool,
     /// How far a node's clock can be from the true time, unless a step has set it.
     pub(super) clock_error_ms: u64,
     pub(super) findings: Vec<Finding>,
@@ -368,7 +419,7 @@ impl Model {
         let may_delete_key = |it: &Write| {
             it.is_tombstone && it.acknowledged_ms.is_none() && (it.topic, it.key) == (write.topic, write.key)
         };
-        topic.name == TopicName::Compacted
+        topic.compacts(id)
             && (write.is_tombstone
                 || self.outcome_of(id).is_some_and(|outcome| outcome != Outcome::Committed)
                 || later.any(|(_, other)| self.outcome_of(other) != Some(Outcome::Aborted))

@@ -1,13 +1,33 @@
 //! A client of the schema registry. Each schema is new, so it must get a new ID, and that ID must keep its meaning.
 use super::execute::{ATTEMPT_MS, Outcome, PROGRESS_MS, done, skipped};
 use super::judge::Occasion;
-use super::model::{Check, Number};
+use super::model::{Check, Number, Schema, Subject, WriteId};
 use super::simulation::{Ended, Simulation, run_in};
 use controller::ClusterLevel;
 use registry::{Access, Request};
 use security::authorizer::AclOperation;
 use serde_json::{Value, json};
 use std::net::IpAddr;
+
+/// The error is the HTTP status, or 0 without a response, and the message.
+pub(super) type Response = Result<Value, (u16, String)>;
+
+/// The body of a request with a schema of this size. Schemas of different sizes are incompatible.
+pub(super) fn definition(number: WriteId, size: u32) -> Value {
+    json!({"schema": json!({"type": "fixed", "name": format!("schema_{number}_"), "size": size}).to_string()})
+}
+
+impl Occasion {
+    /// Whether the operator was told that a write to the registry from this time may be lost.
+    pub(super) fn may_lose_schema(&self, sent_ms: u64) -> bool {
+        match self {
+            Occasion::Failover(failover) => {
+                failover.names_partition(registry::TOPIC, 0) || failover.covers(sent_ms)
+            }
+            _ => self.reports(registry::TOPIC),
+        }
+    }
+}
 
 /// A client of a cluster without an authorizer.
 struct Anonymous;
@@ -25,13 +45,12 @@ impl registry::Client for Anonymous {
 }
 
 impl Simulation {
-    /// The error is the HTTP status, or 0 without a response, and the message.
-    fn call_registry(
+    pub(super) fn call_registry(
         &mut self,
         node: usize,
         request: Result<Request, registry::Error>,
         ms: u64,
-    ) -> Result<Result<Value, (u16, String)>, Ended> {
+    ) -> Result<Response, Ended> {
         let request = request.expect("the route exists");
         let call = self.serving(node).and_then(|process| {
             let registry = process.kafka()?.registry()?;
@@ -51,8 +70,7 @@ impl Simulation {
             return skipped();
         }
         let (number, sent_ms) = (self.model.borrow_mut().next_id(), self.hosts.now_ms);
-        let schema = json!({"type": "fixed", "name": format!("schema_{number}_"), "size": 1});
-        let body = json!({"schema": schema.to_string()}).to_string();
+        let body = definition(number, 1).to_string();
         let request = Request::new("POST", &format!("/subjects/subject-{number}/versions"), body.into());
         let result =
             self.call_registry(node, request, if self.is_calm(cluster) { PROGRESS_MS } else { ATTEMPT_MS })?;
@@ -66,7 +84,11 @@ impl Simulation {
                 if !model.may_repeat_schema_ids && model.lost_schema_ids.contains(&id) {
                     model.report(Check::NumberReused, format!("the lost schema ID {id} was issued again"));
                 }
-                model.history.schemas.insert(id, (number, sent_ms));
+                let schema =
+                    Schema { number, sent_ms, states: vec![Subject::Live(None)], replaced: Vec::new() };
+                if let Some(earlier) = model.history.schemas.insert(id, schema) {
+                    model.report(Check::NumberReused, format!("schema ID {id} was that of {earlier:?}"));
+                }
                 done(cluster)
             }
             Err((_, message)) => {
@@ -81,22 +103,62 @@ impl Simulation {
         }
     }
 
+    /// Compares the state of a subject with the model, and adopts it. Returns whether it is permanently deleted, and may be.
+    fn check_subject(
+        &mut self,
+        node: usize,
+        (id, schema): (i64, &Schema),
+        occasion: &Occasion,
+    ) -> Result<bool, Ended> {
+        if !self.model.borrow().has_changed_subjects {
+            return Ok(false);
+        }
+        let found = match self.read_subject(node, schema.number)? {
+            Ok(found) => found,
+            Err(message) => {
+                self.report(
+                    Check::SchemaLost,
+                    format!("for the subject of ID {id}, node {node} says: {message}"),
+                );
+                return Ok(false);
+            }
+        };
+        let is_allowed = schema.allows(found, occasion);
+        let check = match (found, schema.states[0]) {
+            (Subject::Live(_), Subject::Live(_)) => Check::SettingLost,
+            (Subject::Deleted, _) | (_, Subject::Live(_)) => Check::SchemaLost,
+            _ => Check::DeletedDataReturns,
+        };
+        if !is_allowed && !(found == Subject::Deleted && occasion.may_lose_schema(schema.sent_ms)) {
+            self.report(
+                check,
+                format!("the subject of schema {id} is {found:?} instead of {:?}", schema.states),
+            );
+        }
+        self.model.borrow_mut().history.schemas.entry(id).and_modify(|it| it.states = vec![found]);
+        Ok(is_allowed && found == Subject::Deleted)
+    }
+
     /// Looks up every ID at the cluster that orders the writes, and gives up those that are lost.
     pub(super) fn check_schemas(&mut self, occasion: &Occasion) -> Result<(), Ended> {
         let (schemas, nodes) =
             (self.model.borrow().history.schemas.clone(), self.hosts.nodes_of(self.active));
         let may_differ = self.model.borrow().may_repeat_schema_ids
             && matches!(occasion, Occasion::Failover(it) if !it.is_of_one_history);
-        for ((id, (number, sent_ms)), node) in schemas.into_iter().zip(nodes.cycle()) {
+        for ((id, schema), node) in schemas.into_iter().zip(nodes.cycle()) {
+            let Schema { number, sent_ms, .. } = schema;
+            let is_deleted = self.check_subject(node, (id, &schema), occasion)?;
             let request = Request::new("GET", &format!("/schemas/ids/{id}"), Default::default());
-            let may_be_lost = match occasion {
-                Occasion::Failover(failover) => {
-                    failover.names_partition(registry::TOPIC, 0) || failover.covers(sent_ms)
-                }
-                _ => occasion.reports(registry::TOPIC),
-            };
+            let may_be_lost = occasion.may_lose_schema(sent_ms);
             match self.call_registry(node, request, 2 * PROGRESS_MS)? {
-                Ok(found) if found.to_string().contains(&format!("schema_{number}_")) => continue,
+                Ok(found) if found.to_string().contains(&format!("schema_{number}_")) => {
+                    if is_deleted {
+                        self.report(Check::DeletedDataReturns, format!("the deleted schema {id} is {found}"));
+                    }
+                    continue;
+                }
+                // The ID stays in the model unless the registry may never have had it.
+                Err((404, _)) if is_deleted && !occasion.may_undo_schema_change(sent_ms) => continue,
                 // The standby still has the schema that had this ID before a restore or an accepted loss.
                 Ok(_) if may_be_lost && may_differ => {}
                 Ok(found) => {

@@ -37,6 +37,12 @@ impl Client {
             self.backs_off().await;
         }
         self.model.borrow_mut().share_group.exists = true;
+        self.model
+            .borrow_mut()
+            .topic(incarnation)
+            .partitions
+            .iter_mut()
+            .for_each(|it| it.share_change = None);
         let mut heartbeat = ShareGroupHeartbeatRequest {
             group_id: Group::Share.as_str().into(),
             member_id: MEMBER.into(),

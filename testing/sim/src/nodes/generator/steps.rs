@@ -111,6 +111,37 @@ pub(super) enum TransactionEnd {
     LeaveOpen,
 }
 
+/// The compatibility level of a subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Compatibility {
+    None,
+    Full,
+}
+
+impl Compatibility {
+    pub(super) const ALL: [Compatibility; 2] = [Self::None, Self::Full];
+
+    pub(super) fn as_str(self) -> &'static str {
+        ["NONE", "FULL"][self as usize]
+    }
+}
+
+/// The `cleanup.policy` of [`TopicName::Compacted`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum CleanupPolicy {
+    Compact,
+    Delete,
+    Both,
+}
+
+impl CleanupPolicy {
+    pub(super) fn as_str(self) -> &'static str {
+        ["compact", "delete", "compact,delete"][self as usize]
+    }
+}
+
 /// The path of a `zoolog restore`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -192,6 +223,13 @@ pub(super) enum Action {
     },
     SetLocalRetention {
         ms: u64,
+    },
+    SetCleanupPolicy {
+        policy: CleanupPolicy,
+    },
+    SetMinIsr {
+        topic: TopicName,
+        replicas: u64,
     },
     Produce {
         topic: TopicName,
@@ -308,6 +346,46 @@ pub(super) enum Action {
         topic: TopicName,
         first: usize,
         replicas: usize,
+        /// When the operator interrupts the move.
+        cancel_after_ms: Option<u64>,
+    },
+    CancelMoves {
+        topic: TopicName,
+    },
+    SetReplicationFactor {
+        topic: TopicName,
+        factor: usize,
+    },
+    DeleteGroup {
+        group: Group,
+        /// Whether the operator waits for the link before and after the command.
+        wait: bool,
+    },
+    DeleteOffsets {
+        topic: TopicName,
+        group: Group,
+        wait: bool,
+    },
+    SeekShared {
+        topic: TopicName,
+        to: ResetTarget,
+        wait: bool,
+    },
+    AbortTransaction {},
+    AbortHanging {
+        topic: TopicName,
+    },
+    DeleteSchema {
+        node: usize,
+        age: usize,
+        permanent: bool,
+        /// Whether the command names the version instead of the whole subject.
+        version: bool,
+    },
+    SetCompatibility {
+        node: usize,
+        age: usize,
+        level: Compatibility,
     },
     ElectLeaders {
         topic: TopicName,

@@ -31,6 +31,7 @@ impl Topic {
             has_deleted_records: false,
             local_retention: None,
             settings: configs(name, false).into_iter().map(pair).collect(),
+            uncompacted_from: None,
             changed_ms: now_ms,
             is_uncertain: false,
             may_be_absent: false,
@@ -114,6 +115,12 @@ impl Client {
 
     pub(super) async fn delete_topic(&mut self, incarnation: Incarnation) -> Result<(), Failure> {
         let name = self.model.borrow_mut().topic(incarnation).name;
+        self.model
+            .borrow_mut()
+            .topic(incarnation)
+            .partitions
+            .iter_mut()
+            .for_each(Partition::forget_group_commands);
         let topic_names = vec![name.as_str().into()];
         let request = DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() };
         let result = self.change(incarnation, Target::Controller, request.into(), 5).await;
@@ -193,7 +200,7 @@ impl Client {
         &mut self,
         incarnation: Incarnation,
         key: &str,
-        value: u64,
+        value: impl ToString,
     ) -> Result<(), Failure> {
         let resource_name = self.model.borrow_mut().topic(incarnation).name.as_str().into();
         let configs = vec![AlterableConfig {
