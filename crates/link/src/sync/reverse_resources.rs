@@ -3,10 +3,11 @@
 //! Invariants: only what was copied is removed at the source. `reverse_access` adds ACLs there. A change is written back or reported.
 //! Tested in `compat/links/test_rights.py`.
 use super::configs::describe;
+use super::offsets::SHARE;
 use super::resources::{
     ACLS, GROUPS, QUOTAS, acl_name, local_acls, local_groups, source_acls, source_quotas,
 };
-use super::{Report, Result, Round, SyncError, TIMEOUT_MS, fence_record};
+use super::{Report, Result, Round, SyncError, TIMEOUT_MS, concurrently, fence_record};
 use crate::check::optional;
 use client::kafka::{BrokerClient, Resource};
 use controller::link::SourceFence;
@@ -74,16 +75,30 @@ impl Round<'_> {
         if self.link.copies_coordinators {
             let ours: BTreeSet<String> =
                 self.context.local.groups().await?.into_iter().map(|it| it.name).collect();
+            let mut comparisons = Vec::new();
             for group in optional(self.source.groups().await)?.unwrap_or_default() {
                 if !ours.contains(&group.name) {
                     report.warn(
                         "groups are not deleted at the source, so these keep their old offsets",
                         group.name,
                     );
+                } else if group.kind != SHARE && !self.link.is_local_group(&group.name) {
+                    comparisons.push(self.offsets_only_at_source(group.name));
                 }
+            }
+            for offset in concurrently(comparisons).await.into_iter().flatten() {
+                report.warn("offsets are not deleted at the source, so groups keep these although this cluster has none", offset);
             }
         }
         Ok(())
+    }
+
+    /// A group's committed offsets in linked topics that this cluster lacks. A group that cannot be read is omitted.
+    async fn offsets_only_at_source(&self, group: String) -> Vec<String> {
+        let Ok(ours) = self.context.local.committed(&group).await else { return Vec::new() };
+        let mut theirs = self.source.committed(&group).await.unwrap_or_default();
+        theirs.retain(|key, _| self.link.links(&key.0) && !ours.contains_key(key));
+        theirs.into_iter().map(|((topic, index), it)| format!("{group} in {topic}-{index} at {}", it.offset)).collect()
     }
 
     /// Deletes the ACLs that were copied from the source and have been deleted here.
