@@ -14,6 +14,8 @@ pub(crate) enum Handling {
     Forwarded(RequestKind),
     /// They fail while the source orders the writes.
     Refused,
+    /// They change the start offsets of a share group. They are refused too, and wait during a demotion, which writes those back.
+    ShareOffsetChange,
 }
 
 /// What a forwarded request does, which determines how it is treated on a standby and during a switch.
@@ -49,7 +51,7 @@ pub(super) enum Mode {
 impl Handling {
     fn of_api(api: ApiKey) -> Handling {
         use ApiKey::*;
-        use Handling::{Forwarded, Local, Refused};
+        use Handling::{Forwarded, Local, Refused, ShareOffsetChange};
         match api {
             Produce
             | DeleteRecords
@@ -82,11 +84,8 @@ impl Handling {
             | ListTransactions => Forwarded(RequestKind::CoordinatorRead),
             Fetch | ListOffsets => Forwarded(RequestKind::Read),
             // The partition's leader delivers a share group's records, so its requests cannot be split between the clusters.
-            ShareGroupHeartbeat
-            | ShareFetch
-            | ShareAcknowledge
-            | AlterShareGroupOffsets
-            | DeleteShareGroupOffsets => Refused,
+            ShareGroupHeartbeat | ShareFetch | ShareAcknowledge => Refused,
+            AlterShareGroupOffsets | DeleteShareGroupOffsets => ShareOffsetChange,
             // These read what the link has copied.
             Metadata
             | DescribeTopicPartitions
@@ -165,7 +164,10 @@ impl Handling {
     /// Whether a switch must wait for the request.
     pub(super) fn is_write(self) -> bool {
         use RequestKind::*;
-        matches!(self, Handling::Forwarded(Write | StandbyWrite | CoordinatorWrite))
+        matches!(
+            self,
+            Handling::Forwarded(Write | StandbyWrite | CoordinatorWrite) | Handling::ShareOffsetChange
+        )
     }
 
     /// `None` if the request is executed locally.
@@ -175,6 +177,8 @@ impl Handling {
             Handling::Forwarded(kind) => kind.mode(link),
             Handling::Refused if link.state.is_mirror() => Some(Mode::ReadOnly),
             Handling::Refused => (link.state == LinkState::FailingOver).then_some(Mode::Paused),
+            Handling::ShareOffsetChange if link.state == LinkState::Demoting => Some(Mode::Paused),
+            Handling::ShareOffsetChange => Handling::Refused.mode(link),
         }
     }
 }
@@ -227,6 +231,21 @@ mod tests {
             let mut link = LinkView::default();
             (link.record.state, link.record.copies_coordinators) = (state, true);
             assert_eq!(apis.map(|api| Handling::of_api(api).mode(&link)), expected, "{state:?}");
+        }
+    }
+
+    #[test]
+    fn a_demotion_pauses_the_resets_of_share_groups() {
+        let handling = Handling::of_api(ApiKey::AlterShareGroupOffsets);
+        assert!(handling.is_write());
+        for (state, expected) in [
+            (LinkState::Promoted, None),
+            (LinkState::Demoting, Some(Mode::Paused)),
+            (LinkState::Forwarding, Some(Mode::ReadOnly)),
+        ] {
+            let mut link = LinkView::default();
+            link.record.state = state;
+            assert_eq!(handling.mode(&link), expected, "{state:?}");
         }
     }
 }

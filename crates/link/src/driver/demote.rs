@@ -1,4 +1,4 @@
-//! The actions of a demotion in this cluster. `hand_back` has those at the source.
+//! The actions of a demotion in this cluster. `hand_back` and `share_write_back` have those at the source.
 use super::cut::POLL_INTERVAL;
 use super::{Driver, Result};
 use controller::link::{LinkView, LinkedTopic, NodeRequest};

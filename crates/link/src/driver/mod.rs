@@ -2,8 +2,9 @@
 //!
 //! `run` performs the actions that [`crate::transition`] decides. They are in `promote`, `demote` and `failover`, and in these files:
 //! `verification` compares the clusters, `cut` their offsets, `fence` stops the source's clients, `transaction_checks` prepares it
-//! for the write-back, and `hand_back` returns the groups to it. `start` creates the record, and `update` changes its settings.
-//! `topic_check` relates committed offsets to topic IDs, and `share_groups` prepares a fail-back below cluster level 5.
+//! for the write-back, and `hand_back` and `share_write_back` return the groups to it. `start` creates the record, and `update`
+//! changes its settings. `topic_check` relates committed offsets to topic IDs, and `share_groups` prepares a fail-back below
+//! cluster level 5.
 //!
 //! Invariants: the driver can be cancelled at any point. Only a transition changes the state, the fallback state or the fence.
 mod cut;
@@ -15,6 +16,7 @@ mod hand_back;
 mod promote;
 mod run;
 mod share_groups;
+mod share_write_back;
 mod start;
 mod topic_check;
 mod transaction_checks;

@@ -3,7 +3,9 @@
 //! Invariant: every write is conditional on the record from which it was computed.
 //! Tested in `crates/controller/tests/brokers/single.rs`.
 use super::cut::{Cut, LaterStarts};
-use super::{Driver, DriverError, Result, SOURCE_TIMEOUT, fence, hand_back, transaction_checks};
+use super::{
+    Driver, DriverError, Result, SOURCE_TIMEOUT, fence, hand_back, share_write_back, transaction_checks,
+};
 use crate::advice;
 use crate::transition::{Action, Event, Observation, transition};
 use controller::link::{FailoverReport, LinkRecord, LinkState, LinkView, PromoteOptions};
@@ -41,6 +43,12 @@ impl Run {
 
     fn pause_limit(&self) -> Duration {
         Duration::from_millis(self.options.pause_timeout_ms)
+    }
+
+    /// The time limit of requests whose failure need not cancel the switch. It leaves time for the later actions.
+    fn half_of_remaining_pause(&self) -> Instant {
+        let now = Instant::now();
+        now + self.deadline.map_or(self.pause_limit(), |it| it.saturating_duration_since(now)) / 2
     }
 }
 
@@ -184,6 +192,13 @@ impl Driver {
                 hand_back::remove_members(&self.context.local, &source, &link).await?
             }
             Action::CommitOffsets => hand_back::commit_offsets(&self.context.local, &source, &link).await?,
+            Action::WriteBackShareOffsets => {
+                let (limit, accepts_loss) = (run.half_of_remaining_pause(), run.options.accept_data_loss);
+                let written =
+                    share_write_back::write_back(&self.context, &source, &run.cut, limit, accepts_loss);
+                let warnings = Box::pin(written).await?;
+                run.warnings.extend(warnings);
+            }
             Action::ReleaseCoordinatorTopics => self.release_coordinator_topics(&link).await?,
             Action::ReportMissingData => {
                 run.link = self.store_topic_check(link).await?;
@@ -219,7 +234,9 @@ fn obstacle_of(action: Action) -> &'static str {
         }
         Action::AbortTransactions => "open transactions have not been aborted",
         Action::MoveLocalGroups => "the local groups have not been moved",
-        Action::CommitOffsets => "the source has not received the group offsets",
+        Action::CommitOffsets | Action::WriteBackShareOffsets => {
+            "the source has not received the group offsets"
+        }
         Action::FindCut => "the source has not reported its end offsets",
         Action::RequireQuietSource => "a node has not reported its direct clients",
         Action::CutTree => "the znodes have not been copied completely",

@@ -98,7 +98,10 @@ impl Round<'_> {
         let Ok(ours) = self.context.local.committed(&group).await else { return Vec::new() };
         let mut theirs = self.source.committed(&group).await.unwrap_or_default();
         theirs.retain(|key, _| self.link.links(&key.0) && !ours.contains_key(key));
-        theirs.into_iter().map(|((topic, index), it)| format!("{group} in {topic}-{index} at {}", it.offset)).collect()
+        theirs
+            .into_iter()
+            .map(|((topic, index), it)| format!("{group} in {topic}-{index} at {}", it.offset))
+            .collect()
     }
 
     /// Deletes the ACLs that were copied from the source and have been deleted here.

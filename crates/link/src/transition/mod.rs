@@ -126,7 +126,7 @@ fn decide(record: &LinkRecord, event: Event, observed: &Observation) -> Result<T
         }
         Event::ReadyToDemote => enter(Demoting)
             .and([Confirm, MoveLocalGroups, AbortTransactions, WriteBackMetadata, CommitOffsets])
-            .and([FindCut, StoreCut, ReleaseCoordinatorTopics])
+            .and([FindCut, WriteBackShareOffsets, StoreCut, ReleaseCoordinatorTopics])
             .then(Event::DemotionCut),
         // With a fallback state, the source is then restored as after a cancelled promotion.
         Event::DemotionCut => Transition::write(record, |it| {

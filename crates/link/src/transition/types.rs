@@ -107,6 +107,8 @@ pub(crate) enum Action {
     MoveLocalGroups,
     RemoveGroupMembers,
     CommitOffsets,
+    /// Sets the start offsets of share groups at the source. It needs the result of [`Action::FindCut`].
+    WriteBackShareOffsets,
     /// Lets the coordinators' topics, which have diverged since the promotion, be copied again.
     ReleaseCoordinatorTopics,
     ReportMissingData,
