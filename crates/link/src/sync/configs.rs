@@ -1,7 +1,8 @@
 //! Copies the configuration of linked topics.
 //!
 //! Invariants: a copy keeps its records at least as long as its source, whatever the defaults of the two clusters. On a standby, a
-//! change that would remove records takes effect only after a delay, because it may be an accident.
+//! change that would remove records takes effect only after a delay, because it may be an accident. The part of a change that keeps
+//! more records is never delayed.
 //! Tested in `compat/links/test_following.py` and `compat/links/test_rights.py`.
 use super::replicas::{LOWER_MIN_ISR, lowest_factor};
 use super::translation::{RETENTION_KEYS, SIZE_KEY, keep};
@@ -13,13 +14,16 @@ use crate::follower::{ConfigEntry, ConfigOrigin, source_configs};
 pub(super) use crate::follower::{OF_TOPIC, TOPICS_PER_REQUEST};
 use client::kafka::Kafka;
 use controller::admin::{ConfigChanges, ConfigResource};
-use controller::config::{ConfigMap, TopicConfig};
+use controller::config::{BrokerConfig, ConfigMap, TopicConfig, validate_topic_config};
 use controller::link::LinkState;
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::MetadataResponse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+const DELAY_WARNING: &str = "a shorter retention or a new cleanup.policy takes effect after the delete delay, or after `zoolog link \
+     release TOPIC`; after an earlier failover, these topics keep more records than at the source until you change their settings";
 
 /// Describes resources of one type in one request. The results have the order of `names`.
 pub(super) async fn describe(
@@ -70,12 +74,42 @@ pub(super) fn replication_factor(topic: &TopicView) -> usize {
     topic.partitions.first().map_or(1, |it| it.target_replicas().len())
 }
 
+/// Whether a retention limit becomes lower. A negative one is unlimited.
+fn is_lower(old: i64, new: i64) -> bool {
+    new >= 0 && (old < 0 || new < old)
+}
+
 fn removes_more(old: &TopicConfig, new: &TopicConfig) -> bool {
-    let is_lower = |old: i64, new: i64| new >= 0 && (old < 0 || new < old);
     let is_shorter =
         is_lower(old.retention_ms, new.retention_ms) || is_lower(old.retention_bytes, new.retention_bytes);
     (new.cleanup_policy.compact && !old.cleanup_policy.compact)
         || (new.cleanup_policy.delete && (is_shorter || !old.cleanup_policy.delete))
+}
+
+/// The overrides during the delay of a change from `current` to `wanted`. They keep every record that either of the two keeps.
+fn during_delay(broker: &BrokerConfig, current: &ConfigMap, mut wanted: ConfigMap) -> ConfigMap {
+    let [old, new] = [current, &wanted].map(|overrides| TopicConfig::effective(broker, overrides).0);
+    if is_lower(old.retention_ms, new.retention_ms) {
+        keep(&mut wanted, current, "retention.ms");
+    }
+    if is_lower(old.retention_bytes, new.retention_bytes) {
+        keep(&mut wanted, current, "retention.bytes");
+    }
+    let exceeds = |one: &TopicConfig, other: &TopicConfig| {
+        let (one, other) = (one.cleanup_policy, other.cleanup_policy);
+        (one.compact && !other.compact) || (one.delete && !other.delete)
+    };
+    if exceeds(&new, &old) && exceeds(&old, &new) {
+        // One policy replaces the other, so neither may remove records.
+        wanted.extend(unlimited_retention());
+    } else if exceeds(&new, &old) {
+        keep(&mut wanted, current, "cleanup.policy");
+    }
+    // With `remote.log.copy.disable`, the local limits must equal the total ones, which is their default.
+    if validate_topic_config(broker, &wanted).is_err() {
+        wanted.retain(|key, _| !key.starts_with("local.retention."));
+    }
+    wanted
 }
 
 /// What is remembered about the topics between rounds.
@@ -168,10 +202,8 @@ impl TopicConfigs {
                 .map_or(now_ms.saturating_add(round.link.delete_delay_ms), |(_, due_ms)| due_ms);
             self.delayed.insert(topic.name.clone(), (values, due_ms));
             if now_ms < due_ms {
-                RETENTION_KEYS.iter().for_each(|key| keep(&mut wanted, &topic.overrides, key));
-                warnings.push(
-                    "a shorter retention or a new cleanup.policy takes effect after the delete delay, or after `zoolog link release TOPIC`".to_owned(),
-                );
+                wanted = during_delay(&broker, &topic.overrides, wanted);
+                warnings.push(DELAY_WARNING.to_owned());
             }
         }
         if wanted != *topic.overrides {
@@ -208,5 +240,62 @@ impl Round<'_> {
             .controller
             .alter_configs(&resource, ConfigChanges::Replacement(&pairs), false, TIMEOUT_MS)
             .await?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn map(text: &str) -> ConfigMap {
+        let pairs = text.split_whitespace().filter_map(|it| it.split_once('='));
+        pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    #[test]
+    fn only_the_part_of_a_change_that_removes_records_is_delayed() {
+        let unlimited = "cleanup.policy=delete retention.ms=-1 retention.bytes=-1";
+        for (current, wanted, expected) in [
+            ("cleanup.policy=compact", "cleanup.policy=delete retention.ms=1", unlimited),
+            ("cleanup.policy=compact", "", unlimited),
+            ("retention.ms=5", "cleanup.policy=compact retention.ms=5", unlimited),
+            ("cleanup.policy=compact", "cleanup.policy=compact,delete", "cleanup.policy=compact"),
+            ("cleanup.policy=compact,delete retention.ms=5", "retention.ms=1", "retention.ms=5"),
+            ("retention.ms=5", "cleanup.policy=compact,delete retention.ms=9", "retention.ms=9"),
+            ("retention.ms=5", "retention.ms=9 retention.bytes=1", "retention.ms=9"),
+            ("retention.bytes=5", "retention.ms=1 segment.ms=7", "segment.ms=7"),
+            ("retention.ms=-1", "", "retention.ms=-1"),
+        ] {
+            let found = during_delay(&BrokerConfig::default(), &map(current), map(wanted));
+            assert_eq!(found, map(expected), "{current} / {wanted}");
+        }
+    }
+
+    #[test]
+    fn a_delay_loses_no_records_and_does_not_end_early() {
+        let (broker, mut all) = (BrokerConfig::default(), Vec::new());
+        for policy in ["", "cleanup.policy=", "cleanup.policy=compact", "cleanup.policy=compact,delete"] {
+            for ms in ["", "retention.ms=-1", "retention.ms=5"] {
+                for bytes in ["", "retention.bytes=5", "retention.bytes=9"] {
+                    all.push(map(&format!("{policy} {ms} {bytes}")));
+                }
+            }
+        }
+        // `delete` without a limit removes nothing.
+        let config = |overrides: &ConfigMap| {
+            let mut config = TopicConfig::effective(&broker, overrides).0;
+            config.cleanup_policy.delete &= config.retention_ms >= 0 || config.retention_bytes >= 0;
+            config
+        };
+        for current in &all {
+            for wanted in all.iter().filter(|it| removes_more(&config(current), &config(it))) {
+                let found = during_delay(&broker, current, wanted.clone());
+                assert!(!removes_more(&config(current), &config(&found)), "{current:?} / {wanted:?}");
+                assert!(!removes_more(&config(wanted), &config(&found)), "{current:?} / {wanted:?}");
+                // The next round finds the same change and the same overrides.
+                assert!(removes_more(&config(&found), &config(wanted)), "{current:?} / {wanted:?}");
+                assert_eq!(during_delay(&broker, &found, wanted.clone()), found, "{current:?} / {wanted:?}");
+            }
+        }
     }
 }

@@ -626,13 +626,16 @@ pub(super) fn judge_gaps(topic: &Topic, observed: &ObservedTopic) -> Option<Find
     })
 }
 
-/// During its delete delay, a standby keeps a longer retention, and does not add a cleanup policy.
+/// During its delete delay, a standby keeps a longer retention, and does not add a cleanup policy. It stops compacting at once.
 pub(super) fn judge_settings(topic: &Topic, observed: &ObservedTopic, is_standby: bool) -> Option<Finding> {
     let duration = |value: &str| value.parse().unwrap_or(u64::MAX);
     topic.settings.iter().find_map(|(key, expected)| {
         let found = observed.settings.get(key).map_or("", String::as_str);
         let removes_more = match key.as_str() {
-            "cleanup.policy" => expected.split(',').any(|policy| !found.contains(policy)),
+            "cleanup.policy" => {
+                expected.split(',').any(|policy| !found.contains(policy))
+                    && (expected.contains("compact") || !found.contains("compact"))
+            }
             _ => key.ends_with("retention.ms") && duration(found) > duration(expected),
         };
         let is_delayed = is_standby && removes_more;
