@@ -8,6 +8,7 @@
 //! - `follower` reads, compares and fetches from the source, also for imports. `verify` compares the two clusters.
 //! - `missing_topics` tracks the source's topics and partitions that this cluster lacks.
 //! - `key_removals` removes the keys whose tombstones a copy has missed from this node's replicas.
+//! - `mirror_compaction` keeps a copy from compacting records that the source's current settings keep.
 //! - `schemas` forwards changes of the schema registry, and `compaction` limits the followers' compaction during a write-back.
 mod advice;
 pub mod check;
@@ -21,6 +22,7 @@ pub mod follower;
 mod groups;
 mod key_removals;
 mod local_groups;
+mod mirror_compaction;
 mod missing_topics;
 mod problems;
 pub mod schemas;

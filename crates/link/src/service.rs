@@ -4,7 +4,7 @@ use super::data::DataLink;
 use super::driver::{Command, Driver, DriverError, Outcome, Result, leader_epoch_sum};
 use super::tree::TreeLink;
 use super::verify::Verifications;
-use super::{compaction, status};
+use super::{compaction, mirror_compaction, status};
 use base::Mutex;
 use bytes::Bytes;
 use controller::admin::AdminError;
@@ -54,6 +54,7 @@ impl LinkRuntime {
         runtime.context.broker.spawn(base::boxed(runtime.clone().report_problems()));
         runtime.context.broker.spawn(base::boxed(runtime.clone().copy_tree()));
         runtime.context.broker.spawn(base::boxed(runtime.clone().limit_compaction()));
+        runtime.context.broker.spawn(base::boxed(runtime.clone().permit_mirror_compaction()));
         runtime.context.broker.spawn(base::boxed(runtime.clone().remove_deleted_keys()));
         runtime
     }
@@ -61,6 +62,11 @@ impl LinkRuntime {
     async fn limit_compaction(self: Arc<Self>) {
         let is_wanted = |link: &LinkView, _| link.state == LinkState::Promoted && link.writes_back;
         self.run_while(is_wanted, |link| compaction::poll_leaders(&self.context, link)).await;
+    }
+
+    async fn permit_mirror_compaction(self: Arc<Self>) {
+        let is_wanted = |link: &LinkView, _| link.state.copies() && !link.is_paused;
+        self.run_while(is_wanted, |link| mirror_compaction::run(&self.context, link)).await;
     }
 
     async fn remove_deleted_keys(self: Arc<Self>) {

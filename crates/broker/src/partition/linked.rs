@@ -113,6 +113,7 @@ impl Partition {
         }
         change.changed = true;
         self.written_back.store(0, Ordering::Release);
+        self.compactable_end.store(0, Ordering::Release);
         self.matches_source.store(false, Ordering::Release);
         let outcome = if mode == LinkMode::Mirror {
             self.log.truncate_to(self.log.log_end_offset()).map(drop)
@@ -302,6 +303,16 @@ impl Partition {
         self.written_back.load(Ordering::Acquire)
     }
 
+    /// Records that the source still compacted the topic after this mirror had received the records below `offset`.
+    pub fn set_compactable_end(&self, offset: i64) {
+        self.compactable_end.store(offset, Ordering::Release);
+    }
+
+    /// The last offset given to [`Partition::set_compactable_end`].
+    pub fn compactable_end(&self) -> i64 {
+        self.compactable_end.load(Ordering::Acquire)
+    }
+
     /// Waits until the records below the offset of a DeleteRecords request are written back, or the request is bound to fail.
     /// Returns that offset. During a write-back, -1 becomes the high watermark at the time of the call.
     pub(crate) async fn wait_for_write_back(&self, offset: i64, deadline: Instant) -> i64 {
@@ -328,9 +339,10 @@ impl Partition {
     }
 
     /// The offset from which compaction must not remove records. A gap cannot be written back, and a failover needs the
-    /// earlier records of `__transaction_state`.
+    /// earlier records of `__transaction_state`. A mirror can receive records before the setting that ends their compaction.
     pub(crate) fn compaction_limit(&self) -> i64 {
         match self.link_mode() {
+            LinkMode::Mirror if !is_coordinator_topic(&self.topic) => self.compactable_end(),
             LinkMode::FailingOver => 0,
             LinkMode::WriteBack => self.retention_limit(),
             _ => i64::MAX,

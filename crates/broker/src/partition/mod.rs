@@ -83,6 +83,8 @@ pub struct Partition {
     matches_source: AtomicBool,
     /// The offset below which a cluster link has written the records back to its source.
     written_back: AtomicI64,
+    /// The offset below which a cluster link permits the compaction of a mirror.
+    compactable_end: AtomicI64,
     /// The local log start offset that survives a crash.
     stored_start: AtomicI64,
     tier: OnceLock<Arc<Tier>>,
@@ -139,6 +141,7 @@ impl Partition {
             beyond_end: linked::BeyondEnd::default(),
             matches_source: AtomicBool::new(false),
             written_back: AtomicI64::new(0),
+            compactable_end: AtomicI64::new(0),
             tier: OnceLock::new(),
             traffic: Traffic::default(),
             gone: AtomicBool::new(false),

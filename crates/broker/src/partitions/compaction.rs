@@ -7,6 +7,7 @@
 use super::log_dirs::LogDirectory;
 use super::maintenance::millis;
 use super::{Partitions, Replica};
+use crate::LinkMode;
 use base::Mutex;
 use log::{Checkpoint, Cleanable, Log, LogError, TopicPartition};
 use std::collections::{HashMap, HashSet};
@@ -97,18 +98,23 @@ impl Partitions {
             return None;
         }
         let cleaned_to = replica.dir.cleaned_to(log.partition());
-        let dirty = log.cleanable(cleaned_to).inspect_err(|error| self.give_up(replica, error)).ok()?;
+        let mut dirty = log.cleanable(cleaned_to).inspect_err(|error| self.give_up(replica, error)).ok()?;
         if cleaned_to.is_some_and(|cleaned_to| dirty.first_dirty < cleaned_to)
             && let Err(error) = replica.dir.note_cleaned(log, dirty.first_dirty)
         {
             // The log was truncated below the checkpoint, which must be persisted for the next start.
             tracing::warn!(%error, "cannot write the cleaner checkpoint");
         }
+        let limit = replica.partition.compaction_limit();
+        // A busy mirror can always have a closed segment beyond its limit.
+        if limit > dirty.first_dirty && replica.partition.link_mode() == LinkMode::Mirror {
+            dirty.first_uncleanable = dirty.first_uncleanable.min(limit);
+        }
         let is_unmoved = self.cleaner.unmoved.lock().get(&key) == Some(&dirty.first_uncleanable);
         (!is_unmoved
             && dirty.is_due(&config)
             && !replica.partition.keeps_history(self.world.clock.wall_ms())
-            && dirty.first_uncleanable <= replica.partition.compaction_limit())
+            && dirty.first_uncleanable <= limit)
         .then_some(dirty)
     }
 

@@ -144,6 +144,23 @@ async fn followers_set_aside_what_their_leader_truncates() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_mirror_is_compacted_only_as_far_as_the_link_permits() {
+    let cluster = following(&[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0")]).await;
+    let leader = replica(&cluster, 1);
+    for _ in 0..4 {
+        copy(&leader, &[3]).unwrap();
+        leader.log().roll().unwrap();
+    }
+    cluster.until("the records are committed", || cluster.high_watermark(1) == 4).await;
+    let batch_bytes = record("copied").len() as u64;
+    for (end, batches) in [(0, 4), (2, 3), (4, 1)] {
+        leader.set_compactable_end(end);
+        cluster.broker(1).partitions().clean_all_due(1 << 20);
+        assert_eq!(leader.log().size(), batches * batch_bytes, "below offset {end}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn retention_waits_for_the_source() {
     let cluster = following(&[("retention.bytes", "0")]).await;
     let leader = replica(&cluster, 1);
