@@ -11,6 +11,7 @@
 use super::DataLink;
 use super::replica::{Assigned, Problem, Replica};
 use super::worker::{THROTTLE_BURST_MS, throttle_rate};
+use crate::follower::Target;
 use crate::verify::{LocalLog, Pace, RecordCheck};
 use broker::Partition;
 use client::kafka::{Isolation, Kafka, OffsetSpec};
@@ -263,7 +264,8 @@ impl DataLink {
             local: LocalLog::Cluster(&local),
             source: &source,
             workers: self.broker.world().workers,
-            target: &assigned.target(),
+            // The source may have turned compaction off since the copy passed the gap.
+            target: &Target { is_compacted: true, ..assigned.target() },
             was_written_back: self.link().is_some_and(|link| link.demotions > 0),
             pace: self,
         };
