@@ -115,7 +115,7 @@ impl Partitions {
             && dirty.is_due(&config)
             && !replica.partition.keeps_history(self.world.clock.wall_ms())
             && dirty.first_uncleanable <= limit)
-        .then_some(dirty)
+            .then_some(dirty)
     }
 
     fn clean(&self, replica: &Replica, dirty: &Cleanable, dedupe_bytes: u64) {

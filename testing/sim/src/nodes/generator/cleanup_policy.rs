@@ -5,12 +5,22 @@ use super::execute::{Outcome, SKIPPED, done};
 use super::link_status::NO_LAG;
 use super::simulation::Simulation;
 use super::steps::{Action, CleanupPolicy, TopicName};
+use controller::link::{Difference, DifferenceKind, Holder};
 
 /// How long the brokers of a cluster without faults take to apply a setting.
 const APPLY_MS: u64 = 500;
 
 impl Simulation {
+    /// Whether a difference can be real because one cluster had compacted more than the other when compaction was turned off.
+    pub(super) fn may_differ_by_compaction(&self, difference: &Difference) -> bool {
+        self.has_ended_compaction
+            && difference.kind == DifferenceKind::Records
+            && difference.resource == TopicName::Compacted.as_str()
+            && matches!(difference.only_in, Some(Holder::Local | Holder::Source))
+    }
+
     pub(super) fn set_cleanup_policy(&mut self, cluster: usize, policy: CleanupPolicy) -> Outcome {
+        self.has_ended_compaction |= policy == CleanupPolicy::Delete;
         let outcome = self.run_application(Action::SetCleanupPolicy { policy }, cluster)?;
         self.changed_ms = self.hosts.now_ms;
         if policy != CleanupPolicy::Delete || outcome != done(cluster)? || !self.is_all_calm() {

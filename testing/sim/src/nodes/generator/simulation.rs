@@ -143,6 +143,8 @@ pub(super) struct Simulation {
     pub(super) corrupt_node: Option<usize>,
     /// When an application last changed something.
     pub(super) changed_ms: u64,
+    /// Whether `cleanup.policy=delete` was ever requested for the compacted topic.
+    pub(super) has_ended_compaction: bool,
     /// Until when a transaction may be open.
     pub(super) transactions_until_ms: u64,
     /// The time that was skipped while all nodes were down.
@@ -230,6 +232,7 @@ impl Simulation {
             failing_disks: BTreeSet::new(),
             corrupt_node: None,
             changed_ms: 0,
+            has_ended_compaction: false,
             transactions_until_ms: 0,
             downtime_ms: 0,
             clients: 0,
