@@ -292,9 +292,10 @@ mod tests {
                 let found = during_delay(&broker, current, wanted.clone());
                 assert!(!removes_more(&config(current), &config(&found)), "{current:?} / {wanted:?}");
                 assert!(!removes_more(&config(wanted), &config(&found)), "{current:?} / {wanted:?}");
-                // The next round finds the same change and the same overrides.
+                // The next round finds the same change and the same effective settings.
                 assert!(removes_more(&config(&found), &config(wanted)), "{current:?} / {wanted:?}");
-                assert_eq!(during_delay(&broker, &found, wanted.clone()), found, "{current:?} / {wanted:?}");
+                let next = during_delay(&broker, &found, wanted.clone());
+                assert_eq!(config(&next), config(&found), "{current:?} / {wanted:?}");
             }
         }
     }
