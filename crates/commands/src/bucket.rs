@@ -76,6 +76,7 @@ fn key_row(key: &Value) -> Value {
 fn print(out: &mut Output, report: &Value) -> Result<(), Failure> {
     for (field, heading) in [
         ("set_aside", "uploads of the abandoned history, which stay in the bucket"),
+        ("replacements", "uploads that replace missing segments"),
         ("missing", "missing from the bucket"),
     ] {
         let lines = items(report, field).iter().filter_map(Value::as_str).map(|line| format!("  {line}"));

@@ -211,6 +211,7 @@ fn step_lists_reach_their_coverage_marks() {
     for (list, mark) in [
         ("last-copy-in-an-open-transaction", "broker.transaction_outcome_is_lost"),
         ("replicas-moved-after-the-backup-of-the-znodes", "broker.unknown_partition_restored"),
+        ("restore-znodes-from-before-a-repeated-upload", "broker.missing_segment_is_replaced"),
         ("retention-during-a-demotion", "link.cut_found_later_start"),
         ("unclean-election-of-an-outdated-replica", "controller.unclean_election"),
     ] {

@@ -26,6 +26,7 @@ mod metrics;
 mod ownership;
 mod producers;
 mod reading;
+mod replacements;
 mod retention;
 mod sweep;
 mod take_over;

@@ -78,7 +78,12 @@ impl Tiering {
             None => drop(damage.remove(&partition)),
         }
         let latest_ms = self.world.clock.expiry_ms().saturating_sub(age_ms);
-        let is_garbage = |id: SegmentId| id.history() == history && current.supersedes(id);
+        // An upload with the offsets of a missing segment may be the only copy of its records.
+        let is_garbage = |id: SegmentId| {
+            id.history() == history
+                && current.supersedes(id)
+                && !missing.iter().any(|it| it.base_offset < id.end_offset && id.base_offset < it.end_offset)
+        };
         objects.retain(|it| {
             it.modified_ms <= latest_ms && partition.segment_of(&it.key).is_some_and(is_garbage)
         });

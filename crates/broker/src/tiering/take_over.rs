@@ -1,14 +1,15 @@
 //! `zoolog bucket take-over`: makes a copy, or a cluster that was restored from an older state, the bucket's owner.
 //!
 //! Invariants: no object is deleted. Uploads that the tree does not list stay in the bucket under their old history. A
-//! segment's znode is removed only if its objects are missing and the operator has accepted that.
+//! segment's znode is removed only if its objects are missing, and other uploads have its records or the operator has accepted
+//! their loss.
 //! Tested in `compat/tiered/test_history.py`.
 use super::Tiering;
 use super::sweep::missing_segments;
 use controller::ClusterLevel;
 use controller::tiering::TieringError;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use remote::{PartitionId, SegmentId};
+use remote::{PartitionId, RemoteSegment, SegmentId};
 use std::sync::atomic::Ordering;
 
 /// How many partitions are compared with the bucket at a time.
@@ -38,6 +39,8 @@ pub struct TakeOverReport {
     pub set_aside: Vec<String>,
     /// For each partition, the segments of this cluster that the bucket lacks.
     pub missing: Vec<String>,
+    /// For each partition, the uploads that replace missing segments.
+    pub replacements: Vec<String>,
 }
 
 /// How one partition differs from the bucket.
@@ -45,7 +48,12 @@ struct Difference {
     id: PartitionId,
     name: String,
     unknown: Vec<SegmentId>,
+    /// The missing segments that have no replacement.
     missing: Vec<SegmentId>,
+    /// The other missing segments, each with the uploads that replace it.
+    replaced: Vec<(SegmentId, Vec<RemoteSegment>)>,
+    /// The missing segments, or their first parts, whose records no upload has.
+    lost: Vec<SegmentId>,
 }
 
 impl Difference {
@@ -54,6 +62,10 @@ impl Difference {
         let last = segments.iter().map(|it| it.end_offset - 1).max()?;
         let (name, count, prefix) = (&self.name, segments.len(), self.id.prefix());
         Some(format!("{name}: {count} segment(s) between offsets {start} and {last}, in {prefix}"))
+    }
+
+    fn replacements(&self) -> Vec<SegmentId> {
+        self.replaced.iter().flat_map(|(_, run)| run).map(|it| it.id).collect()
     }
 }
 
@@ -84,7 +96,8 @@ impl Tiering {
             had_moved: was_owner && znode.moved_ms.is_some(),
             history: znode.history(),
             set_aside: unknown.filter_map(|it| it.describe(&it.unknown)).collect(),
-            missing: differences.iter().filter_map(|it| it.describe(&it.missing)).collect(),
+            missing: differences.iter().filter_map(|it| it.describe(&it.lost)).collect(),
+            replacements: differences.iter().filter_map(|it| it.describe(&it.replacements())).collect(),
         };
         if options.is_dry_run || !(report.missing.is_empty() || options.allows_missing) {
             return Ok(report);
@@ -92,6 +105,15 @@ impl Tiering {
         // First, because the gaps make the replicas keep their copies of these records.
         for difference in &differences {
             self.controller.drop_remote_segments(difference.id, &difference.missing).await?;
+            for (missing, run) in &difference.replaced {
+                self.controller.replace_remote_segment(difference.id, *missing, run).await?;
+                base::mark!("broker.missing_segment_is_replaced");
+                tracing::warn!(
+                    partition = difference.name,
+                    segment = %missing,
+                    "replaced a missing segment by other uploads of its records"
+                );
+            }
         }
         report.missing.iter().for_each(|line| tracing::error!("gave up missing objects of {line}"));
         if report.had_moved {
@@ -151,6 +173,24 @@ impl Tiering {
         };
         let mut unknown = id.complete_uploads(&objects);
         unknown.retain(|segment| !current.contains(*segment));
-        Ok(Difference { id, name, unknown, missing: missing_segments(&before, &objects, &current) })
+        unknown.sort_unstable();
+        let start = current.state.offsets.map_or(0, |offsets| offsets.start);
+        let (mut missing, mut replaced, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+        for segment_id in missing_segments(&before, &objects, &current) {
+            let segment =
+                current.segments_after(segment_id.end_offset - 1).first().ok_or(TieringError::Outdated)?;
+            let run = self.find_replacement(id, segment, &unknown).await?;
+            let end_offset = run.first().map_or(segment_id.end_offset, |it| it.id.base_offset);
+            if segment_id.base_offset.max(start) < end_offset {
+                lost.push(SegmentId { end_offset, ..segment_id });
+            }
+            if run.is_empty() {
+                missing.push(segment_id);
+            } else {
+                unknown.retain(|upload| run.iter().all(|it| it.id != *upload));
+                replaced.push((segment_id, run));
+            }
+        }
+        Ok(Difference { id, name, unknown, missing, replaced, lost })
     }
 }

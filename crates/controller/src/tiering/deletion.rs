@@ -1,14 +1,14 @@
 //! The znodes' part in deleting objects: marking a deleted topic, discarding the segments of a topic whose tiering is
 //! disabled, and removing znodes whose objects are gone.
 use super::view::unless_invalid;
-use super::znodes::{self, PartitionZnode, TopicZnode};
+use super::znodes::{self, PartitionZnode, SegmentZnode, TopicZnode};
 use super::{RemoteLog, TieringError};
 use crate::controller::Controller;
 use crate::executor::{collect_subtree, delete};
 use crate::fenced_writes::WRITES_MAX;
 use crate::view::TopicView;
 use ensemble::{Coordinator, CoordinatorError, Write};
-use remote::{PartitionId, SegmentId};
+use remote::{PartitionId, RemoteSegment, SegmentId};
 use tree::TreeError;
 use uuid::Uuid;
 
@@ -88,6 +88,29 @@ impl Controller {
             let rewrite = znodes::write(path.clone(), &log.payload(log.state, segments), version);
             coordinator.multi(deletions.chain([rewrite]).collect()).await?;
         }
+        Ok(())
+    }
+
+    /// Replaces the znode of a readable segment whose objects are lost by those of uploads within its offsets. Offsets that
+    /// they lack become a gap.
+    pub async fn replace_remote_segment(
+        &self,
+        partition: PartitionId,
+        missing: SegmentId,
+        uploads: &[RemoteSegment],
+    ) -> Result<(), TieringError> {
+        let (coordinator, path) = (self.coordinator()?, znodes::partition_path(partition));
+        let version = coordinator.get(&path).await?.map(|(_, stat)| stat.version);
+        let log = self.view().remote.log(partition).reload(&*coordinator).await?;
+        let log = log.filter(|log| version.is_some() && log.segments.iter().any(|it| it.id == missing));
+        let log = log.ok_or(TieringError::Outdated)?;
+        let mut writes = vec![delete(znodes::segment_path(partition, missing))];
+        for segment in uploads {
+            let znode = SegmentZnode { generation: log.state.generation, segment: segment.clone() };
+            writes.push(znodes::write(znodes::segment_path(partition, segment.id), &znode, None));
+        }
+        writes.push(znodes::write(path, &log.payload(log.state, &[missing]), version));
+        coordinator.multi(writes).await?;
         Ok(())
     }
 
