@@ -4,6 +4,7 @@
 //! Invariant: a segment is compacted only if the source, after the segment was closed, still compacted the topic at least as early as
 //! this replica does.
 use super::LinkContext;
+use crate::context::servers_of;
 use crate::sync::readable_configs;
 use crate::sync::translation::SourceConfig;
 use broker::Partition;
@@ -57,6 +58,12 @@ pub(super) async fn run(context: &LinkContext, link: Arc<LinkView>) {
     loop {
         tokio::time::sleep(INTERVAL).await;
         let topics = waiting(context);
+        if topics.is_empty() {
+            continue;
+        }
+        // This client requests no metadata, and the source may have replaced all the brokers that it knows.
+        let current = context.controller.view().link.clone();
+        source.add_servers(current.map(|it| servers_of(&it)).unwrap_or_default());
         let names: Vec<&str> = topics.iter().map(|(name, _)| &**name).collect();
         // The status already shows a source that does not respond, and settings that the link may not read.
         let Ok(configs) = Box::pin(readable_configs(&source, &names)).await else { continue };
