@@ -11,9 +11,10 @@ use super::persister::Persister;
 use super::progress::{NO_START, Progress};
 use super::records::ShareKey;
 use super::state::{ANY_EPOCH, NO_EPOCH, STATE_TOPIC, StateOperation, StateResult};
-use broker::Partition;
+use crate::epoch_ends::epoch_ends;
+use broker::{EpochEndRequest, Partition};
 use kafka_wire::ErrorCode;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -34,6 +35,44 @@ impl Persister {
             }
         }
         Ok(found)
+    }
+
+    /// The start offsets that [`Persister::read_as_leader`] would lower in these partitions, with their new values. It changes nothing.
+    pub(crate) async fn pending_rewinds(
+        self: &Arc<Self>,
+        group: &Arc<str>,
+        partitions: Vec<PartitionId>,
+    ) -> Result<BTreeMap<PartitionId, i64>, ErrorCode> {
+        let orders =
+            partitions.into_iter().map(|id| (id, StateOperation::Read { leader_epoch: ANY_EPOCH })).collect();
+        let states = self.carry(group, orders).await;
+        let (view, mut rewinds) = (self.partitions.view(), BTreeMap::new());
+        let mut by_leader: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+        for (id, found) in states {
+            let found = found?;
+            let topic = view.topic_by_id(id.0).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+            let current = topic.partition(id.1).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+            if (0..current.leader_epoch).contains(&found.offsets_epoch) {
+                let request = EpochEndRequest {
+                    topic: topic.name.clone(),
+                    partition: id.1,
+                    current_leader_epoch: current.leader_epoch,
+                    leader_epoch: found.offsets_epoch,
+                };
+                by_leader.entry(current.leader).or_default().push(((id, found.progress.start), request));
+            }
+        }
+        for (leader, queries) in by_leader {
+            let (starts, requests): (Vec<_>, Vec<_>) = queries.into_iter().unzip();
+            let ends = epoch_ends(&self.partitions, &self.brokers, leader, &requests).await;
+            for ((id, start), end) in starts.into_iter().zip(ends) {
+                let end = end?;
+                if (0..start).contains(&end) {
+                    rewinds.insert(id, end);
+                }
+            }
+        }
+        Ok(rewinds)
     }
 
     /// Checks a state that has no offsets epoch, before the leader since `epoch` first reads it. Such a state can be compared only

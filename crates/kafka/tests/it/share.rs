@@ -485,7 +485,11 @@ async fn node_with_replaced_records() -> (Node, Uuid) {
 #[tokio::test]
 async fn a_group_is_rewound_even_if_the_log_has_grown_past_its_start_offset_again() {
     let (node, topic_id) = node_with_replaced_records().await;
+    let (groups, group, id) = (node.coordinators.groups().clone(), GROUP.into(), (topic_id, 0));
+    assert_eq!(groups.pending_share_rewinds(&group, vec![id]).await, Ok([(id, 5)].into()));
     assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(5, 12, 1)]);
+    assert_eq!(groups.pending_share_rewinds(&group, vec![id]).await, Ok([].into()));
+    drop(groups);
     node.stop().await;
 }
 

@@ -11,6 +11,7 @@ use client::Error;
 use client::kafka::{Kafka, ShareOffset};
 use controller::view::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
 type Offsets = BTreeMap<(String, i32), ShareOffset>;
@@ -36,6 +37,26 @@ async fn read(kafka: &Kafka, group: &str) -> Result<Offsets, Error> {
         Err(error) if error.is_missing() => Ok(Offsets::new()),
         outcome => outcome,
     }
+}
+
+/// A group's offsets in this cluster, with the start offsets from which it would resume here. After a partition has lost records,
+/// only the group's next fetch rewinds the stored ones.
+async fn read_local(context: &LinkContext, group: &str, cut: &Cut) -> Result<Offsets, Error> {
+    let mut offsets = read(&context.local, group).await?;
+    let (view, mut keys) = (context.controller.view(), BTreeMap::new());
+    for (key, offset) in &offsets {
+        if offset.start.is_some() && cut.contains_key(key.0.as_str()) {
+            keys.extend(view.topic(&key.0).map(|topic| ((topic.id, key.1), key.clone())));
+        }
+    }
+    let (id, partitions) = (Arc::<str>::from(group), keys.keys().copied().collect());
+    let rewinds = context.coordinators.groups().pending_share_rewinds(&id, partitions).await;
+    let rewinds =
+        rewinds.map_err(|code| Error::Kafka { subject: format!("group {group}"), code, message: None })?;
+    for (partition, start) in rewinds {
+        offsets.extend(keys.remove(&partition).map(|key| (key, ShareOffset { start: Some(start), lag: None })));
+    }
+    Ok(offsets)
 }
 
 /// How a group differs between the clusters in the linked partitions.
@@ -129,13 +150,13 @@ impl Report {
 
 /// Compares one group. It fails only if the group cannot be read in this cluster.
 async fn compare(
-    local: &Kafka,
+    context: &LinkContext,
     source: &Kafka,
     group: &str,
     cut: &Cut,
     limit: Instant,
 ) -> Result<Difference, Failure> {
-    let ours = before(limit, read(local, group)).await?;
+    let ours = before(limit, read_local(context, group, cut)).await?;
     Ok(match before(limit, read(source, group)).await {
         Ok(theirs) => Difference::of(&ours, &theirs, cut),
         Err(failure) => {
@@ -175,7 +196,7 @@ pub(super) async fn write_back(
     let (mut report, mut changes) = (Report::default(), Vec::new());
     let groups = list(context, limit, &mut report).await;
     let reads: Vec<_> =
-        groups.iter().map(|group| compare(&context.local, source, group, cut, limit)).collect();
+        groups.iter().map(|group| compare(context, source, group, cut, limit)).collect();
     let differences = concurrently(reads).await;
     for (group, difference) in groups.into_iter().zip(differences) {
         match difference {

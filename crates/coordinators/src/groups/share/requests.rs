@@ -106,6 +106,19 @@ impl Groups {
         Ok(self.share_store.offsets(group_id, partitions).await)
     }
 
+    /// The start offsets to which a group's next fetch will rewind it, in those of the partitions that have lost records below its
+    /// start offset. Any node can call it.
+    ///
+    /// # Errors
+    /// A state does not exist, or its coordinator or its partition's leader does not respond.
+    pub async fn pending_share_rewinds(
+        &self,
+        group_id: &Arc<str>,
+        partitions: Vec<PartitionId>,
+    ) -> Result<BTreeMap<PartitionId, i64>, ErrorCode> {
+        self.share_store.pending_rewinds(group_id, partitions).await
+    }
+
     /// AlterShareGroupOffsets: resets a group's start offsets, creating the group if needed. Returns an outcome per partition.
     ///
     /// # Errors
