@@ -10,6 +10,7 @@ use crate::sync::concurrently;
 use client::Error;
 use client::kafka::{Kafka, ShareOffset};
 use controller::view::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
+use futures_util::future::join;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
@@ -123,8 +124,8 @@ impl Report {
     fn conclude(mut self, accepts_loss: bool) -> Result<Vec<String>> {
         if !self.obstacles.is_empty() && !accepts_loss {
             return Err(format!(
-                "the source has not received the start offsets of share groups, which could skip records there: {}. Try again, or \
-                 pass --accept-data-loss and reset these groups at the source",
+                "the source has not received the start offsets of share groups, which could skip records there: {}. Try again, \
+                 with a longer --pause-timeout after a timeout, or pass --accept-data-loss and reset these groups at the source",
                 listed(&self.obstacles)
             )
             .into());
@@ -148,21 +149,24 @@ impl Report {
     }
 }
 
-/// Compares one group. It fails only if the group cannot be read in this cluster.
+/// Compares one group. It fails only if the group cannot be read in this cluster, and then also returns whether the source may have
+/// a start offset for it.
 async fn compare(
     context: &LinkContext,
     source: &Kafka,
     group: &str,
     cut: &Cut,
     limit: Instant,
-) -> Result<Difference, Failure> {
-    let ours = before(limit, read_local(context, group, cut)).await?;
-    Ok(match before(limit, read(source, group)).await {
-        Ok(theirs) => Difference::of(&ours, &theirs, cut),
-        Err(failure) => {
-            Difference { may_skip: failure.is_temporary, ..Difference::of(&ours, &Offsets::new(), cut) }
+) -> Result<Difference, (Failure, bool)> {
+    let none = Offsets::new();
+    match join(before(limit, read_local(context, group, cut)), before(limit, read(source, group))).await {
+        (Ok(ours), Ok(theirs)) => Ok(Difference::of(&ours, &theirs, cut)),
+        (Ok(ours), Err(there)) => {
+            Ok(Difference { may_skip: there.is_temporary, ..Difference::of(&ours, &none, cut) })
         }
-    })
+        (Err(here), Ok(theirs)) => Err((here, !Difference::of(&none, &theirs, cut).kept.is_empty())),
+        (Err(here), Err(there)) => Err((here, there.is_temporary)),
+    }
 }
 
 /// The names of this cluster's share groups.
@@ -206,8 +210,8 @@ pub(super) async fn write_back(
                     changes.push((group, difference));
                 }
             }
-            Err(failure) => {
-                report.add(&[format!("{group}, which cannot be read in this cluster")], &failure, true)
+            Err((failure, may_skip)) => {
+                report.add(&[format!("{group}, which cannot be read in this cluster")], &failure, may_skip)
             }
         }
     }
