@@ -55,7 +55,8 @@ async fn read_local(context: &LinkContext, group: &str, cut: &Cut) -> Result<Off
     let rewinds =
         rewinds.map_err(|code| Error::Kafka { subject: format!("group {group}"), code, message: None })?;
     for (partition, start) in rewinds {
-        offsets.extend(keys.remove(&partition).map(|key| (key, ShareOffset { start: Some(start), lag: None })));
+        offsets
+            .extend(keys.remove(&partition).map(|key| (key, ShareOffset { start: Some(start), lag: None })));
     }
     Ok(offsets)
 }
@@ -199,8 +200,7 @@ pub(super) async fn write_back(
     }
     let (mut report, mut changes) = (Report::default(), Vec::new());
     let groups = list(context, limit, &mut report).await;
-    let reads: Vec<_> =
-        groups.iter().map(|group| compare(context, source, group, cut, limit)).collect();
+    let reads: Vec<_> = groups.iter().map(|group| compare(context, source, group, cut, limit)).collect();
     let differences = concurrently(reads).await;
     for (group, difference) in groups.into_iter().zip(differences) {
         match difference {

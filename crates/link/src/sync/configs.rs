@@ -23,7 +23,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const DELAY_WARNING: &str = "a shorter retention or a new cleanup.policy takes effect after the delete delay, or after `zoolog link \
-     release TOPIC`; after an earlier failover, these topics keep more records than at the source until you change their settings";
+     release TOPIC`. If you fail over before then, set the retention and policy of these topics, because they keep more records than \
+     at the source, possibly without a limit";
 
 /// Describes resources of one type in one request. The results have the order of `names`.
 pub(super) async fn describe(
