@@ -24,6 +24,8 @@ impl Tiering {
             for id in ids {
                 match self.store.metadata(partition, id).await {
                     Err(error @ RemoteError::Unavailable(_)) => return Err(error),
+                    // An empty segment stands for lost records, which the take-over must report.
+                    Ok(it) if it.segment.bytes == 0 => run.clear(),
                     Ok(it) if self.store.has_segment(partition, &it.segment).await? => run.push(it.segment),
                     // Only the uploads after an unreadable one can be used.
                     _ => run.clear(),
