@@ -408,7 +408,7 @@ impl Tiering {
         let (is_at_end, log_end) = (gap.start >= remote.end_offset(), partition.log().log_end_offset());
         // The local log was written after the uploads at the end, but it shows nothing about those in an earlier gap.
         let (oldest_history, limit) = match is_at_end {
-            true => (remote.segments.last().map_or(0, |it| it.id.history()), log_end),
+            true => (remote.history_at_end(), log_end),
             false => (self.controller.ownership().await?.znode.history(), gap.end),
         };
         let may_overlap = remote.segments.first().is_none_or(|first| first.id.base_offset >= gap.end);

@@ -4,8 +4,8 @@
 //! those that follow the deletion of objects, `ownership` ties the cluster to one prefix, and `marks` detects copies and
 //! older states of it. `backup` fences backups.
 //!
-//! Invariants: the segments of a partition never overlap, and a committed segment is never replaced. A view that shows
-//! a leader epoch also shows every segment that earlier leaders committed.
+//! Invariants: the segments of a partition never overlap, and the records of a committed segment never change. A view
+//! that shows a leader epoch also shows every segment that earlier leaders committed.
 //! Tested in `testing/sim/src/nodes/remote_history.rs`.
 mod backup;
 mod commits;

@@ -30,6 +30,8 @@ pub struct RemoteLog {
     pub expired: Vec<Arc<RemoteSegment>>,
     /// Shows whether a replica's records in a gap are those that were uploaded.
     gap_epochs: Vec<EpochRange>,
+    /// The history of the last segment before a take-over replaced it.
+    replaced_history: Option<u16>,
 }
 
 impl RemoteLog {
@@ -41,6 +43,7 @@ impl RemoteLog {
             segments: Vec::new(),
             expired: Vec::new(),
             gap_epochs: Vec::new(),
+            replaced_history: None,
         }
     }
 
@@ -69,6 +72,11 @@ impl RemoteLog {
     pub fn history_before(&self, upload: SegmentId) -> u16 {
         let previous = self.segments_after(upload.base_offset - 1).first().map(|it| it.id);
         previous.filter(|id| id.end_offset == upload.base_offset).unwrap_or(upload).history()
+    }
+
+    /// The oldest history whose uploads can continue the last segment. A replacement of that segment does not raise it.
+    pub fn history_at_end(&self) -> u16 {
+        self.segments.last().map_or(0, |last| self.replaced_history.unwrap_or(last.id.history()))
     }
 
     /// The offsets below the uploaded end that are neither deleted nor in a segment, oldest first. Version 0.2.0 could
@@ -136,7 +144,17 @@ impl RemoteLog {
         });
         let excess = gap_epochs.len().saturating_sub(GAP_EPOCHS_MAX);
         gap_epochs.drain(..excess);
-        PartitionPayload { state, gap_epochs }
+        let has_same_end = state.offsets.is_some_and(|it| it.end == self.end_offset());
+        PartitionPayload { state, gap_epochs, replaced_history: self.replaced_history.filter(|_| has_same_end) }
+    }
+
+    /// The payload of a transaction that replaces the znode of `missing` by those of other uploads.
+    pub(super) fn replacement_payload(&self, missing: SegmentId) -> PartitionPayload {
+        let mut payload = self.payload(self.state, &[missing]);
+        if missing.end_offset == self.end_offset() {
+            payload.replaced_history = Some(self.history_at_end());
+        }
+        payload
     }
 
     /// Whether an upload is provably redundant: tiering was disabled since, or each of its offsets was deleted or is
@@ -172,8 +190,8 @@ impl RemoteLog {
         let Some((payload, _)) = znodes::read::<PartitionPayload>(coordinator, &path).await? else {
             return Ok(None);
         };
-        let PartitionPayload { state, gap_epochs } = payload;
-        let mut log = RemoteLog { state, gap_epochs, ..RemoteLog::empty(self.partition) };
+        let PartitionPayload { state, gap_epochs, replaced_history } = payload;
+        let mut log = RemoteLog { state, gap_epochs, replaced_history, ..RemoteLog::empty(self.partition) };
         let names = coordinator.children(&path).await?.unwrap_or_default();
         for id in names.iter().filter_map(|name| SegmentId::parse(name)).collect::<BTreeSet<_>>() {
             let (generation, segment) = match find(&self.segments, id) {
@@ -341,6 +359,33 @@ mod tests {
         log.segments = [id(1, 10, 20, 900), id(2, 30, 40, 1)].map(segment).into();
         assert_eq!([10, 30, 50].map(|end| log.upload_epoch(end, 3)), [1, 1, 3]);
         assert_eq!([0, 20, 25, 40].map(|base| log.history_before(id(3, base, base + 5, 3))), [3, 1, 3, 2]);
+    }
+
+    #[test]
+    fn a_replacement_of_the_last_segment_keeps_its_history_until_the_next_commit() {
+        let segment = |history| {
+            let nonce = SegmentId::nonce_for(history, 0, 0);
+            Arc::new(RemoteSegment {
+                id: SegmentId { base_offset: 0, end_offset: 10, leader_epoch: 0, nonce },
+                bytes: 1,
+                max_timestamp: 0,
+                retention_timestamp: 0,
+                epochs: Vec::new(),
+                compacted: 0,
+            })
+        };
+        let state = |start, end| PartitionZnode {
+            offsets: Some(RemoteOffsets { first: 0, start, end }),
+            ..PartitionZnode::default()
+        };
+        let mut log = RemoteLog::empty(PartitionId { topic_id: Uuid::nil(), index: 0 });
+        (log.state, log.segments) = (state(0, 10), vec![segment(1)]);
+        let bytes = encode(&log.replacement_payload(segment(1).id));
+        log.replaced_history = decode::<PartitionPayload>("partition", "/", &bytes).unwrap().replaced_history;
+        log.segments = vec![segment(2)];
+        assert_eq!(log.history_at_end(), 1);
+        let states = [state(5, 10), state(0, 20), log.state.discarded().unwrap()];
+        assert_eq!(states.map(|it| log.payload(it, &[]).replaced_history), [Some(1), None, None]);
     }
 
     #[test]

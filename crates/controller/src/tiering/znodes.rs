@@ -111,7 +111,7 @@ impl PartitionZnode {
     }
 }
 
-/// The whole payload of a partition's znode. A write of only the [`PartitionZnode`], as by version 0.3.0, removes the epochs.
+/// The whole payload of a partition's znode. A write of only the [`PartitionZnode`], as by version 0.3.0, removes the other fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct PartitionPayload {
     #[serde(flatten)]
@@ -119,6 +119,9 @@ pub(super) struct PartitionPayload {
     /// The leader epochs of the segments whose znodes were removed, oldest first, while their offsets are in a gap.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) gap_epochs: Vec<EpochRange>,
+    /// The history of the last segment before a take-over replaced it, until the uploaded end offset changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) replaced_history: Option<u16>,
 }
 
 /// Committed offsets of one leader epoch.
