@@ -145,7 +145,11 @@ impl RemoteLog {
         let excess = gap_epochs.len().saturating_sub(GAP_EPOCHS_MAX);
         gap_epochs.drain(..excess);
         let has_same_end = state.offsets.is_some_and(|it| it.end == self.end_offset());
-        PartitionPayload { state, gap_epochs, replaced_history: self.replaced_history.filter(|_| has_same_end) }
+        PartitionPayload {
+            state,
+            gap_epochs,
+            replaced_history: self.replaced_history.filter(|_| has_same_end),
+        }
     }
 
     /// The payload of a transaction that replaces the znode of `missing` by those of other uploads.

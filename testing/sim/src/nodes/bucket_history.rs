@@ -251,6 +251,10 @@ impl Run {
             it.sites[0].has_bucket_problem() || !lost.iter().any(|segment| is_listed(segment.id))
         })?;
         let refused = self.take_over(false)?;
+        if refused.applied && !refused.replacements.is_empty() {
+            // A failed upload had the same records, and the view may lag behind the take-over.
+            self.until("the lost segments are replaced", |_| !lost.iter().any(|it| is_listed(it.id)))?;
+        }
         // A repair can also follow the report. The records of a segment that is no longer listed must all remain.
         lost.retain(|it| is_listed(it.id));
         if !lost.is_empty() && (refused.applied || refused.missing.is_empty()) {
