@@ -129,7 +129,8 @@ impl Simulation {
             (Subject::Deleted, _) | (_, Subject::Live(_)) => Check::SchemaLost,
             _ => Check::DeletedDataReturns,
         };
-        if !is_allowed && !(found == Subject::Deleted && occasion.may_lose_schema(schema.sent_ms)) {
+        let may_be_lost = found == Subject::Deleted && occasion.may_lose_schema(schema.sent_ms);
+        if !is_allowed && !may_be_lost {
             self.report(
                 check,
                 format!("the subject of schema {id} is {found:?} instead of {:?}", schema.states),
