@@ -145,7 +145,11 @@ impl Simulation {
             let model = &mut *self.model.borrow_mut();
             let unacknowledged =
                 model.writes.iter().filter(|(_, it)| it.topic == incarnation && it.offset.is_none());
-            model.share_group.accepted.extend(unacknowledged.map(|(id, _)| *id));
+            // Such a record can be on either side of the new start offset.
+            for (id, _) in unacknowledged {
+                model.share_group.accepted.insert(*id);
+                model.share_group.confirmed.remove(id);
+            }
             for (index, offset) in &targets {
                 let partition = model.partition(incarnation, *index as usize);
                 partition.share_change = None;
@@ -205,12 +209,16 @@ impl Model {
 
     /// A command names topics, so it also applies to the deleted ones that a standby still has.
     fn allow_offset_deletion(&mut self, group: Group, name: Option<TopicName>) {
-        let topics = self.history.topics.values_mut().filter(|it| name.is_none_or(|name| it.name == name));
+        let is_named = |topic: &Topic| name.is_none_or(|name| topic.name == name);
+        if group == Group::Share {
+            let topic_of = |id| self.history.topics.get(&self.writes[&id].topic);
+            self.share_group.confirmed.retain(|id| !topic_of(*id).is_some_and(is_named));
+        }
+        let topics = self.history.topics.values_mut().filter(|it| is_named(it));
         for partition in topics.flat_map(|it| &mut it.partitions) {
             if group == Group::Share {
                 partition.share_since_ms = None;
                 partition.share_change.take_if(|it| it.start.is_some());
-                partition.records.values().for_each(|id| _ = self.share_group.confirmed.remove(id));
             } else if let Some(position) = partition.groups.get_mut(&group) {
                 position.since_ms = None;
                 position.pending.insert(NO_OFFSET);

@@ -1,7 +1,8 @@
 //! ZooKeeper clients with an ephemeral znode each, which must exist exactly as long as their sessions.
-use super::execute::{ATTEMPT_MS, Outcome, done, skipped};
+use super::balancing::POLL_MS;
+use super::execute::{ATTEMPT_MS, Outcome, PROGRESS_MS, done, skipped};
 use super::model::{Check, Finding};
-use super::simulation::{Simulation, run_in};
+use super::simulation::{Ended, Simulation, run_in};
 use super::znodes::{creation, identities};
 use ensemble::{
     Closed, ConnectError, ConnectParams, Connected, Ensemble, Identities, Subscriber, WatchEvent,
@@ -63,12 +64,28 @@ pub(super) struct Session {
 }
 
 impl Simulation {
+    /// Without a fault, the client retries, because a leader that is draining or in maintenance can resign during a request.
     pub(super) fn open_session(&mut self, node: usize, abandons: bool) -> Outcome {
+        let (cluster, end_ms) = (node / self.setup.nodes, self.hosts.now_ms + PROGRESS_MS);
+        if self.serving(node).is_none() || cluster != self.active || !self.has_znodes() {
+            return skipped();
+        }
+        while !self.try_open_session(node, abandons)? {
+            if self.is_calm(cluster) && self.hosts.now_ms >= end_ms {
+                self.report(Check::NoProgress, format!("without any fault, node {node} opens no session"));
+            }
+            if !self.is_calm(cluster) || self.hosts.now_ms >= end_ms {
+                return Ok(format!("node {node} does not accept it"));
+            }
+            self.wait(POLL_MS)?;
+        }
+        done(cluster)
+    }
+
+    fn try_open_session(&mut self, node: usize, abandons: bool) -> Result<bool, Ended> {
         let cluster = node / self.setup.nodes;
         let found = self.serving(node).and_then(|process| Some((process, process.ensemble()?)));
-        let Some((process, ensemble)) = found.filter(|_| cluster == self.active && self.has_znodes()) else {
-            return skipped();
-        };
+        let Some((process, ensemble)) = found else { return Ok(false) };
         let (path, heartbeats) = (format!("{PREFIX}{}", self.model.borrow_mut().next_id()), Arc::new(()));
         let request = Request::Op(creation(&path, None, CreateMode::Ephemeral));
         let mut session = Session { path, cluster, heartbeats: Arc::downgrade(&heartbeats), since_ms: None };
@@ -96,10 +113,7 @@ impl Simulation {
         let is_open = self.complete(opening)?.flatten().is_some();
         session.since_ms = (is_open && !abandons).then_some(self.hosts.now_ms);
         self.sessions.push(session);
-        if !is_open && self.is_calm(cluster) {
-            self.report(Check::NoProgress, format!("without any fault, node {node} opens no session"));
-        }
-        if is_open { done(cluster) } else { Ok(format!("node {node} does not accept it")) }
+        Ok(is_open)
     }
 
     /// The ephemeral znodes on a node.
