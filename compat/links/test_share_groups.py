@@ -1,4 +1,7 @@
-"""The start offsets of share groups on a standby of Apache Kafka. crates/kafka/tests/it/share.rs has Zoolog as the source."""
+"""The start offsets of share groups on a standby of Apache Kafka, and in a demotion back to it.
+
+crates/kafka/tests/it/share.rs has a standby of Zoolog.
+"""
 
 import struct
 
@@ -8,10 +11,11 @@ from share.test_share_groups import SETTINGS, configure, member, work
 from harness import raw, topics
 from harness.waiting import wait_until
 from links.clusters import SECONDS
-from links.steps import cli, eventually, write
+from links.steps import cli, config, eventually, write
 
 pytestmark = [pytest.mark.timeout(600), pytest.mark.long]
 DESCRIBE_SHARE_GROUP_OFFSETS = 90
+STATE_TOPIC = "__share_group_state"
 
 
 def start_offset(cluster, name):
@@ -71,3 +75,67 @@ def test_a_link_copies_the_deletion_of_start_offsets_and_of_the_group(cluster):
     target.link("failover", "--yes")
     # The link has also copied share.auto.offset.reset=earliest.
     assert [consume_until(target, it, 3) for it in names] == [[0, 1, 2, 3], [0, 1, 2, 3], [2, 3]]
+
+
+def promote(source, target):
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("promote", "--quiet-period", "0s", "--pause-timeout", "60s", "--yes")
+
+
+def demote(target, pause_timeout="60s"):
+    """Returns the warnings about share groups."""
+    warnings = target.cli.json("link", "demote", "--pause-timeout", pause_timeout, "--yes")["warnings"]
+    return [it for it in warnings if "share groups" in it]
+
+
+def start_group(cluster, name):
+    """Starts a group in an empty topic. It accepts the offsets 0 and 1, and has not received 2 and 3."""
+    configure(cluster.kafka, name)
+    write(cluster, name, *"ab")
+    consume_until(cluster, name, 1)
+    write(cluster, name, *"cd")
+
+
+def test_a_demotion_writes_back_a_reset_and_a_new_group(cluster):
+    source, target = cluster("kafka-4.3.1", settings=SETTINGS), cluster(settings=SETTINGS)
+    for name in ("reset", "new", "deleted-offsets"):
+        topics.create(source.kafka, name)
+    for name in ("reset", "deleted-offsets"):
+        start_group(source, name)
+        cli(source)("group", "seek", name, 3)
+    promote(source, target)
+    target.cli("group", "seek", "reset", 1)
+    target.cli("group", "delete-offsets", "deleted-offsets", "deleted-offsets", "--yes")
+    start_group(target, "new")
+
+    warnings = demote(target)
+    assert [start_offset(source, it) for it in ("reset", "new", "deleted-offsets")] == [1, 2, 3], warnings
+    (warning,) = warnings
+    assert warning.endswith("although this cluster has none: deleted-offsets in deleted-offsets-0 at 3")
+    assert [consume_until(source, it, 3) for it in ("reset", "new")] == [[1, 2, 3], [2, 3]]
+
+
+def promoted_with_first_group(cluster, source_settings):
+    """Returns a source that has never had a share group, and a promoted cluster with the group `first`."""
+    source, target = cluster("kafka-4.3.1", settings=source_settings), cluster(settings=SETTINGS)
+    topics.create(source.kafka, "first")
+    promote(source, target)
+    start_group(target, "first")
+    assert not config(source, STATE_TOPIC)
+    return source, target
+
+
+def test_a_demotion_writes_back_the_first_share_group_of_the_source(cluster):
+    source, target = promoted_with_first_group(cluster, SETTINGS)
+    assert demote(target) == []
+    assert consume_until(source, "first", 3) == [2, 3]
+
+
+def test_a_demotion_warns_if_the_source_cannot_create_its_state_topic(cluster):
+    # This is Kafka's default, and the source has one broker.
+    source, target = promoted_with_first_group(cluster, SETTINGS | {"share.coordinator.state.topic.replication.factor": 3})
+    (warning,) = demote(target, "20s")
+    assert "the source has not received" in warning and "first in first-0 at 2" in warning
+    assert not config(source, STATE_TOPIC)
+    assert target.status()["state"] == "forwarding"
+    assert write(target, "first", "e") == [4]

@@ -12,7 +12,7 @@ from released.test_upgrade import LATEST, release, replace, wait_level
 from harness import topics
 from links import logs
 from links.clusters import SECONDS
-from links.steps import cli, eventually, write
+from links.steps import cli, commit, committed, eventually, write
 from moving.clients import records_of, results
 from transactions import clients as transactions
 
@@ -65,6 +65,22 @@ def test_transactions_end_before_a_promotion_and_can_stay_open_after_it(cluster,
     target.link("finalize", "--yes")
     assert checks(source) == before
     assert not checks(source, PREVIOUS)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_demotion_lists_the_committed_offsets_that_only_the_source_has(cluster, kind):
+    source, target = cluster(kind), cluster()
+    for name in ("orders", "refunds"):
+        topics.create(source.kafka, name)
+        write(source, name, *"ab")
+        commit(source, "billing", name, 1)
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link(*PROMOTE)
+    commit(target, "billing", "orders", 2)
+    target.cli("group", "delete-offsets", "billing", "refunds", "--yes")
+    warnings = target.cli.json("link", "demote", "--pause-timeout", "60s", "--yes")["warnings"]
+    assert any(it.endswith("although this cluster has none: billing in refunds-0 at 1") for it in warnings), warnings
+    assert [committed(source, "billing", it) for it in ("orders", "refunds")] == [2, 1]
 
 
 def fail_back(old, new):
