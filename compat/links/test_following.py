@@ -139,6 +139,40 @@ def test_schemas_follow_with_their_ids(cluster):
     assert support.register(standby.nodes[1], "c", support.record("C")) not in (first, second, lost)
 
 
+@pytest.mark.parametrize("kind", ["zoolog", pytest.param("kafka-4.3.1", marks=long)])
+def test_a_standby_compacts_only_while_the_source_has_that_policy(cluster, kind):
+    # The source's cleaner never runs, so only the standby can remove records.
+    source = cluster(kind, settings={"log.cleaner.backoff.ms": 3_600_000})
+    standby = cluster(settings={"log.cleaner.backoff.ms": 50})
+    for name in ("changed", "compacted"):
+        topics.create(source.kafka, name, cleanup_policy="compact", min_cleanable_dirty_ratio=0, segment_ms=1)
+    standby.link("start", "--from", source.kafka, "--no-tree", "--delete-delay", "24h")
+
+    def offsets(one, topic):
+        return {offset for _, offset, _ in records_of(one.kafka, topic)}
+
+    def overwrite(topic, key):
+        """Writes a key four times, each in a segment of its own. Returns the offsets once the standby has the last one."""
+        written = [write(source, topic, key)[0] for _ in range(4)]
+        eventually(lambda: written[-1] in offsets(standby, topic), True)
+        return written
+
+    def wait_for_compaction(topic, key):
+        first = overwrite(topic, key)[0]
+        eventually(lambda: first in offsets(standby, topic), False)
+        assert first in offsets(source, topic)
+
+    wait_for_compaction("changed", "before")
+    cli(source)("topic", "set", "changed", "cleanup.policy=delete", "--yes")
+    eventually(lambda: config(source, "changed")["cleanup.policy"], "delete")
+    kept = set(overwrite("changed", "after"))
+    standby.wait_status("after the delete delay")
+    kept.update(overwrite("changed", "during the delay"))
+    wait_for_compaction("compacted", "after")
+    assert kept - offsets(standby, "changed") == set()
+    assert config(standby, "changed").items() >= {"cleanup.policy": "delete", "retention.ms": "-1"}.items()
+
+
 @long
 def test_compacted_and_tiered_topics_follow(cluster, tmp_path_factory):
     buckets = [FileBucket(tmp_path_factory.mktemp("bucket")) for _ in range(2)]
