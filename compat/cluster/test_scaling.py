@@ -4,6 +4,7 @@ import time
 import urllib.error
 import urllib.request
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from typing import Any
@@ -151,6 +152,24 @@ def test_maintenance_moves_all_leaderships_and_survives_a_restart() -> None:
         assert "add a node or lower the replication factor" in zoolog.fails(1, "node", "drain", 1, "--wait", 0)
         for command in ["drain", "maintain", "resume", "safe-to-stop"]:
             assert "no node 9" in zoolog.fails(3, "node", command, 9)
+
+
+@pytest.mark.parametrize("stop", ["terminate", "kill"])
+def test_a_second_voter_is_not_safe_to_stop_directly_after_the_first_has_stopped(stop: str) -> None:
+    with Cluster(3, SETTINGS) as cluster, ThreadPoolExecutor() as pool:
+        # The first node is neither the quorum leader nor the controller, so that no election delays the checks.
+        leader = cluster.wait_leader()
+        first = min(set(cluster.ids) - {leader, controller(Zoolog(ZOOLOG_KAFKA=cluster.kafka))})
+        (second,) = set(cluster.ids) - {leader, first}
+        zoolog = Zoolog(ZOOLOG_KAFKA=cluster.address(leader, "kafka"))
+        zoolog("node", "safe-to-stop", second, "--wait", WAIT)
+        getattr(cluster, stop)(first)
+        # All checks start at once, before the stopped node counts as lagging.
+        command = pool.submit(zoolog.run, "node", "safe-to-stop", second, code=None)
+        responses = list(pool.map(lambda it: get(cluster.nodes[it], "/safe-to-stop"), [leader, second]))
+        assert [command.result().returncode, *(code for code, _ in responses)] == [1, 503, 503]
+        for reason in [command.result().stderr.decode(), *(body for _, body in responses)]:
+            assert "1 of 3 voters would remain" in reason
 
 
 def test_a_drain_is_throttled_shows_progress_and_is_reverted_by_resume() -> None:
