@@ -36,6 +36,9 @@ use tokio::sync::Notify;
 const URGENT_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval between warnings that transactions cannot be checked.
 const WARNING_INTERVAL_MS: u64 = 60_000;
+/// For how many check intervals at most a transaction is skipped after only `__transaction_state` has shown it to be live. That log can
+/// lose the transaction before its timeout, as when a fail-back replaces the log with the new source's.
+const LIVE_INTERVALS: i32 = 6;
 /// How many offsets before a transaction are searched for the producer's previous marker at first; the range doubles until it is found.
 const SEARCH_OFFSETS: i64 = 256;
 /// How much of a log is read at a time.
@@ -321,7 +324,10 @@ impl Transactions {
             (open.producer.id, open.producer.epoch, open.first_offset);
         let (commits, raises_epoch, reason) = match resolution {
             Resolution::Live { timeout_ms } => {
-                let until_ms = self.world.clock.monotonic_ms() + u64::from(timeout_ms.unsigned_abs());
+                let interval_ms =
+                    self.partitions.view().broker_config.transactions.abort_timed_out_interval_ms;
+                let skip_ms = timeout_ms.min(interval_ms.saturating_mul(LIVE_INTERVALS));
+                let until_ms = self.world.clock.monotonic_ms() + u64::from(skip_ms.unsigned_abs());
                 memory.live_until_ms.insert(suspect.key(), until_ms);
                 return Ok(());
             }
