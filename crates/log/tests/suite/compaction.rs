@@ -553,6 +553,20 @@ fn records_appended_after_a_truncation_are_dirty() {
 }
 
 #[test]
+fn a_cleaning_counts_if_the_log_start_has_passed_a_truncation() {
+    let bench = bench(150);
+    let log = bench.open();
+    (0..5).for_each(|value| put(&log, 1, Some(value)));
+    log.truncate_to(3).expect("truncated");
+    (0..10).for_each(|value| put(&log, 1, Some(value)));
+    log.delete_records_before(5).expect("deleted");
+    let end = clean(&log).first_dirty;
+    assert!(end > 5, "{end}");
+    let dirty = log.cleanable(Some(end)).expect("cleanable");
+    assert_eq!((dirty.first_dirty, dirty.is_due(&bench.config)), (end, false));
+}
+
+#[test]
 fn a_segment_end_that_compaction_removed_is_not_taken_for_a_power_loss() {
     let bench = bench(200);
     let log = bench.open();
