@@ -54,8 +54,7 @@ impl LinkRuntime {
         runtime.context.broker.spawn(base::boxed(runtime.clone().report_problems()));
         runtime.context.broker.spawn(base::boxed(runtime.clone().copy_tree()));
         runtime.context.broker.spawn(base::boxed(runtime.clone().limit_compaction()));
-        runtime.context.broker.spawn(base::boxed(runtime.clone().permit_mirror_compaction()));
-        runtime.context.broker.spawn(base::boxed(runtime.clone().remove_deleted_keys()));
+        runtime.context.broker.spawn(base::boxed(runtime.clone().maintain_compacted_copies()));
         runtime
     }
 
@@ -64,14 +63,13 @@ impl LinkRuntime {
         self.run_while(is_wanted, |link| compaction::poll_leaders(&self.context, link)).await;
     }
 
-    async fn permit_mirror_compaction(self: Arc<Self>) {
-        let is_wanted = |link: &LinkView, _| link.state.copies() && !link.is_paused;
-        self.run_while(is_wanted, |link| mirror_compaction::run(&self.context, link)).await;
-    }
-
-    async fn remove_deleted_keys(self: Arc<Self>) {
+    async fn maintain_compacted_copies(self: Arc<Self>) {
         let is_wanted = |link: &LinkView, _| link.state != LinkState::Finalizing;
-        self.run_while(is_wanted, |_| super::key_removals::run(&self.context)).await;
+        let context = &self.context;
+        let both = |link| async move {
+            tokio::join!(super::key_removals::run(context), mirror_compaction::run(context, link));
+        };
+        self.run_while(is_wanted, both).await;
     }
 
     async fn report_problems(self: Arc<Self>) {
