@@ -185,7 +185,9 @@ impl Log {
         cleaned.records_removed = filter.removed;
         let mut writer = self.writer.lock();
         // The log start offset may have passed the truncation. This cleaning has then covered all later records too.
-        if writer.truncations == truncations && writer.cut_to.max(self.log_start_offset()) >= dirty.first_dirty {
+        if writer.truncations == truncations
+            && writer.cut_to.max(self.log_start_offset()) >= dirty.first_dirty
+        {
             writer.cut_to = i64::MAX;
         }
         Ok(cleaned)

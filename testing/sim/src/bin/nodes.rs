@@ -6,6 +6,7 @@
 //! counters. This binary replaces the operating system's randomness (see [`getrandom`]), so that a seed is deterministic.
 #![allow(unsafe_code, reason = "replaces getrandom of the C library")]
 use clap::{Parser, ValueEnum};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sim::nodes::generator::campaign::{self, Campaign};
 use sim::nodes::generator::{self, Check, Source, StepList};
 use sim::nodes::marks::Coverage;
@@ -155,6 +156,7 @@ fn run_generated(arguments: &Arguments) -> io::Result<bool> {
     let lists =
         arguments.replay.iter().map(|path| read_lists(path)).collect::<io::Result<Vec<_>>>()?.concat();
     if arguments.here {
+        limit_cpu_time()?;
         let list = lists.into_iter().next();
         let seed = list.as_ref().map_or(arguments.seed.unwrap_or_default(), StepList::seed);
         let source = list.map_or(Source::Seed(seed), Source::List);
@@ -304,6 +306,14 @@ fn words(arguments: &Arguments, seed: u64, mutant: Option<Mutant>) -> Vec<String
         words.extend(["--mutant".to_owned(), mutant.name().to_owned()]);
     }
     words
+}
+
+/// Ends this process with `SIGXCPU` if a node loops without yielding. Virtual time then stands still, so no other check can fail.
+fn limit_cpu_time() -> io::Result<()> {
+    const CPU_SECONDS_MAX: u64 = 300;
+    let limit = getrlimit(Resource::Cpu);
+    let current = Some(limit.current.map_or(CPU_SECONDS_MAX, |seconds| seconds.min(CPU_SECONDS_MAX)));
+    Ok(setrlimit(Resource::Cpu, Rlimit { current, ..limit })?)
 }
 
 /// Runs a simulation in this process, with all randomness derived from the seed.
