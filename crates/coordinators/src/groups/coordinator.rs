@@ -254,7 +254,7 @@ impl Groups {
         partitions: Vec<(Arc<str>, i32)>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
         self.shards
-            .execute(named(&group_id)?, |entry, _, effects| entry.delete_offsets(&partitions, effects))
+            .execute(named(&group_id)?, |entry, context, effects| entry.delete_offsets(&partitions, context.view, effects))
             .await
     }
 

@@ -212,19 +212,26 @@ impl Entry {
         fetched.collect()
     }
 
-    /// OffsetDelete: a result for each partition, in order.
+    /// OffsetDelete: a result for each partition, in order. After a failover, a group can have an offset in a partition that does
+    /// not exist, and that offset can be deleted too.
     pub(super) fn delete_offsets(
         &self,
         partitions: &[(Arc<str>, i32)],
+        view: &ClusterView,
         effects: &mut Effects<Entry>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
         self.check_exists(ErrorCode::GROUP_ID_NOT_FOUND)?;
         self.kind.validate_offset_delete()?;
         let results = partitions.iter().map(|(topic, partition)| {
+            let has_offset =
+                self.offsets.get(topic, *partition).is_some() || self.offsets.is_undecided(topic, *partition);
+            if !has_offset && view.partition(topic, *partition).is_none() {
+                return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+            }
             if self.kind.is_subscribed_to(topic) {
                 return ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC;
             }
-            if self.offsets.get(topic, *partition).is_some() || self.offsets.is_undecided(topic, *partition) {
+            if has_offset {
                 effects.records.push(tombstone(&self.id, topic, *partition));
             }
             ErrorCode::NONE

@@ -409,6 +409,10 @@ async fn groups_are_listed_by_state_and_type_and_deleted_when_empty() {
 #[tokio::test(start_paused = true)]
 async fn offsets_of_topics_in_use_cannot_be_deleted() {
     let node = node_with_groups(&[]).await;
+    for topic in ["t", "u", "v"] {
+        node.cluster.put(topic, 1, &[]);
+    }
+    node.settle().await;
     let groups = node.groups();
     let (joined, _) = stable_member(&node).await;
     groups.commit(commit_request(&joined.member_id, 1, &[("t", 0, 1), ("u", 0, 2)])).await;
@@ -419,6 +423,22 @@ async fn offsets_of_topics_in_use_cannot_be_deleted() {
     assert_eq!(left.iter().map(|offset| &*offset.topic).collect::<Vec<_>>(), ["t"]);
     let unknown = groups.delete_offsets("nobody".into(), Vec::new()).await;
     assert_eq!(unknown, Err(ErrorCode::GROUP_ID_NOT_FOUND));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_absent_partition_is_unknown_only_if_the_group_has_no_offset_in_it() {
+    let node = node_with_groups(&[]).await;
+    node.cluster.put("t", 1, &[]);
+    node.settle().await;
+    let groups = node.groups();
+    groups.commit(commit_request("", -1, &[("t", 1, 1), ("u", 0, 2)])).await;
+    let wanted = vec![("t".into(), 0), ("t".into(), 1), ("t".into(), 2), ("u".into(), 0), ("v".into(), 0)];
+    let (none, unknown) = (ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let deleted = groups.delete_offsets("g".into(), wanted.clone()).await;
+    assert_eq!(deleted, Ok(vec![none, none, unknown, none, unknown]));
+    assert!(groups.fetch_offsets(offset_fetch(None)).await.expect("loaded").is_empty());
+    let repeated = groups.delete_offsets("g".into(), wanted).await;
+    assert_eq!(repeated, Ok(vec![none, unknown, unknown, unknown, unknown]));
 }
 
 #[tokio::test]

@@ -41,25 +41,15 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetDeleteRequest) ->
 async fn delete(call: &Call<'_>, groups: &Groups, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let view = call.view();
     let mut wanted = Vec::new();
-    let mut exists = Vec::new();
     for topic in &request.topics {
         let name = topics::name(&view, &topic.name);
-        for partition in &topic.partitions {
-            let known = view.partition(&name, partition.partition_index).is_some();
-            exists.push(known);
-            wanted.extend(known.then(|| (name.clone(), partition.partition_index)));
-        }
+        wanted.extend(topic.partitions.iter().map(|partition| (name.clone(), partition.partition_index)));
     }
     let deleted = groups.delete_offsets(Arc::from(&*request.group_id), wanted).await;
-    let deleted = match deleted {
-        Ok(deleted) => deleted,
+    let mut errors = match deleted {
+        Ok(errors) => errors.into_iter(),
         Err(error_code) => return OffsetDeleteResponse { error_code, ..Default::default() },
     };
-    let mut deleted = deleted.into_iter();
-    let mut errors = exists.into_iter().map(|exists| match exists {
-        true => deleted.next().unwrap_or_default(),
-        false => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-    });
     let topics = request.topics.into_iter().map(|topic| OffsetDeleteResponseTopic {
         partitions: topic
             .partitions
