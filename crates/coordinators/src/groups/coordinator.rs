@@ -254,7 +254,9 @@ impl Groups {
         partitions: Vec<(Arc<str>, i32)>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
         self.shards
-            .execute(named(&group_id)?, |entry, context, effects| entry.delete_offsets(&partitions, context.view, effects))
+            .execute(named(&group_id)?, |entry, context, effects| {
+                entry.delete_offsets(&partitions, context.view, effects)
+            })
             .await
     }
 
