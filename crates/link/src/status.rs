@@ -29,16 +29,21 @@ pub(crate) enum MetadataAge {
 }
 
 impl MetadataAge {
-    /// For how long the next round is overdue. As for a partition, a short delay is no lag.
-    pub(super) fn lag_ms(self, link: &LinkRecord, monotonic_ms: u64, wall_ms: i64) -> i64 {
+    /// The time since the last complete round began; `None` if the link does not copy.
+    pub(super) fn age_ms(self, link: &LinkRecord, monotonic_ms: u64, wall_ms: i64) -> Option<i64> {
         let elapsed_ms = |since_ms: u64| monotonic_ms.saturating_sub(since_ms).cast_signed();
         let age_ms = match self {
             MetadataAge::Unknown(since_ms) => elapsed_ms(since_ms).max(stored_lag_ms(link, wall_ms)),
             MetadataAge::Copied(since_ms) => elapsed_ms(since_ms),
         };
-        let overdue_ms = age_ms - SYNC_INTERVAL.as_millis() as i64;
-        if link.state.copies() && overdue_ms >= CONFIRMED_MS { overdue_ms } else { 0 }
+        link.state.copies().then_some(age_ms)
     }
+}
+
+/// For how long the next round is overdue. As for a partition, a short delay is no lag, so this does not limit what can be missing.
+fn overdue_ms(age_ms: i64) -> i64 {
+    let late_ms = age_ms.saturating_sub(SYNC_INTERVAL.as_millis() as i64);
+    if late_ms >= CONFIRMED_MS { late_ms } else { 0 }
 }
 
 /// Corrects a node's lags, which are those of the source's last responses. `is_failing` says whether a request to it has failed.
@@ -162,7 +167,9 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
         status.warnings.extend(link.follows_tree.then(|| super::check::NO_TREE_DEMOTION.to_owned()));
     }
     status.warnings.extend(fenced_topics(view, link));
-    let metadata_lag_ms = reports.iter().map(|(_, it)| it.metadata_lag_ms).max().unwrap_or(0);
+    let metadata_age_ms = reports.iter().filter_map(|(_, it)| it.metadata_age_ms).max();
+    status.metadata_age_ms = metadata_age_ms.unwrap_or_else(|| stored_lag_ms(link, now_ms));
+    let metadata_lag_ms = metadata_age_ms.map_or(0, overdue_ms);
     let listed = reports.iter().find_map(|(_, it)| it.missing_topics.as_ref());
     // The link's record has only the topics whose creation has failed. A controller of an earlier version never reports a list.
     let may_lack_topics =
@@ -282,13 +289,28 @@ mod tests {
     fn overdue_metadata_is_lag() {
         let link =
             LinkRecord { state: LinkState::Following, complete_ms: Some(75_000), ..Default::default() };
-        let lag_ms = |age: MetadataAge, link: &LinkRecord| age.lag_ms(link, 10_000, 100_000);
+        let lag_ms = |age: MetadataAge, link: &LinkRecord| age.age_ms(link, 10_000, 100_000).map_or(0, overdue_ms);
         assert_eq!(lag_ms(MetadataAge::Copied(6_001), &link), 0);
         assert_eq!(lag_ms(MetadataAge::Copied(1_000), &link), 7_000);
         assert_eq!(lag_ms(MetadataAge::Unknown(9_000), &link), 23_000);
         let link = LinkRecord { complete_ms: None, ..link };
         assert_eq!(lag_ms(MetadataAge::Unknown(1_000), &link), 7_000);
         assert_eq!(lag_ms(MetadataAge::Copied(0), &LinkRecord { state: LinkState::Promoted, ..link }), 0);
+    }
+
+    #[test]
+    fn the_age_of_the_metadata_has_no_threshold() {
+        let record =
+            LinkRecord { state: LinkState::Following, complete_ms: Some(75_000), ..Default::default() };
+        let link = LinkView { record, ..Default::default() };
+        let lag_and_age = |metadata_age_ms| {
+            let reports = vec![(1, NodeStatus { metadata_age_ms, ..Default::default() })];
+            let status = combine(&ClusterView::default(), &link, reports, 100_000);
+            (status.lag_ms, status.metadata_age_ms)
+        };
+        assert_eq!(lag_and_age(Some(3_999)), (0, 3_999));
+        assert_eq!(lag_and_age(Some(9_000)), (7_000, 9_000));
+        assert_eq!(lag_and_age(None), (0, 25_000), "no controller has reported");
     }
 
     #[test]

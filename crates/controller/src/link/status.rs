@@ -13,6 +13,9 @@ pub struct LinkStatus {
     pub lag_records: Option<i64>,
     /// The highest lag of a partition or of the source's metadata.
     pub lag_ms: i64,
+    /// Topics and partitions that the source has created in this time may be unknown. Unlike `lag_ms`, it has no threshold.
+    #[serde(skip)]
+    pub metadata_age_ms: i64,
     /// The reason for each topic that waits for an operator.
     pub held_topics: BTreeMap<String, String>,
     /// All linked partitions, by topic and number.
@@ -43,8 +46,8 @@ pub struct NodeStatus {
     pub partitions: Vec<PartitionStatus>,
     /// The copy of the znodes, if this node makes it.
     pub tree: Option<TreeStatus>,
-    /// For how long the copy of the source's metadata is overdue, if this node makes it. Topics may be missing since then.
-    pub metadata_lag_ms: i64,
+    /// The time since the last complete poll of the source's metadata began, if this node polls it. A node of 0.3.0 does not report it.
+    pub metadata_age_ms: Option<i64>,
     /// The topics that were missing or held when this node last read the source's metadata as the controller.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_topics: Option<MissingTopics>,

@@ -94,7 +94,7 @@ impl LinkRuntime {
         let followed: Vec<_> = status.partitions.iter().filter(is_followed).collect();
         let (now_ms, mut lag_ms) = (self.context.world.clock.wall_ms(), status.lag_ms);
         if !followed.is_empty() && followed.iter().all(|it| it.source_end_offset.is_some()) {
-            // A topic that was created up to one round before the copy was last complete is still unknown.
+            // A new controller may not know the time of the last poll, which can be one round before the copy was last complete.
             lag_ms = lag_ms.saturating_add(SYNC_INTERVAL.as_millis() as i64);
         }
         if followed.is_empty() || !followed.iter().all(|it| it.is_lag_measured()) {
@@ -102,7 +102,8 @@ impl LinkRuntime {
             // Unless a leader has seen its copy complete, only the stored time shows since when records are missing.
             lag_ms = lag_ms.max(now_ms.saturating_sub(link.complete_ms.unwrap_or(link.started_ms)));
         }
-        status.lag_ms = lag_ms.max(data::CONFIRMED_MS);
+        // A topic or partition that was created after the last poll is unknown.
+        status.lag_ms = lag_ms.max(status.metadata_age_ms).max(data::CONFIRMED_MS);
         let missing = std::mem::take(&mut status.link.missing_topics);
         // A missing topic can have records of any age.
         let complete_ms =

@@ -141,7 +141,7 @@ impl Driver {
         if link.state.copies() && (is_due || (follows_all && !is_covered)) {
             let now_ms = self.context.world.clock.wall_ms();
             let status = status::collect(&self.context, link).await;
-            let time_ms = now_ms - status.lag_ms.max(data::CONFIRMED_MS);
+            let time_ms = now_ms - status.lag_ms.max(status.metadata_age_ms).max(data::CONFIRMED_MS);
             let is_complete = follows_all && status.partitions.iter().all(PartitionStatus::is_lag_measured);
             if status.lag_records.is_some() && (is_due || is_complete) {
                 complete_ms = complete_ms.max(Some(time_ms));
