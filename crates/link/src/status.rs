@@ -289,7 +289,8 @@ mod tests {
     fn overdue_metadata_is_lag() {
         let link =
             LinkRecord { state: LinkState::Following, complete_ms: Some(75_000), ..Default::default() };
-        let lag_ms = |age: MetadataAge, link: &LinkRecord| age.age_ms(link, 10_000, 100_000).map_or(0, overdue_ms);
+        let lag_ms =
+            |age: MetadataAge, link: &LinkRecord| age.age_ms(link, 10_000, 100_000).map_or(0, overdue_ms);
         assert_eq!(lag_ms(MetadataAge::Copied(6_001), &link), 0);
         assert_eq!(lag_ms(MetadataAge::Copied(1_000), &link), 7_000);
         assert_eq!(lag_ms(MetadataAge::Unknown(9_000), &link), 23_000);

@@ -5,6 +5,7 @@
 //! Tested in `compat/links/test_control.py` and `compat/links/test_transitions.py`.
 use super::run::Run;
 use super::{Driver, DriverError, Result, SYNC_INTERVAL};
+use crate::follower::TOPICS_PER_REQUEST;
 use crate::transition::require;
 use crate::{LinkRuntime, data, missing_topics, status};
 use controller::ClusterView;
@@ -123,6 +124,7 @@ impl LinkRuntime {
         status.warnings.extend(missing.iter().map(|(name, topic)| missing_topics::describe(name, topic)));
         status.warnings.retain(|it| !it.starts_with(data::UNCHECKED_WARNING));
         status.warnings.extend(data::failover_warnings(&self.context.controller, link).await);
+        status.warnings.extend(older_settings_warning(current));
         let held = status.held_topics.iter().map(|(topic, reason)| held_warning(topic, reason));
         let tree = status
             .tree
@@ -231,6 +233,17 @@ fn last_complete_ms(link: &LinkView, partitions: &[PartitionStatus], now_ms: i64
     partitions.iter().map(of_partition).min().unwrap_or(stored.time_ms)
 }
 
+/// A round polls the settings of only some topics if they do not fit into one request.
+fn older_settings_warning(link: &LinkView) -> Option<String> {
+    let followed = link.topics.values().filter(|it| it.hold.is_none()).count();
+    (followed > TOPICS_PER_REQUEST).then(|| {
+        format!(
+            "changes of topic settings from before the lag may be missing, because each poll reads the settings of at most \
+             {TOPICS_PER_REQUEST} of the {followed} topics; repeat recent changes after the failover"
+        )
+    })
+}
+
 fn held_warning(topic: &str, reason: &str) -> String {
     format!("the topic {topic} was held: {reason}")
 }
@@ -288,6 +301,19 @@ mod tests {
     use super::*;
     use controller::link::{CompleteCopy, LinkedTopic};
     use std::sync::Arc;
+
+    #[test]
+    fn settings_may_be_older_than_the_lag_if_one_poll_does_not_read_all_topics() {
+        let mut link = LinkView::default();
+        for index in 0..TOPICS_PER_REQUEST {
+            link.topics.insert(format!("t{index}").into(), Arc::default());
+        }
+        let held = LinkedTopic { hold: Some("deleted".to_owned()), ..Default::default() };
+        link.topics.insert("held".into(), Arc::new(held));
+        assert_eq!(older_settings_warning(&link), None);
+        link.topics.insert("another".into(), Arc::default());
+        assert!(older_settings_warning(&link).is_some_and(|it| it.contains("200 of the 201 topics")));
+    }
 
     #[test]
     fn records_of_any_age_may_be_missing_without_evidence_of_a_complete_copy() {
