@@ -6,9 +6,11 @@
 use super::coordinator::Groups;
 use super::entry::Entry;
 use super::failover::moved;
+use super::kind::Kind;
 use super::offsets::tombstone;
 use super::records::{GroupRecord, OffsetValue};
 use super::topic_identity::{TopicIdentity, fit_batch};
+use crate::machine::Machine;
 use crate::shard::read_entities;
 use controller::link::{ExportedGroups, LinkView, MovedOffset};
 use controller::view::ClusterView;
@@ -34,7 +36,8 @@ fn is_of_current_topic(view: &ClusterView, offset: &MovedOffset) -> bool {
 
 impl Groups {
     /// The offsets of the local groups in the partitions that this node leads, whether or not they are loaded. Those of deleted topics
-    /// are omitted, because their tombstones may not be written yet.
+    /// are omitted, because their tombstones may not be written yet. A group without offsets has an empty list, so that the import
+    /// removes those of the source's group with the same ID.
     pub async fn export_local(&self, link: &LinkView) -> Result<ExportedGroups, String> {
         let (topic, mut exported) = (self.shards.topic(), ExportedGroups::default());
         let count = self.partitions.view().topic(topic).map_or(0, |topic| topic.partitions.len());
@@ -44,11 +47,15 @@ impl Groups {
             let entities = read_entities::<Entry>(&self.world, &partition).await?;
             let view = self.partitions.view();
             for entry in entities.iter().filter(|entry| link.is_local_group(&entry.id)) {
+                if entry.is_vacant() || matches!(entry.kind, Kind::Share(_)) {
+                    continue;
+                }
+                let offsets = exported.groups.entry(entry.id.to_string()).or_default();
                 for (topic, partition, value) in entry.valid_offsets(&view) {
                     if !topic_exists(&view, topic) {
                         continue;
                     }
-                    exported.groups.entry(entry.id.to_string()).or_default().push(MovedOffset {
+                    offsets.push(MovedOffset {
                         topic: topic.to_string(),
                         topic_id: topic_id(&view, topic),
                         partition,
@@ -149,6 +156,7 @@ impl Groups {
                     }),
                 }));
                 fit_batch(&mut effects.records, view);
+                entry.record_existence(context.now, effects);
             });
             started.push((id, step?));
         }

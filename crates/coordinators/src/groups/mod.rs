@@ -3,8 +3,8 @@
 //! `coordinator` receives the requests. `entry` is the state machine of one group ID, with its `offsets` and
 //! its members; each `kind` of group has a directory. `members` dispatches the classic protocol, and
 //! `heartbeats` the consumer and streams protocols, which share `modern`. `consistency` checks offsets and
-//! share state against other logs. `copied`, `local`, `failover` and `history` serve cluster links.
-//! `topic_identity` relates offsets to topic IDs.
+//! share state against other logs. `copied`, `local`, `local_retention`, `failover` and `history` serve
+//! cluster links. `topic_identity` relates offsets to topic IDs.
 pub mod api;
 mod classic;
 mod consistency;
@@ -17,6 +17,7 @@ mod heartbeats;
 mod history;
 mod kind;
 mod local;
+mod local_retention;
 mod members;
 mod modern;
 mod offsets;

@@ -141,7 +141,7 @@ impl Entry {
         }
         // A fail-back can return this cluster's commits together with their topic, which then has the source's ID. Those of
         // local groups never left this cluster.
-        if view.link.as_ref().is_some_and(|it| it.is_local_group(&self.id)) {
+        if self.is_local(view) {
             return true;
         }
         // The link can be removed before they are written again, so the topic records the fail-back too.

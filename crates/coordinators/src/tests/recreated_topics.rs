@@ -1,7 +1,7 @@
 //! Tests that a committed offset applies only to the topic in which it was committed.
 use super::groups::{commit_request, offset_fetch};
 use super::{Node, Setup, loaded};
-use controller::link::MovedOffset;
+use controller::link::{LinkView, MovedOffset};
 use controller::view::PartitionView;
 use kafka_wire::ErrorCode;
 use std::collections::BTreeMap;
@@ -99,6 +99,22 @@ async fn a_move_of_local_groups_omits_the_offsets_of_deleted_and_recreated_topic
     let groups = BTreeMap::from([("g".to_owned(), offsets)]);
     assert_eq!(node.groups().import_local(groups).await.expect("loaded"), ["g"]);
     assert_eq!(topics_with_offsets(&node).await, ["kept", "unidentified"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_includes_local_groups_without_offsets_until_they_are_deleted() {
+    let setup = setup(&["t"]);
+    let node = start(&setup).await;
+    let mut link = LinkView::default();
+    link.record.local_groups = Some("g|new".to_owned());
+    link.local_group_pattern = link.record.group_pattern().expect("it is valid");
+    commit(&node, "t", id_of(&node, "t")).await;
+    let empty = BTreeMap::from([("g".to_owned(), Vec::new()), ("new".to_owned(), Vec::new())]);
+    assert_eq!(node.groups().import_local(empty.clone()).await.expect("loaded"), ["g", "new"]);
+    assert!(topics_with_offsets(&node).await.is_empty());
+    assert_eq!(node.groups().export_local(&link).await.expect("readable").groups, empty);
+    assert_eq!(node.groups().delete(&["g".into(), "new".into()]).await, [ErrorCode::NONE; 2]);
+    assert!(node.groups().export_local(&link).await.expect("readable").groups.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,7 @@
 //! A test fixture for consumer and streams groups: one group with a simulated log, clock and cluster.
 mod consumer;
 mod conversion;
+mod local_retention;
 mod random;
 mod streams;
 mod topic_identity;
