@@ -195,6 +195,17 @@ impl<M: Machine> Shards<M> {
         Ok(leader)
     }
 
+    /// The broker to which this node sends its own request for a key. Like FindCoordinator, it creates the topic if that is missing.
+    ///
+    /// # Errors
+    /// `COORDINATOR_NOT_AVAILABLE` while there is none.
+    pub(crate) async fn coordinator_of(&self, key: &str) -> Result<i32, ErrorCode> {
+        if self.partitions.view().topic(self.topic).is_none() {
+            return self.find(key).await;
+        }
+        self.leader_of(self.partition_of(key))
+    }
+
     /// The broker that leads a partition of the topic.
     ///
     /// # Errors

@@ -138,7 +138,8 @@ impl Persister {
         loop {
             let mut by_node: BTreeMap<i32, Vec<_>> = BTreeMap::new();
             for (partition, order) in &orders {
-                match self.coordinator(&ShareKey { group: group.clone(), partition: *partition }).await {
+                let key = ShareKey { group: group.clone(), partition: *partition };
+                match self.shards.coordinator_of(&key.text()).await {
                     Ok(node) => by_node.entry(node).or_default().push((*partition, order.clone())),
                     Err(error) => drop(outcomes.insert(*partition, Err(error))),
                 }
@@ -163,13 +164,6 @@ impl Persister {
     pub(crate) async fn execute_one(self: &Arc<Self>, key: &ShareKey, order: StateOperation) -> Outcome {
         let mut outcomes = self.carry(&key.group, vec![(key.partition, order)]).await;
         outcomes.remove(&key.partition).unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
-    }
-
-    async fn coordinator(&self, key: &ShareKey) -> Result<i32, ErrorCode> {
-        match self.partitions.view().topic(STATE_TOPIC) {
-            Some(_) => self.shards.leader_of(self.shards.partition_of(&key.text())),
-            None => self.shards.find(&key.text()).await,
-        }
     }
 
     async fn send(

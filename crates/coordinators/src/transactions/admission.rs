@@ -122,8 +122,8 @@ impl Transactions {
         names: &[PartitionName],
         joining: Joining,
     ) -> Vec<ErrorCode> {
-        let line = self.shards.partition_of(id);
-        let coordinator = match self.shards.leader_of(line) {
+        // A producer from another cluster may arrive before `__transaction_state` exists. It would retry without FindCoordinator.
+        let coordinator = match self.shards.coordinator_of(id).await {
             Ok(broker) if self.markers.brokers.is_own(broker) => {
                 return self.join(id, producer, names, joining).await;
             }
@@ -142,6 +142,7 @@ impl Transactions {
             topics: topics.collect(),
         };
         let request = AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() };
+        let line = self.shards.partition_of(id);
         let reply = self.markers.brokers.call(coordinator, Lane::Coordinator, line, request.into()).await;
         let Ok(Response::AddPartitionsToTxn(response)) = reply else {
             return vec![ErrorCode::NETWORK_EXCEPTION; names.len()];

@@ -297,6 +297,17 @@ async fn a_late_batch_does_not_open_a_hanging_transaction() {
 }
 
 #[tokio::test]
+async fn an_unknown_producer_is_rejected_by_a_cluster_that_has_had_no_transactions() {
+    for is_v2 in [false, true] {
+        let (node, mut leader) = prepared_node(&[]).await;
+        let coordinator = node.client().await;
+        let mut writer = Writer { coordinator, name: "tx".into(), id: 7, epoch: 0, sequence: 0, is_v2 };
+        assert_eq!(writer.send(&mut leader, "t").await.0, ErrorCode::INVALID_PRODUCER_ID_MAPPING);
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
     for is_v2 in [false, true] {
         let (node, mut leader) = prepared_node(&[]).await;
