@@ -66,6 +66,18 @@ def test_update_changes_the_topics_and_the_address_of_a_running_link(cluster, tm
     logs.wait_equal(source.kafka, target.kafka, "orders")
 
 
+def test_a_wait_covers_a_topic_that_was_created_just_before_it(cluster):
+    source, target = linked(cluster)
+    # The first wait ends soon after a poll of the source's metadata, so the second one begins long before the next poll.
+    for name in ("first", "second"):
+        source.cli("topic", "create", name, "--partitions", 1)
+        source.cli("write", name, "record")
+        status = target.cli.json("link", "status", "--wait")
+        assert [it["end_offset"] for it in status["partitions"] if it["topic"] == name] == [1]
+    # The next poll is more than 1 s away, but the copy is complete.
+    target.link("status", "--wait", 1)
+
+
 def test_a_topic_that_cannot_be_created_blocks_a_promotion_until_it_is_deselected(cluster):
     source, target = linked(cluster, "--topics", "orders|refunds[.]eu")
     eventually(lambda: target.status()["lag_records"], 0)

@@ -54,7 +54,7 @@ enum Action {
         /// Lists every partition instead of every topic
         #[arg(long)]
         partitions: bool,
-        /// First waits until the copy has caught up, for at most this long [default: 300]
+        /// First waits until the copy has caught up, for at most this long, plus up to 10 s to confirm it [default: 300]
         #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "300")]
         #[arg(value_parser = crate::units::seconds(0..=u64::MAX))]
         wait: Option<u64>,
@@ -341,12 +341,16 @@ async fn show_status(
     wait: Option<u64>,
     out: &mut Output,
 ) -> Result<(), Failure> {
-    let started = tokio::time::Instant::now();
+    let (started, mut extension) = (tokio::time::Instant::now(), Duration::ZERO);
     loop {
         let (waited, status) = (started.elapsed(), status(kafka).await?);
         let is_done = wait.is_none() || has_caught_up(&status, waited);
         let obstacle = needs_operator(&status).filter(|_| waited >= STATUS_DELAY);
-        if is_done || obstacle.is_some() || wait.is_some_and(|limit| waited.as_secs() >= limit) {
+        if shows_no_older_lag(&status, waited) {
+            extension = CONFIRMATION_TIMEOUT;
+        }
+        let is_late = wait.is_some_and(|limit| waited.saturating_sub(extension).as_secs() >= limit);
+        if is_done || obstacle.is_some() || is_late {
             print_status(out, &status, lists_partitions)?;
             let reason = format!("the copy has not caught up{}", obstacle.unwrap_or_default());
             return if is_done { Ok(()) } else { Err(Failure::Failed(reason)) };
@@ -355,6 +359,10 @@ async fn show_status(
     }
 }
 
+/// How far a wait may exceed its limit if the copy appears complete. The confirmation needs the next poll of the source's metadata.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
+/// The exact lag that is assumed for a server of 0.3.0, which does not report it: twice the interval of its metadata polls.
+const ASSUMED_LAG_MS: u64 = 4_000;
 /// How long a status may still show what an operator has just changed.
 const STATUS_DELAY: Duration = Duration::from_secs(3);
 
@@ -383,9 +391,18 @@ fn needs_operator(status: &Value) -> Option<&'static str> {
 
 /// Whether the copy has everything that the source had when the wait began.
 fn has_caught_up(status: &Value, waited: Duration) -> bool {
-    let is_recent = |part: &Value| {
-        part["lag_ms"].as_u64().is_some_and(|lag| Duration::from_millis(lag) + POLL_INTERVAL <= waited)
-    };
+    let exact_lag_ms = status.get("exact_lag_ms").map_or(Some(ASSUMED_LAG_MS), Value::as_u64);
+    shows_no_older_lag(status, waited) && is_within(exact_lag_ms, waited)
+}
+
+/// Whether a lag is known and began after the wait, with a margin for changes that are still propagating within the source.
+fn is_within(lag_ms: Option<u64>, waited: Duration) -> bool {
+    lag_ms.is_some_and(|lag| Duration::from_millis(lag) + POLL_INTERVAL <= waited)
+}
+
+/// Whether the status shows no lag from before the wait. The copy can still be incomplete, because a short lag is shown as 0.
+fn shows_no_older_lag(status: &Value, waited: Duration) -> bool {
+    let is_recent = |part: &Value| is_within(part["lag_ms"].as_u64(), waited);
     let is_current =
         |part: &Value| part["lag_records"].is_number() && part["stopped"].is_null() && is_recent(part);
     status["state"] != "starting"
@@ -420,4 +437,25 @@ async fn fail_over(
         confirmation.to("stop copying permanently and make this cluster writable")?;
     }
     print_failover(out, &send(kafka, &json!({"action": "failover", "dry_run": dry_run})).await?, dry_run)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lag_of_zero_does_not_prove_that_the_copy_has_caught_up() {
+        let partition = json!({"lag_records": 0, "lag_ms": 0});
+        let mut status =
+            json!({"state": "following", "lag_records": 0, "lag_ms": 0, "partitions": [partition]});
+        let after = |status: &Value, ms| has_caught_up(status, Duration::from_millis(ms));
+        assert!(shows_no_older_lag(&status, POLL_INTERVAL), "a short limit is extended");
+        assert_eq!([1_000, 4_250].map(|ms| after(&status, ms)), [false, true], "a server of 0.3.0");
+        status["exact_lag_ms"] = Value::Null;
+        assert!(!after(&status, 60_000));
+        status["exact_lag_ms"] = 1_500.into();
+        assert_eq!([1_000, 1_750].map(|ms| after(&status, ms)), [false, true]);
+        status["partitions"][0]["stopped"] = "diverged".into();
+        assert!(!after(&status, 60_000));
+    }
 }

@@ -251,6 +251,7 @@ impl LinkService for LinkRuntime {
             status.tree = (link.follows_tree && link.state.is_mirror()).then(|| self.tree.status());
             let (age, clock) = (*self.metadata_age.lock(), &self.context.world.clock);
             status.metadata_age_ms = age.age_ms(&link, clock.monotonic_ms(), clock.wall_ms());
+            status.has_polled_metadata = matches!(age, status::MetadataAge::Copied(_));
         }
         status::correct_lags(&mut status, &link, is_failing, self.context.world.clock.wall_ms());
         self.front_end.report(&mut status);

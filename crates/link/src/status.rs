@@ -150,6 +150,22 @@ fn later_starts(status: &LinkStatus) -> Option<String> {
     })
 }
 
+/// The highest lag of the metadata, a partition or the tree, without thresholds and estimates.
+fn exact_lag_ms(status: &LinkStatus, has_polled_metadata: bool) -> Option<i64> {
+    if !status.link.state.copies() {
+        return Some(status.lag_ms);
+    }
+    if !has_polled_metadata || status.lag_records.is_none() {
+        return None;
+    }
+    let followed = status.partitions.iter().filter(|it| !status.held_topics.contains_key(&it.topic));
+    // A node of 0.3.0 reports only the lag with the threshold.
+    let partitions = followed
+        .map(|it| it.is_lag_measured().then(|| it.exact_lag_ms.unwrap_or(it.lag_ms.max(CONFIRMED_MS))));
+    let tree = status.tree.iter().map(|it| it.exact_lag_ms);
+    partitions.chain(tree).try_fold(status.metadata_age_ms, |highest, lag_ms| Some(highest.max(lag_ms?)))
+}
+
 fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>, now_ms: i64) -> LinkStatus {
     let mut status = LinkStatus { link: link.record.clone(), ..LinkStatus::default() };
     if link.is_restored {
@@ -170,6 +186,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     let metadata_age_ms = reports.iter().filter_map(|(_, it)| it.metadata_age_ms).max();
     status.metadata_age_ms = metadata_age_ms.unwrap_or_else(|| stored_lag_ms(link, now_ms));
     let metadata_lag_ms = metadata_age_ms.map_or(0, overdue_ms);
+    let has_polled_metadata = reports.iter().any(|(_, it)| it.has_polled_metadata);
     let listed = reports.iter().find_map(|(_, it)| it.missing_topics.as_ref());
     // The link's record has only the topics whose creation has failed. A controller of an earlier version never reports a list.
     let may_lack_topics =
@@ -216,6 +233,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     if may_lack_topics || !status.link.missing_topics.is_empty() {
         status.lag_records = None;
     }
+    status.exact_lag_ms = exact_lag_ms(&status, has_polled_metadata);
     let failed =
         takeover::examples(missing_topics::failed(&status.link.missing_topics).map(|(name, _)| name));
     if !failed.is_empty() {
@@ -231,6 +249,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
 #[cfg(test)]
 mod tests {
     use super::*;
+    use controller::link::TreeStatus;
 
     fn corrected(
         link: &LinkRecord,
@@ -312,6 +331,37 @@ mod tests {
         assert_eq!(lag_and_age(Some(3_999)), (0, 3_999));
         assert_eq!(lag_and_age(Some(9_000)), (7_000, 9_000));
         assert_eq!(lag_and_age(None), (0, 25_000), "no controller has reported");
+    }
+
+    #[test]
+    fn the_exact_lag_is_that_of_the_oldest_part_and_is_never_estimated() {
+        let status = |partition_ms, tree_ms| LinkStatus {
+            link: LinkRecord { state: LinkState::Following, ..Default::default() },
+            lag_records: Some(0),
+            metadata_age_ms: 700,
+            partitions: vec![PartitionStatus {
+                source_end_offset: Some(1),
+                exact_lag_ms: partition_ms,
+                ..Default::default()
+            }],
+            tree: Some(TreeStatus { exact_lag_ms: tree_ms, ..Default::default() }),
+            ..Default::default()
+        };
+        for (partition_ms, tree_ms, expected) in [
+            (Some(1), Some(1), Some(700)),
+            (Some(900), Some(1), Some(900)),
+            (Some(1), Some(800), Some(800)),
+            (None, Some(1), Some(CONFIRMED_MS)),
+            (Some(1), None, None),
+        ] {
+            assert_eq!(exact_lag_ms(&status(partition_ms, tree_ms), true), expected);
+        }
+        let mut status = status(Some(1), Some(1));
+        assert_eq!(exact_lag_ms(&status, false), None, "a new controller");
+        status.partitions[0].is_lag_estimated = true;
+        assert_eq!(exact_lag_ms(&status, true), None, "a first copy");
+        status.link.state = LinkState::Promoted;
+        assert_eq!(exact_lag_ms(&status, false), Some(0));
     }
 
     #[test]

@@ -13,6 +13,10 @@ pub struct LinkStatus {
     pub lag_records: Option<i64>,
     /// The highest lag of a partition or of the source's metadata.
     pub lag_ms: i64,
+    /// The copy has the topics, records, znodes and polled offsets that the source had this long ago; `None` if that is unknown.
+    /// Unlike `lag_ms`, it has no threshold and includes no estimate. It equals `lag_ms` while the link does not copy.
+    #[serde(default)]
+    pub exact_lag_ms: Option<i64>,
     /// Topics and partitions that the source has created in this time may be unknown. Unlike `lag_ms`, it has no threshold.
     #[serde(skip)]
     pub metadata_age_ms: i64,
@@ -48,6 +52,8 @@ pub struct NodeStatus {
     pub tree: Option<TreeStatus>,
     /// The time since the last complete poll of the source's metadata began, if this node polls it. A node of 0.3.0 does not report it.
     pub metadata_age_ms: Option<i64>,
+    /// Whether it has completed such a poll since it became the controller. Until then, `metadata_age_ms` is an estimate.
+    pub has_polled_metadata: bool,
     /// The topics that were missing or held when this node last read the source's metadata as the controller.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_topics: Option<MissingTopics>,
@@ -90,6 +96,9 @@ pub struct PartitionStatus {
     pub lag_records: Option<i64>,
     /// The time since nothing was known to be missing. It grows while the source is unreachable.
     pub lag_ms: i64,
+    /// `lag_ms` without the threshold below which that is 0. A node of 0.3.0 does not report it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exact_lag_ms: Option<i64>,
     /// Whether the leader has never seen the copy complete, so that it can lack records from before `lag_ms`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_lag_estimated: bool,
@@ -124,6 +133,9 @@ pub struct TreeStatus {
     pub lag_records: Option<i64>,
     /// The time since nothing was known to be missing.
     pub lag_ms: i64,
+    /// The time since this node sent the last request after which nothing was missing. `lag_ms` counts from its response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub exact_lag_ms: Option<i64>,
     /// Why the znodes are not copied.
     pub stopped: Option<String>,
     /// False until a full copy has finished. The znodes are then not a state that the source ever had.

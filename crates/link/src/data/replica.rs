@@ -312,6 +312,7 @@ impl Replica {
         }
         let lag_ms = now_ms.saturating_sub(progress.complete_ms.unwrap_or(progress.since_ms)).max(0);
         status.lag_ms = if status.lag_records == Some(0) && lag_ms < CONFIRMED_MS { 0 } else { lag_ms };
+        status.exact_lag_ms = Some(lag_ms);
         status
     }
 }

@@ -44,6 +44,8 @@ pub struct TreeLink {
 struct LastStep {
     progress: Option<Following>,
     error: Option<String>,
+    /// When the last step began that reached the end of the source's log, in monotonic milliseconds.
+    complete_ms: Option<u64>,
 }
 
 fn text(error: impl ToString) -> String {
@@ -112,8 +114,12 @@ impl TreeLink {
             Follower::load(&self.ensemble).await.map_err(text)?.ok_or("the znodes are not linked")?;
         loop {
             let before = follower.progress.position;
+            let began_ms = self.ensemble.world().clock.monotonic_ms();
             follower.step(source).await.map_err(text)?;
-            *self.last_step.lock() = LastStep { progress: Some(follower.progress.clone()), error: None };
+            let progress = follower.progress.clone();
+            let is_complete = progress.position.is_some_and(|it| it.offset >= progress.source_end);
+            let complete_ms = if is_complete { Some(began_ms) } else { self.last_step.lock().complete_ms };
+            *self.last_step.lock() = LastStep { progress: Some(progress), error: None, complete_ms };
             self.stepped.notify_waiters();
             if follower.progress.position == before {
                 // A faulty source may respond without waiting.
@@ -216,10 +222,13 @@ impl TreeLink {
         };
         let advice = "`zoolog link failover` keeps them, and `zoolog link release __znodes` sets them aside";
         let diverged = progress.is_diverged.then(|| format!("{}; {advice}", Rejection::Diverged));
+        let complete_ms = self.last_step.lock().complete_ms;
+        let now_ms = self.ensemble.world().clock.monotonic_ms();
         TreeStatus {
             source_offset: progress.position.map_or(0, |it| it.offset),
             lag_records: progress.position.map(|it| (progress.source_end - it.offset).max(0)),
             lag_ms: (self.ensemble.world().clock.wall_ms() - progress.synced_ms).max(0),
+            exact_lag_ms: complete_ms.map(|ms| now_ms.saturating_sub(ms).cast_signed()),
             stopped: diverged.or_else(|| self.last_step.lock().error.clone()),
             is_complete: progress.position.is_some(),
             set_aside: progress.set_aside,
