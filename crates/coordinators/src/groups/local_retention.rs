@@ -2,7 +2,8 @@
 //! ran in this cluster, and leave it the offsets of the source's group with the same ID.
 //!
 //! Invariant: a local group has a membership record, so compaction cannot remove the group together with its offsets. If it has no
-//! other one, that is the record of an empty classic group.
+//! other one, that is the record of an empty classic group. A transactional batch cannot contain it, so a group that has only committed
+//! in transactions gets it in a move, or from the first expiration that finds it without offsets.
 //! Tested in `crates/coordinators/src/groups/tests/local_retention.rs`.
 use super::classic::{Classic, Group};
 use super::entry::Entry;
