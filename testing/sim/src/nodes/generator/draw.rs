@@ -431,7 +431,7 @@ impl Generator {
         let can_switch = copies * is_connected * (1 - is_paused);
         vec![
             (Always(can_start * (2 + self.link_start_weight * is_connected)), start),
-            (Always(3 * (copies + writes_back)), Action::LinkStatus {}),
+            (Always(3 * (copies + writes_back)), Action::LinkStatus { at_once: Some(true) }),
             (Usually(2 * (copies + writes_back)), update),
             (Usually(2 * (copies + writes_back)), Action::LinkVerify { full: rng.chance(600) }),
             (Usually(4 * follows * (1 - is_paused)), Action::LinkPause {}),

@@ -92,7 +92,7 @@ impl Simulation {
             MoveApplications { to } => self.move_applications(to),
             StopApplications {} => self.stop_applications(),
 
-            LinkStatus {} => self.await_link(),
+            LinkStatus { at_once } => self.await_link_status(at_once == Some(true)),
             LinkVerify { full } => self.run_verification(full),
             LinkStart { .. }
             | LinkUpdate { .. }

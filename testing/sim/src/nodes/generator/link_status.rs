@@ -11,8 +11,10 @@ use controller::link::{DifferenceKind, LinkState, LinkStatus, VerifyReport};
 use serde_json::json;
 use std::path::Path;
 
-/// How old the status may be: topics are polled every 2 s, and a response of the source counts for 2 s.
+/// How old everything but the exact lag may be: topics are polled every 2 s, and a response of the source counts for 2 s.
 const STATUS_AGE_MS: u64 = 4_500;
+/// What `zoolog link status --wait` adds to the exact lag.
+const MARGIN_MS: u64 = 250;
 pub(super) const NO_LAG: &str = "no lag";
 /// The differences that a link without lag cannot have.
 const DATA_DIFFERENCES: [DifferenceKind; 6] = [
@@ -77,13 +79,20 @@ impl Simulation {
 
     /// Without faults the link must catch up or name an obstacle, and a claim of no lag must be true.
     pub(super) fn await_link(&mut self) -> Outcome {
-        self.without_writes(Simulation::await_copy)
+        self.await_link_status(false)
     }
 
-    fn await_copy(&mut self, cluster: usize) -> Outcome {
+    /// With `at_once`, only the status's exact lag decides whether it covers the last change.
+    pub(super) fn await_link_status(&mut self, at_once: bool) -> Outcome {
+        self.without_writes(|simulation, cluster| simulation.await_copy(cluster, at_once))
+    }
+
+    fn await_copy(&mut self, cluster: usize, at_once: bool) -> Outcome {
         let calm_ms = self.clusters.iter().filter_map(|it| it.calm_since_ms).max().unwrap_or(0);
         let as_of_ms = self.changed_ms.max(calm_ms).max(self.link_restored_ms) + 1;
-        self.wait((as_of_ms + STATUS_AGE_MS).saturating_sub(self.hosts.now_ms))?;
+        if !at_once {
+            self.wait((as_of_ms + STATUS_AGE_MS).saturating_sub(self.hosts.now_ms))?;
+        }
         let must_catch_up = self.is_all_calm() && !self.link.is_paused && !self.link.is_throttled;
         let is_outdated = self.level_of(cluster) < ClusterLevel::VERIFIED_LINKS;
         let began_ms = self.hosts.now_ms;
@@ -92,12 +101,17 @@ impl Simulation {
             if self.awaits_lost_request(cluster, began_ms) {
                 end_ms = self.hosts.now_ms + TIMEOUT_MS;
             }
+            let waited_ms = self.hosts.now_ms.saturating_sub(as_of_ms);
             let status = self.link_status(cluster)?.flatten();
+            let is_confirmed = |it: &LinkStatus| {
+                it.exact_lag_ms.is_some_and(|ms| ms.unsigned_abs() + MARGIN_MS <= waited_ms)
+            };
             let is_waiting = status.as_ref().is_some_and(waits_for_operator);
             self.link.has_accident = is_waiting;
             self.end_drains_for_link(status.as_ref().map_or(&[], |it| &it.errors))?;
             match status {
-                Some(status) if claims_no_lag(&status) => break status,
+                Some(status) if claims_no_lag(&status) && is_confirmed(&status) => break status,
+                _ if waited_ms < STATUS_AGE_MS => self.wait(MARGIN_MS)?,
                 _ if is_waiting => return Ok("the link waits for the operator".to_owned()),
                 Some(status) if is_outdated && waits_for_upgrade(&status) => {
                     return Ok("the link waits for an upgrade".to_owned());

@@ -317,7 +317,10 @@ pub(super) enum Action {
     LinkVerify {
         full: bool,
     },
-    LinkStatus {},
+    LinkStatus {
+        /// Asks for the status at once, as the command does. Otherwise the step first waits until the last change is 4.5 s old.
+        at_once: Option<bool>,
+    },
     LinkPause {},
     LinkResume {},
     LinkThrottle {
