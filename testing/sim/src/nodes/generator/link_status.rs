@@ -235,7 +235,7 @@ impl Simulation {
             }
             if first.is_ok_and(|it| it.difference_count == 0) {
                 simulation.check_complete_copy(began_ms, full, &[])?;
-            } else if simulation.await_copy(cluster)? == NO_LAG && !simulation.link.is_throttled {
+            } else if simulation.await_copy(cluster, false)? == NO_LAG && !simulation.link.is_throttled {
                 let difference = simulation.verify(cluster, full)?.map_or_else(Some, |report| {
                     let mut differences =
                         report.differences.into_iter().filter(|it| !simulation.may_differ_by_compaction(it));
