@@ -215,6 +215,21 @@ impl DataLink {
         Ok(())
     }
 
+    /// Waits until the ISR has the source's latest value of every key, as of now or later. Returns false if the copy is interrupted.
+    async fn wait_for_latest_values(&self, assigned: &Assigned) -> bool {
+        let (since_ms, mut end) = (self.now_ms(), None);
+        while self.is_copied(assigned) {
+            if end.is_none() && assigned.progress.lock().caught_up_ms >= Some(since_ms) {
+                end = Some(assigned.position().end_offset);
+            }
+            if end.is_some_and(|end| assigned.partition.high_watermark() >= end) {
+                return true;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        false
+    }
+
     /// Whether a transaction stays open in the copy although it has ended at the source. Otherwise the copy's last stable offset is
     /// beyond all gaps when this returns.
     async fn lacks_marker(&self, assigned: &Assigned, source: &Kafka) -> Result<bool, Problem> {
@@ -275,6 +290,11 @@ impl DataLink {
         })?;
         if !keys.is_empty() && !may_remove() {
             assigned.progress.lock().awaits_upgrade = true;
+            return Ok(());
+        }
+        // A key that the source writes and compacts faster than the check reads also appears to be deleted. Removing its earlier
+        // records is safe only when the copy has the later value.
+        if !keys.is_empty() && !self.wait_for_latest_values(assigned).await {
             return Ok(());
         }
         let _changing = self.unchecked_list.lock().await;

@@ -170,6 +170,9 @@ pub(super) struct Progress {
     deletions: VecDeque<(i64, i64)>,
     /// When this leader last saw the copy complete or empty. Unlike `complete_ms`, it is never estimated from a record's timestamp.
     pub(super) current_ms: Option<i64>,
+    /// When the copy last ended where the original did. Reaching an earlier end offset does not count, because compaction may have
+    /// replaced records below that offset with later ones.
+    pub(super) caught_up_ms: Option<i64>,
     /// When the copy last passed a gap that may have had a tombstone, until it is checked for deleted keys.
     pub(super) unchecked_gap_ms: Option<i64>,
     /// Whether that check has found an open transaction whose marker the source has compacted.
@@ -203,6 +206,7 @@ impl Progress {
         if copied_end >= end {
             (self.complete_ms, self.next_end) = (Some(at_ms), None);
             self.current_ms = self.current_ms.max(Some(at_ms));
+            self.caught_up_ms = self.caught_up_ms.max(Some(at_ms));
             self.has_reached_end = true;
         } else {
             self.next_end.get_or_insert((end, at_ms));
@@ -419,6 +423,16 @@ mod tests {
         assert_eq!((progress.complete_ms, progress.has_reached_end), (Some(1), true));
         progress.note_ends(300, 4, 300);
         assert_eq!(progress.complete_ms, Some(4));
+    }
+
+    #[test]
+    fn reaching_an_earlier_end_offset_is_not_catching_up() {
+        let mut progress = Progress::default();
+        progress.note_ends(100, 1, 50);
+        progress.note_ends(200, 2, 150);
+        assert_eq!((progress.complete_ms, progress.caught_up_ms), (Some(1), None));
+        progress.note_ends(200, 3, 200);
+        assert_eq!(progress.caught_up_ms, Some(3));
     }
 
     #[test]

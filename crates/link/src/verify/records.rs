@@ -73,6 +73,9 @@ fn invalid(target: &Target, reason: impl ToString) -> Error {
 impl RecordCheck<'_> {
     /// Some or all of the keys that have a value among these offsets of the copy, although the source has deleted them. `None` if
     /// the logs have different records at the same offset.
+    ///
+    /// While the source is written, this can include keys whose later values compaction has replaced again before they were read.
+    /// The copy may be used without the keys only after it has caught up again.
     pub async fn deleted_keys(&self, offsets: Range<i64>) -> Result<Option<DeletedKeys>, Error> {
         Ok(self.run(offsets).await?.deleted_keys())
     }
