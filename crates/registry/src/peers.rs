@@ -6,7 +6,7 @@ use bytes::Bytes;
 use controller::ClusterLevel;
 use controller::view::OFFSETS_TOPIC;
 use kafka_wire::messages::schema_registry::{RegistryCall, RegistryResult};
-use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse};
+use kafka_wire::messages::{ApiVersionsRequest, EnvelopeRequest, EnvelopeResponse};
 use kafka_wire::{ErrorCode, Response, abs_java_hash, decode_prefixed, encode_prefixed};
 use net::{CallError, Lane};
 use std::pin::Pin;
@@ -150,14 +150,21 @@ impl Registry {
             client_host_address: Bytes::new(),
         };
         let limit = if call.kind == CHANGE { CHANGE_TIMEOUT } else { READ_TIMEOUT };
+        let lane = Lane::SchemaRegistry(call.kind as u8);
         let mut reason = format!("node {node} is not registered");
         for address in
             (self.cluster.address_of)(node).into_iter().chain(self.cluster.broker.addresses_of(node))
         {
-            reason = match peers
-                .call(&address, Lane::SchemaRegistry(call.kind as u8), 0, envelope.clone().into(), limit)
-                .await
-            {
+            // A deletion is not retried once it was sent, so test the connection first. If the peer has restarted after a power
+            // loss or during a network partition, an idle connection fails only when it is used.
+            if &*call.method == "DELETE" {
+                let probe = peers.call(&address, lane, 0, ApiVersionsRequest::default().into(), READ_TIMEOUT);
+                if let Err(error) = probe.await {
+                    reason = error.to_string();
+                    continue;
+                }
+            }
+            reason = match peers.call(&address, lane, 0, envelope.clone().into(), limit).await {
                 Ok(Response::Envelope(it)) if it.error_code.is_error() => {
                     format!("{address} returned {}", it.error_code)
                 }
