@@ -78,6 +78,17 @@ def test_a_wait_covers_a_topic_that_was_created_just_before_it(cluster):
     target.link("status", "--wait", 1)
 
 
+def test_a_wait_covers_a_topic_that_was_created_just_before_it_during_a_write_back(cluster):
+    source, target = linked(cluster)
+    target.cli(*PROMOTE)
+    for name in ("first", "second"):
+        target.cli("topic", "create", name, "--partitions", 1)
+        target.cli("write", name, "record")
+        status = target.cli.json("link", "status", "--wait")
+        assert [it["source_end_offset"] for it in status["partitions"] if it["topic"] == name] == [1]
+    target.link("status", "--wait", 1)
+
+
 def test_a_topic_that_cannot_be_created_blocks_a_promotion_until_it_is_deselected(cluster):
     source, target = linked(cluster, "--topics", "orders|refunds[.]eu")
     eventually(lambda: target.status()["lag_records"], 0)

@@ -9,6 +9,7 @@ use super::missing_topics;
 use controller::link::{
     DirectClient, LinkRecord, LinkState, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus,
 };
+use controller::view::is_coordinator_topic;
 use controller::{ClusterLevel, ClusterView};
 use futures_util::future::{join, join_all};
 use std::collections::BTreeMap;
@@ -19,7 +20,8 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// A source that has not confirmed a complete copy for this long counts as silent, although no request has failed yet.
 const SILENT_MS: i64 = 5_000;
 
-/// How current the copy of the source's metadata is. Times are monotonic milliseconds.
+/// How current the copy of the source's metadata is, or after a promotion the write-back of this cluster's.
+/// Times are monotonic milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum MetadataAge {
     /// The driver began at this time, and has not completed a round.
@@ -29,15 +31,20 @@ pub(crate) enum MetadataAge {
 }
 
 impl MetadataAge {
-    /// The time since the last complete round began; `None` if the link does not copy.
+    /// The time since the last complete round began; `None` if the link neither copies nor writes back.
     pub(super) fn age_ms(self, link: &LinkRecord, monotonic_ms: u64, wall_ms: i64) -> Option<i64> {
         let elapsed_ms = |since_ms: u64| monotonic_ms.saturating_sub(since_ms).cast_signed();
         let age_ms = match self {
             MetadataAge::Unknown(since_ms) => elapsed_ms(since_ms).max(stored_lag_ms(link, wall_ms)),
             MetadataAge::Copied(since_ms) => elapsed_ms(since_ms),
         };
-        link.state.copies().then_some(age_ms)
+        (link.state.copies() || is_writing_back(link)).then_some(age_ms)
     }
+}
+
+/// Whether the driver runs the periodic rounds of a write-back.
+pub(super) fn is_writing_back(link: &LinkRecord) -> bool {
+    link.state == LinkState::Promoted && link.writes_back && !link.is_paused
 }
 
 /// For how long the next round is overdue. As for a partition, a short delay is no lag, so this does not limit what can be missing.
@@ -152,16 +159,19 @@ fn later_starts(status: &LinkStatus) -> Option<String> {
 
 /// The highest lag of the metadata, a partition or the tree, without thresholds and estimates.
 fn exact_lag_ms(status: &LinkStatus, has_polled_metadata: bool) -> Option<i64> {
-    if !status.link.state.copies() {
+    let writes_back = is_writing_back(&status.link);
+    if !status.link.state.copies() && !writes_back {
         return Some(status.lag_ms);
     }
     if !has_polled_metadata || status.lag_records.is_none() {
         return None;
     }
     let followed = status.partitions.iter().filter(|it| !status.held_topics.contains_key(&it.topic));
+    // The coordinators' topics are not written back.
+    let copied = followed.filter(|it| !(writes_back && is_coordinator_topic(&it.topic)));
     // A node of 0.3.0 reports only the lag with the threshold.
-    let partitions = followed
-        .map(|it| it.is_lag_measured().then(|| it.exact_lag_ms.unwrap_or(it.lag_ms.max(CONFIRMED_MS))));
+    let partitions =
+        copied.map(|it| it.is_lag_measured().then(|| it.exact_lag_ms.unwrap_or(it.lag_ms.max(CONFIRMED_MS))));
     let tree = status.tree.iter().map(|it| it.exact_lag_ms);
     partitions.chain(tree).try_fold(status.metadata_age_ms, |highest, lag_ms| Some(highest.max(lag_ms?)))
 }
@@ -185,7 +195,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     status.warnings.extend(fenced_topics(view, link));
     let metadata_age_ms = reports.iter().filter_map(|(_, it)| it.metadata_age_ms).max();
     status.metadata_age_ms = metadata_age_ms.unwrap_or_else(|| stored_lag_ms(link, now_ms));
-    let metadata_lag_ms = metadata_age_ms.map_or(0, overdue_ms);
+    let metadata_lag_ms = metadata_age_ms.filter(|_| link.state.copies()).map_or(0, overdue_ms);
     let has_polled_metadata = reports.iter().any(|(_, it)| it.has_polled_metadata);
     let listed = reports.iter().find_map(|(_, it)| it.missing_topics.as_ref());
     // The link's record has only the topics whose creation has failed. A controller of an earlier version never reports a list.
@@ -361,6 +371,26 @@ mod tests {
         status.partitions[0].is_lag_estimated = true;
         assert_eq!(exact_lag_ms(&status, true), None, "a first copy");
         status.link.state = LinkState::Promoted;
+        assert_eq!(exact_lag_ms(&status, false), Some(0));
+    }
+
+    #[test]
+    fn the_exact_lag_of_a_write_back_covers_its_metadata_and_its_records() {
+        let record = LinkRecord { state: LinkState::Promoted, writes_back: true, ..Default::default() };
+        let metadata_age_ms = MetadataAge::Copied(1_000).age_ms(&record, 10_000, 100_000);
+        let report = NodeStatus { metadata_age_ms, has_polled_metadata: true, ..Default::default() };
+        let link = LinkView { record, ..Default::default() };
+        let mut status = combine(&ClusterView::default(), &link, vec![(1, report)], 100_000);
+        assert_eq!((status.lag_records, status.lag_ms, status.exact_lag_ms), (Some(0), 0, Some(9_000)));
+        assert_eq!(exact_lag_ms(&status, false), None, "no round has ended");
+        status.partitions = vec![
+            PartitionStatus { source_end_offset: Some(1), exact_lag_ms: Some(9_500), ..Default::default() },
+            PartitionStatus { topic: controller::view::OFFSETS_TOPIC.to_owned(), ..Default::default() },
+        ];
+        assert_eq!(exact_lag_ms(&status, true), Some(9_500));
+        status.partitions[0].is_lag_estimated = true;
+        assert_eq!(exact_lag_ms(&status, true), None, "a new topic or leader");
+        status.link.is_paused = true;
         assert_eq!(exact_lag_ms(&status, false), Some(0));
     }
 

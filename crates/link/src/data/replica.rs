@@ -300,6 +300,7 @@ impl Replica {
         match link.state {
             LinkState::Promoted | LinkState::Demoting if link.writes_back && !is_coordinator_topic(topic) => {
                 status.lag_records = progress.source_end.map(|end| (end_offset - end).max(0));
+                status.is_lag_estimated = !progress.has_reached_end;
                 status.write_back_lost = progress.stray_write.clone().or(problem);
             }
             state if state.is_mirror() || state == LinkState::FailingOver => {

@@ -26,7 +26,7 @@ mod verification;
 pub(super) use error::DriverError;
 pub(super) use failover::leader_epoch_sum;
 
-use super::status::MetadataAge;
+use super::status::{MetadataAge, is_writing_back};
 use super::sync::MetadataSync;
 use super::transition::{Event, require_ready};
 use super::{LinkContext, LinkRuntime, check};
@@ -147,10 +147,11 @@ impl Driver {
             let remembered = self.remember_source(&link, copied.is_ok()).await;
             copied?;
             self.keep_epochs_ahead(&*remembered?).await?;
-        } else if link.state == LinkState::Promoted && link.writes_back && !link.is_paused {
+        } else if is_writing_back(&link) {
             let source = self.source(&link);
-            let warnings = self.sync.write_back(&source, &link, false).await?;
-            self.runtime.driver_status.lock().warnings = warnings;
+            let warnings = self.sync.write_back(&source, &link, false).await;
+            self.publish_metadata_age();
+            self.runtime.driver_status.lock().warnings = warnings?;
             self.remember_source(&link, false).await?;
         }
         Ok(())
@@ -283,12 +284,17 @@ impl Driver {
     async fn copy_metadata(&mut self, link: &LinkView) -> Result<Arc<LinkView>> {
         let source = self.source(link);
         let warnings = self.sync.run(&source, &*self.current(link)?, &self.runtime.driver_status).await;
-        if let Some(copied_ms) = self.sync.copied_ms {
-            *self.runtime.metadata_age.lock() = MetadataAge::Copied(copied_ms);
-        }
+        self.publish_metadata_age();
         self.runtime.driver_status.lock().warnings =
             warnings.map_err(|error| format!("cannot copy the source's metadata: {error}"))?;
         self.current(link)
+    }
+
+    /// Makes the time of the last complete round available to the status.
+    fn publish_metadata_age(&self) {
+        if let Some(copied_ms) = self.sync.copied_ms {
+            *self.runtime.metadata_age.lock() = MetadataAge::Copied(copied_ms);
+        }
     }
 
     /// The link with its current topics, provided that the record is unchanged.

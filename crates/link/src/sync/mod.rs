@@ -83,6 +83,7 @@ pub struct MetadataSync {
     /// The driver's last check, which can be newer than the stored one.
     pub(crate) topic_check: Option<TopicCheck>,
     /// When the last round began that has reached its end, in monotonic milliseconds. Single resources may have failed in it.
+    /// After a promotion, it is a round of the write-back.
     pub(crate) copied_ms: Option<u64>,
 }
 
@@ -202,13 +203,19 @@ impl MetadataSync {
         link: &LinkView,
         is_complete: bool,
     ) -> Result<Vec<String>, String> {
+        let began_ms = self.context.world.clock.monotonic_ms();
         let link = self.with_current_topics(link)?;
         let round = Round { context: &self.context, source, link: &link };
         self.configs.rounds += 1;
         let written = async {
             let (cluster, mut report) = (source.cluster().await?, Report::default());
             let turn = (!is_complete).then_some(self.configs.rounds);
-            round.write_back_topics(&cluster, turn, &mut self.delays, &mut report).await?;
+            let outcome = round.write_back_topics(&cluster, turn, &mut self.delays, &mut report).await;
+            // The status reports a change that the source does not permit. Later rounds would fail in the same way.
+            if outcome.as_ref().err().is_none_or(SyncError::is_limitation) {
+                self.copied_ms = Some(began_ms);
+            }
+            outcome?;
             round.report_acls(is_complete, &mut report).await?;
             let Some(broker) = cluster.brokers.first().filter(|_| is_complete) else {
                 return Ok(report.warnings());
