@@ -2,7 +2,11 @@
 //!
 //! Invariants: a broker gets a request only after it has reported its API versions and the expected cluster ID. A connection has
 //! one user at a time and returns to the pool only when no response is outstanding, so a delayed request never blocks another
-//! user. No request is retried here. Errors never contain text from the command config file.
+//! user. Errors never contain text from the command config file.
+//!
+//! If a broker restarts after a power loss or during a network partition, each idle connection to it fails only when it is used.
+//! A handshake or a request that [`is_repeatable`] is therefore retried once after an immediate failure. Other requests are never
+//! retried here. To protect them, every connection to a broker repeats the handshake after a request to that broker has failed.
 use super::{Call, Kafka, check};
 use crate::oauth::ClientCredentials;
 use crate::properties::value;
@@ -30,6 +34,8 @@ const BROKERS_MAX: usize = 1024;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a broker's API versions and cluster ID are cached, unless a request to it fails.
 const HANDSHAKE_MAX_AGE: Duration = Duration::from_secs(30);
+/// A connection to a former process of a broker fails within one round trip. A later failure has another cause, such as a timeout.
+const RESET_DELAY_MAX: Duration = Duration::from_secs(1);
 /// The first ApiVersions version that reports features.
 const FEATURES_SINCE: i16 = 3;
 /// The keys of a command config that errors may name.
@@ -141,6 +147,8 @@ struct Configured {
 struct SourceBroker {
     handshake: Mutex<Option<Arc<Handshake>>>,
     lanes_in_use: Mutex<BTreeSet<u32>>,
+    /// For each lane that has been used, whether a request to the broker has failed since the lane's last handshake.
+    needs_handshake: Mutex<BTreeMap<u32, bool>>,
 }
 
 struct Handshake {
@@ -162,18 +170,29 @@ impl SourceCluster {
 
     /// Takes a connection to a broker from the pool.
     pub async fn connect(&self, to: &Address) -> Result<SourceConnection, Error> {
-        let lease = Arc::new(self.lease(to)?);
-        let cached = lease.broker.handshake.lock().clone();
-        if let Some(handshake) = cached.filter(|it| it.completed_at.elapsed() < HANDSHAKE_MAX_AGE) {
-            return Ok(SourceConnection { lease, handshake });
+        let mut may_retry = true;
+        loop {
+            let lease = Arc::new(self.lease(to)?);
+            let needs_handshake = *lease.broker.needs_handshake.lock().entry(lease.lane).or_default();
+            let cached = lease.broker.handshake.lock().clone().filter(|_| !needs_handshake);
+            if let Some(handshake) = cached.filter(|it| it.completed_at.elapsed() < HANDSHAKE_MAX_AGE) {
+                return Ok(SourceConnection { lease, handshake });
+            }
+            let started_at = Instant::now();
+            let outcome = self.handshake(&lease).await;
+            match outcome {
+                Ok(handshake) => {
+                    let handshake = Arc::new(handshake);
+                    *lease.broker.handshake.lock() = Some(handshake.clone());
+                    lease.broker.needs_handshake.lock().insert(lease.lane, false);
+                    return Ok(SourceConnection { lease, handshake });
+                }
+                Err(error) if may_retry && is_immediate_loss(&error, started_at) => may_retry = false,
+                // None of the caller's requests was sent.
+                Err(Error::Lost { to, reason }) => return Err(Error::Unreachable { to, reason }),
+                Err(error) => return Err(error),
+            }
         }
-        let handshake = match self.handshake(&lease).await {
-            // None of the caller's requests was sent.
-            Err(Error::Lost { to, reason }) => return Err(Error::Unreachable { to, reason }),
-            outcome => Arc::new(outcome?),
-        };
-        *lease.broker.handshake.lock() = Some(handshake.clone());
-        Ok(SourceConnection { lease, handshake })
     }
 
     /// Sends a request with the highest common version up to `version_max`.
@@ -184,9 +203,16 @@ impl SourceCluster {
         version_max: i16,
         timeout: Duration,
     ) -> Result<C::Reply, Error> {
-        let connection = self.connect(to).await?;
-        let version = connection.version(C::API, version_max)?;
-        reply::<C>(to, connection.send(version, request.clone().into(), timeout).await?)
+        let mut may_retry = is_repeatable(C::API);
+        loop {
+            let connection = self.connect(to).await?;
+            let version = connection.version(C::API, version_max)?;
+            let sent_at = Instant::now();
+            match connection.send(version, request.clone().into(), timeout).await {
+                Err(error) if may_retry && is_immediate_loss(&error, sent_at) => may_retry = false,
+                outcome => return reply::<C>(to, outcome?),
+            }
+        }
     }
 
     fn lease(&self, to: &Address) -> Result<Lease, Error> {
@@ -316,6 +342,44 @@ fn without_values(error: &Error, properties: &Properties) -> String {
     format!("is invalid: check {key}; {FOR_DETAILS}")
 }
 
+/// Whether a request has failed as it does on an idle connection to a broker that has restarted.
+fn is_immediate_loss(error: &Error, sent_at: Instant) -> bool {
+    matches!(error, Error::Lost { .. }) && sent_at.elapsed() < RESET_DELAY_MAX
+}
+
+/// Whether a request may be executed twice. DescribeCluster also carries the requests for the znodes, which are idempotent.
+fn is_repeatable(api: ApiKey) -> bool {
+    matches!(
+        api,
+        ApiKey::ApiVersions
+            | ApiKey::ConsumerGroupDescribe
+            | ApiKey::DescribeAcls
+            | ApiKey::DescribeClientQuotas
+            | ApiKey::DescribeCluster
+            | ApiKey::DescribeConfigs
+            | ApiKey::DescribeDelegationToken
+            | ApiKey::DescribeGroups
+            | ApiKey::DescribeLogDirs
+            | ApiKey::DescribeProducers
+            | ApiKey::DescribeQuorum
+            | ApiKey::DescribeShareGroupOffsets
+            | ApiKey::DescribeTransactions
+            | ApiKey::DescribeUserScramCredentials
+            | ApiKey::Fetch
+            | ApiKey::FindCoordinator
+            | ApiKey::ListConfigResources
+            | ApiKey::ListGroups
+            | ApiKey::ListOffsets
+            | ApiKey::ListPartitionReassignments
+            | ApiKey::ListTransactions
+            | ApiKey::Metadata
+            | ApiKey::OffsetFetch
+            | ApiKey::OffsetForLeaderEpoch
+            | ApiKey::ShareGroupDescribe
+            | ApiKey::StreamsGroupDescribe
+    )
+}
+
 fn common_version(to: &Address, theirs: &ApiVersionsResponse, api: ApiKey, max: i16) -> Result<i16, Error> {
     let common = theirs.api_keys.iter().find(|it| it.api_key == api.key()).and_then(|theirs| {
         let version = theirs.max_version.min(max).min(api.versions().max);
@@ -410,6 +474,7 @@ impl InFlight {
         outcome.map_err(|error| {
             // The broker may return with other versions, or another cluster may take its address.
             *self.lease.broker.handshake.lock() = None;
+            self.lease.broker.needs_handshake.lock().values_mut().for_each(|it| *it = true);
             match error {
                 CallError::Refused(to) => Error::Unreachable { to, reason: "connection refused".to_owned() },
                 CallError::Busy(to) => {
@@ -431,5 +496,90 @@ impl Drop for InFlight {
                 drop(lease);
             });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kafka_wire::messages::api_versions::ApiVersion;
+    use kafka_wire::messages::{LeaveGroupRequest, LeaveGroupResponse, MetadataResponse};
+
+    /// A broker that resets a connection from before its restart at the next request.
+    #[derive(Default)]
+    struct MockBroker {
+        /// For each open connection, whether it dates from before the restart.
+        is_stale: Mutex<BTreeMap<u32, bool>>,
+        closes_all: bool,
+        requests: Mutex<Vec<ApiKey>>,
+    }
+
+    impl net::Transport for MockBroker {
+        fn call(&self, to: &Address, lane: Lane, _: i16, request: Request, _: Duration) -> PendingCall {
+            let Lane::Link(lane) = lane else { panic!("expected a lane of a link") };
+            self.requests.lock().push(request.api());
+            let is_stale = self.is_stale.lock().insert(lane, false) == Some(true);
+            let offer = |api: ApiKey| ApiVersion { api_key: api.key(), min_version: 0, max_version: 4 };
+            let outcome = match request.api() {
+                _ if is_stale || self.closes_all => Err(CallError::Closed(to.clone())),
+                ApiKey::Metadata => Ok(Response::Metadata(MetadataResponse::default())),
+                ApiKey::LeaveGroup => Ok(Response::LeaveGroup(LeaveGroupResponse::default())),
+                _ => Ok(Response::ApiVersions(ApiVersionsResponse {
+                    api_keys: vec![offer(ApiKey::Metadata), offer(ApiKey::LeaveGroup)],
+                    ..Default::default()
+                })),
+            };
+            Box::pin(std::future::ready(outcome))
+        }
+    }
+
+    fn address() -> Address {
+        Address { host: "source".to_owned(), port: 9092 }
+    }
+
+    fn open(broker: &Arc<MockBroker>) -> SourceCluster {
+        let spec = SourceSpec { servers: vec![address()], command_config: None, cluster_id: None };
+        SourceConnector::with_transport(broker.clone()).open(spec)
+    }
+
+    /// A pool with two idle connections from before the broker's restart.
+    async fn after_restart() -> (Arc<MockBroker>, SourceCluster) {
+        let broker = Arc::new(MockBroker::default());
+        let pool = open(&broker);
+        let first = pool.connect(&address()).await.unwrap();
+        pool.kafka().call(&address(), &MetadataRequest::default()).await.unwrap();
+        drop(first);
+        broker.is_stale.lock().values_mut().for_each(|it| *it = true);
+        broker.requests.lock().clear();
+        (broker, pool)
+    }
+
+    #[tokio::test]
+    async fn after_a_restart_a_read_is_retried_and_the_other_connections_repeat_the_handshake() {
+        use ApiKey::{ApiVersions, LeaveGroup, Metadata};
+        let (broker, pool) = after_restart().await;
+        pool.kafka().call(&address(), &MetadataRequest::default()).await.unwrap();
+        assert_eq!(std::mem::take(&mut *broker.requests.lock()), [Metadata, ApiVersions, Metadata]);
+        let _first = pool.connect(&address()).await.unwrap();
+        for _ in 0..2 {
+            pool.kafka().call(&address(), &LeaveGroupRequest::default()).await.unwrap();
+        }
+        assert_eq!(*broker.requests.lock(), [ApiVersions, ApiVersions, LeaveGroup, LeaveGroup]);
+    }
+
+    #[tokio::test]
+    async fn a_request_that_changes_the_source_is_not_retried() {
+        let (broker, pool) = after_restart().await;
+        let outcome = pool.kafka().call(&address(), &LeaveGroupRequest::default()).await;
+        assert!(matches!(outcome, Err(Error::Lost { .. })));
+        assert_eq!(*broker.requests.lock(), [ApiKey::LeaveGroup]);
+    }
+
+    #[tokio::test]
+    async fn a_handshake_is_retried_only_once() {
+        let broker = Arc::new(MockBroker { closes_all: true, ..MockBroker::default() });
+        let outcome = open(&broker).kafka().call(&address(), &MetadataRequest::default()).await;
+        assert!(matches!(outcome, Err(Error::Unreachable { .. })));
+        assert_eq!(*broker.requests.lock(), [ApiKey::ApiVersions; 2]);
     }
 }
