@@ -50,6 +50,13 @@ impl<'a> Follower<'a> {
             },
             Ok(_) => Err(invalid("a snapshot follows the log")),
             Err(Rejection::OutOfRange) => full_copy::run(self, source).await,
+            // The source may have lost only transactions that change no copied znode, so the stored position decides.
+            Err(Rejection::Diverged) if self.stored_position() != Some(position) => {
+                Err(Rejection::Unavailable(
+                    "the source has lost znode transactions; comparing its log with the last stored position"
+                        .to_owned(),
+                ))
+            }
             Err(Rejection::Diverged) => {
                 self.progress.is_diverged = true;
                 self.commit(Vec::new()).await?;
@@ -57,6 +64,10 @@ impl<'a> Follower<'a> {
             }
             Err(rejection) => Err(rejection),
         }
+    }
+
+    fn stored_position(&self) -> Option<Position> {
+        self.stored.state.following.as_ref()?.position
     }
 
     /// Returns false if only a full copy can continue.
