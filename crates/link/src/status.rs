@@ -98,7 +98,19 @@ pub(super) async fn collect(context: &LinkContext, link: &LinkView) -> LinkStatu
         }
     });
     let reports = join_all(reports).await;
-    combine(&view, view.link.as_deref().unwrap_or(link), reports, context.world.clock.wall_ms())
+    let mut status =
+        combine(&view, view.link.as_deref().unwrap_or(link), reports, context.world.clock.wall_ms());
+    // The reported round of the metadata may have added partitions that `view` lacks.
+    if !linked_partitions(&view).eq(linked_partitions(&context.controller.view())) {
+        status.exact_lag_ms = None;
+    }
+    status
+}
+
+/// The number of partitions of each linked topic.
+fn linked_partitions(view: &ClusterView) -> impl Iterator<Item = (&str, usize)> {
+    let names = view.link.iter().flat_map(|link| link.topics.keys());
+    names.map(|name| (&**name, view.topic(name).map_or(0, |topic| topic.partitions.len())))
 }
 
 /// The status for an operator.
