@@ -56,6 +56,8 @@ impl Simulation {
         }
         self.stop_cluster(0, false)?;
         self.hosts.all.iter().for_each(|host| host.medium.lock().replace());
+        // The import assigns every partition anew.
+        self.clusters[0].balancing.kept_replicas.clear();
         let without_object = self.records_without_object(late_ms);
         self.backup.iter_mut().for_each(|it| it.predates_timeline = true);
 
