@@ -140,6 +140,22 @@ impl Log {
         Ok(count)
     }
 
+    /// Whether this log has a record below `offset` that no replica can have removed by retention, compaction or tiering. It may
+    /// block on the disk.
+    pub fn must_retain_record_below(&self, offset: i64) -> Result<bool, LogError> {
+        let config = self.config();
+        let is_oversized = u64::try_from(config.retention_bytes).is_ok_and(|limit| self.size() > limit);
+        let may_be_uploaded = config.local_retention.is_some() || self.uploaded_end().is_some();
+        if config.cleanup.compact || is_oversized || may_be_uploaded {
+            return Ok(false);
+        }
+        if config.retention_ms < 0 || !config.cleanup.delete {
+            return Ok(self.log_start_offset() < offset.min(self.log_end_offset()));
+        }
+        let oldest_ms = self.world.clock.wall_ms().saturating_sub(config.retention_ms).max(0);
+        Ok(self.offset_for_timestamp(oldest_ms)?.is_some_and(|first| first.offset < offset))
+    }
+
     /// The segments that are eligible for removal, oldest first, with their end offsets.
     pub(crate) fn removable(&self) -> Vec<(Arc<Segment>, i64)> {
         let segments = self.segments.read();

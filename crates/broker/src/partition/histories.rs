@@ -2,12 +2,14 @@
 //!
 //! A follower's first fetch from a leader carries samples of its log (see `log::Sample`). Invariants: a fetch whose samples
 //! contradict the leader's log is not counted. The follower leaves the ISR before it is instructed to truncate, so that it cannot
-//! be elected with a truncated log. The leader's records win, and the follower's are set aside.
+//! be elected with a truncated log. The leader's records win, and the follower's are set aside. The same applies to a follower
+//! that has deleted records which a restore has brought back on the leader.
 //! Tested in `crates/broker/src/tests/histories.rs`.
 use super::{Leadership, LinkMode, Partition, PartitionRead, blocking};
 use crate::ErrorCode;
-use crate::requests::{FetchPartition, History};
+use crate::requests::{FetchPartition, History, Replica};
 use controller::ClusterLevel;
+use ensemble::Timeline;
 use log::{LogError, Sample, WriterSpan};
 use std::sync::atomic::Ordering;
 
@@ -63,6 +65,37 @@ impl Partition {
         Ok(true)
     }
 
+    /// Checks a follower whose log starts after the leader's. Returns whether it lacks restored records, and then stores a conflict
+    /// at the log start offset in `read`, so that it fetches the whole log again. Otherwise its election would delete them.
+    #[cold]
+    pub(super) fn find_missing_start(
+        &self,
+        leadership: &Leadership,
+        replica: Replica,
+        request: &FetchPartition,
+        read: &mut PartitionRead,
+    ) -> Result<bool, LogError> {
+        let is_first_fetch =
+            leadership.followers.get(&replica.id).is_some_and(|it| it.broker_epoch != Some(replica.epoch));
+        // A cluster link also raises leader epochs, but only a new timeline raises the controller epoch.
+        let has_new_timeline = self.view().controller_epoch >= RESTORE_EPOCH_JUMP;
+        let epoch_jump = leadership.role.leader_epoch.saturating_sub(request.last_fetched_epoch);
+        let is_missing = is_first_fetch
+            && has_new_timeline
+            && epoch_jump >= Timeline::EPOCH_JUMP_MIN
+            && leadership.terms.link == LinkMode::None
+            && !self.is_tiered()
+            && !self.is_corrupt()
+            && blocking(|| self.log.must_retain_record_below(request.log_start_offset))?;
+        if is_missing {
+            base::mark!("broker.follower_lacks_restored_records");
+            let start = read.log_start_offset;
+            read.diverging = Some((self.epoch_at(start).unwrap_or(-1), start));
+            read.history = Some(Box::new(History { conflict_offset: Some(start), ..History::default() }));
+        }
+        Ok(is_missing)
+    }
+
     /// Adds the writers of the records in `read` that the follower does not know yet.
     #[inline]
     pub(super) fn add_writers(&self, request: &FetchPartition, read: &mut PartitionRead) {
@@ -113,7 +146,11 @@ impl Partition {
             self.integrity.was_compared.store(false, Ordering::Release);
             base::mark!("broker.follower_has_another_history");
             let to = self.log.writer_start(conflict_offset).max(leader_start).min(conflict_offset);
-            self.set_aside(to, "the leader has other records at the same offsets and leader epoch").map(drop)
+            let reason = match conflict_offset < self.log_start_offset() {
+                true => "the leader has earlier records that this replica had deleted",
+                false => "the leader has other records at the same offsets and leader epoch",
+            };
+            self.set_aside(to, reason).map(drop)
         })
     }
 

@@ -290,13 +290,18 @@ impl Partition {
         }
         let throttle = match reader {
             Reader::Replica(replica) => {
-                match request.samples.as_deref().map(|samples| self.find_conflict(samples, &mut read)) {
-                    Some(Ok(true)) => return Ok((read, log_end)),
-                    Some(Err(error)) => {
+                let samples = request.samples.as_deref();
+                let mut differs = samples.map_or(Ok(false), |it| self.find_conflict(it, &mut read));
+                if request.log_start_offset > log_start_offset && matches!(differs, Ok(false)) {
+                    differs = self.find_missing_start(&leadership, *replica, request, &mut read);
+                }
+                match differs {
+                    Ok(true) => return Ok((read, log_end)),
+                    Err(error) => {
                         drop(leadership);
                         return Err(self.read_failed(&error));
                     }
-                    Some(Ok(false)) | None => {}
+                    Ok(false) => {}
                 }
                 if self.tier().is_some()
                     && (log_start_offset..self.follower_start(request)).contains(&request.fetch_offset)

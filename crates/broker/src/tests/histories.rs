@@ -158,6 +158,44 @@ async fn a_tail_above_the_high_watermark_is_reported_if_the_leader_was_restored(
     base::marks::assert_reached("broker.truncated_after_restore");
 }
 
+/// Node 2 has deleted the records below `offset`, and rejoins the ISR after both epochs have been raised. Node 1 has all three.
+async fn with_later_start(offset: i64, epoch_jump: i32, settings: &[(&str, &str)]) -> TestCluster {
+    let mut cluster = TestCluster::start(2, &[]).await;
+    cluster.create(&[1, 2], settings).await;
+    produce(&cluster, 1, &["a", "b", "c"]).await;
+    cluster.until_same(1, 2).await;
+    cluster.broker(2).partition_for_test("t", 0).log().delete_records_before(offset).unwrap();
+    cluster.stop_node(2).await;
+    cluster.shared.change(|view| view.controller_epoch += epoch_jump);
+    cluster.shared.change_partition("t", 0, |partition| {
+        partition.leader_epoch += epoch_jump;
+        partition.partition_epoch += 1;
+        partition.isr = vec![1];
+    });
+    cluster.settle().await;
+    cluster.start_node(2).await;
+    cluster.until("2 is in sync", || cluster.isr() == [1, 2]).await;
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_fetches_deleted_records_again_if_the_leader_was_restored_with_them() {
+    for (offset, retention_ms) in [(2, "-1"), (2, "3600000"), (3, "3600000")] {
+        let cluster = with_later_start(offset, 1_000_000, &[("retention.ms", retention_ms)]).await;
+        assert_eq!((cluster.log_start(2), cluster.log_end(2)), (0, 3), "{offset}, {retention_ms}");
+        assert!(cluster.content(1) == cluster.content(2));
+    }
+    base::marks::assert_reached("broker.follower_lacks_restored_records");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_keeps_a_later_start_without_a_restore_or_if_retention_explains_it() {
+    for (epoch_jump, setting) in [(1, ("retention.ms", "-1")), (1_000_000, ("retention.bytes", "1"))] {
+        let cluster = with_later_start(2, epoch_jump, &[setting]).await;
+        assert_eq!((cluster.log_start(2), cluster.problems(2)), (2, vec![]), "{setting:?}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_follower_regains_a_compacted_value_if_it_truncates_its_successor_after_a_crash() {
     let settings =
