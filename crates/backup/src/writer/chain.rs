@@ -2,7 +2,8 @@
 //!
 //! Invariants: a chain's sequence number is chosen before the leadership is confirmed, so every successor's chain sorts
 //! after it. A leader deletes only chains that sort before its own, and only while a listing shows its own to be complete.
-//! Tested in `compat/tiered`.
+//! A chain that has lost its first or its last object ends in the next interval.
+//! Tested in `compat/tiered` and `testing/sim/regressions`.
 use super::source::Source;
 use broker::{BackupMonitor, Tiering};
 use controller::tiering::TieringError;
@@ -25,6 +26,12 @@ pub(super) struct OpenChain {
     current_ms: u64,
     /// How many more bytes of increments may follow.
     remaining_bytes: u64,
+    /// The key of the full backup, which a lifecycle rule deletes first.
+    first_key: String,
+    /// The key of the newest object, which a bucket lacks after a restore to an earlier state.
+    last_key: String,
+    /// Whether a listing must still show that the chain is complete.
+    is_check_due: bool,
 }
 
 impl OpenChain {
@@ -57,10 +64,20 @@ impl ChainWriter<'_> {
         });
         if let Some(chain) = usable {
             match self.upload(source, &chain.id, Some(chain.end_offset)).await {
-                Ok((end_offset, cost)) => {
+                Ok((key, end_offset, cost)) => {
+                    // This follows the upload, so that it detects a loss of the previous object just before the upload too.
+                    let is_readable = self.can_read_first_and_last_object(chain).await;
+                    chain.is_check_due |= is_check_due || !is_readable;
+                    if end_offset != chain.end_offset {
+                        chain.last_key = key;
+                    }
                     (chain.end_offset, chain.current_ms) = (end_offset, now_ms);
                     chain.remaining_bytes = chain.remaining_bytes.saturating_sub(cost);
-                    return if is_check_due { self.check_and_prune(source, chain).await } else { Ok(()) };
+                    return if chain.is_check_due {
+                        self.check_and_prune(source, chain).await
+                    } else {
+                        Ok(())
+                    };
                 }
                 Err(TieringError::Runtime(error)) => {
                     tracing::info!(target: LOG_TARGET, log = %source.name, %error, "cannot read an increment; writing a full backup");
@@ -79,7 +96,7 @@ impl ChainWriter<'_> {
             self.tiering.forget_permit().await;
             return Err(TieringError::Outdated);
         }
-        let (end_offset, cost) = self.upload(source, &id, None).await?;
+        let (key, end_offset, cost) = self.upload(source, &id, None).await?;
         let remaining_bytes = cost.max(INCREMENT_BYTES_MIN);
         let chain = open.insert(OpenChain {
             id,
@@ -87,24 +104,27 @@ impl ChainWriter<'_> {
             end_offset,
             current_ms: now_ms,
             remaining_bytes,
+            first_key: key.clone(),
+            last_key: key,
+            is_check_due: newest.is_some(),
         });
-        if newest.is_some() { self.check_and_prune(source, chain).await } else { Ok(()) }
+        if chain.is_check_due { self.check_and_prune(source, chain).await } else { Ok(()) }
     }
 
-    /// Writes an increment, unless it is empty, or a full backup. Returns the end offset and the cost in bytes.
+    /// Writes an increment, unless it is empty, or a full backup. Returns the key, the end offset and the cost in bytes.
     async fn upload(
         &self,
         source: &Source,
         id: &ChainId,
         from: Option<i64>,
-    ) -> Result<(i64, u64), TieringError> {
+    ) -> Result<(String, i64, u64), TieringError> {
         let time_ms = self.tiering.world().clock.wall_ms();
         let (mut batches, end_offset) = source.batches(from, self.tiering.world().workers);
-        if from == Some(end_offset) {
-            return Ok((end_offset, 0));
-        }
         let key = id.key(&source.name, from, end_offset, time_ms);
-        let mut writer = BackupWriter::new(self.tiering.owned_store().await?, key)?;
+        if from == Some(end_offset) {
+            return Ok((key, end_offset, 0));
+        }
+        let mut writer = BackupWriter::new(self.tiering.owned_store().await?, key.clone())?;
         while let Some(bytes) = batches.read(self.tiering).await? {
             writer.write(&bytes).await?;
         }
@@ -113,12 +133,20 @@ impl ChainWriter<'_> {
         }
         let bytes = writer.finish().await?;
         self.monitor.record_upload(bytes);
-        Ok((end_offset, bytes + REQUEST_BYTES))
+        Ok((key, end_offset, bytes + REQUEST_BYTES))
+    }
+
+    /// Reads one byte of each, which costs much less than a listing.
+    async fn can_read_first_and_last_object(&self, chain: &OpenChain) -> bool {
+        let store = self.tiering.store();
+        store.get(&chain.first_key, 0..1).await.is_ok()
+            && (chain.last_key == chain.first_key || store.get(&chain.last_key, 0..1).await.is_ok())
     }
 
     /// Ends the chain if it has lost an object or is not the newest. Otherwise deletes the expired chains.
     async fn check_and_prune(&self, source: &Source, own: &mut OpenChain) -> Result<(), TieringError> {
         let chains = self.tiering.store().backup_chains(&source.name).await?;
+        own.is_check_due = false;
         if chains.last().is_some_and(|newest| newest.id > own.id) {
             own.remaining_bytes = 0;
             return Err(TieringError::Outdated);
