@@ -14,6 +14,9 @@ pub trait Clock: Send + Sync {
     fn correction_ms(&self) -> i64 {
         0
     }
+    /// Called when the quorum gets several voters, so that this machine's clock no longer determines the time alone. A clock that
+    /// compares the voters' clocks ignores jumps of the machine's from then on.
+    fn ignore_jumps(&self) {}
     /// Milliseconds since some fixed point of this process; never goes back. Timeouts are measured with it.
     fn monotonic_ms(&self) -> u64;
     /// Microseconds on the same scale, for latency metrics.

@@ -125,7 +125,12 @@ impl ClusterClock {
     async fn read_clocks(&self, ensemble: &Ensemble, peers: &Peers, last: &mut LastReadings) {
         let (own_id, voters) = (ensemble.config().node_id, ensemble.voter_ids());
         if voters == [own_id] {
-            return self.set(Estimate { earliest: SYSTEM, latest: SYSTEM });
+            self.set(Estimate { earliest: SYSTEM, latest: SYSTEM });
+            // Another thread may have added a voter in between.
+            if ensemble.voter_ids() != voters {
+                self.ignore_jumps();
+            }
+            return;
         }
         let others: Vec<i32> = voters.into_iter().filter(|id| *id != own_id).collect();
         let mut queries = JoinSet::new();
@@ -251,6 +256,15 @@ impl Clock for ClusterClock {
         if correction_ms.unsigned_abs() <= TOLERANCE_MS { 0 } else { correction_ms }
     }
 
+    /// Extrapolates from the machine's time until the new voters' clocks count, which takes two rounds. `latest` is unchanged,
+    /// so that this time is not taken for the decision of a majority.
+    fn ignore_jumps(&self) {
+        let offset = self.system.wall_ms() - self.elapsed_ms();
+        if self.earliest.compare_exchange(SYSTEM, offset, Relaxed, Relaxed).is_ok() {
+            self.current.store(offset, Relaxed);
+        }
+    }
+
     fn monotonic_ms(&self) -> u64 {
         self.system.monotonic_ms()
     }
@@ -368,6 +382,22 @@ mod tests {
             assert_eq!(times(NOW + YEAR, NOW, recorded_ms), (NOW + YEAR, NOW));
         }
         assert_eq!(times(NOW - YEAR, NOW, NOW - 60_000), (NOW, NOW - YEAR));
+    }
+
+    #[test]
+    fn a_single_voter_follows_its_clock_only_until_it_adds_a_voter() {
+        for jump in [-YEAR, YEAR] {
+            let machine = Arc::new(Machine(AtomicI64::new(NOW + jump)));
+            let mut world = World { clock: machine.clone(), ..World::system() };
+            let clock = ClusterClock::install(&mut world, false);
+            machine.0.store(NOW, Relaxed);
+            world.clock.ignore_jumps();
+            machine.0.store(NOW + jump, Relaxed);
+            assert_eq!((world.clock.wall_ms(), world.clock.expiry_ms()), (NOW, NOW));
+            world.clock.ignore_jumps();
+            assert_eq!((world.clock.wall_ms(), world.clock.expiry_ms()), (NOW, NOW), "a third voter");
+            assert_eq!(clock.readings(), (NOW + jump, None), "no majority has decided");
+        }
     }
 
     #[test]

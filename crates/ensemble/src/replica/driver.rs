@@ -146,6 +146,9 @@ impl<'a> QuorumDriver<'a> {
                 })?;
             }
             Action::AppendControl { epoch, records } => {
+                if records.iter().any(|it| matches!(it, ControlRecord::Voters(voters) if voters.len() > 1)) {
+                    self.replica.world.clock.ignore_jumps();
+                }
                 return Ok(Some(QuorumUpdate::AppendControl { epoch, records }));
             }
             Action::AppendFetched { .. } => {
