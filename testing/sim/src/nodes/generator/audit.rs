@@ -213,9 +213,7 @@ impl Simulation {
 
     /// Reads everything from the cluster that orders the writes, and judges it.
     pub(super) fn audit(&mut self, occasion: Occasion) -> Result<(), Ended> {
-        if self.producer.take().is_some() {
-            self.changed_ms = self.hosts.now_ms;
-        }
+        self.producer = None;
         self.settle(self.active)?;
         if !matches!(occasion, Occasion::Steady) {
             self.clusters.iter_mut().for_each(|it| it.balancing.replication_factors.clear());

@@ -71,9 +71,7 @@ impl Simulation {
     /// Executes `work` for the linked cluster while no application writes.
     fn without_writes(&mut self, work: impl FnOnce(&mut Simulation, usize) -> Outcome) -> Outcome {
         let Some(cluster) = self.linked_cluster() else { return skipped() };
-        if self.producer.take().is_some() {
-            self.changed_ms = self.hosts.now_ms;
-        }
+        self.producer = None;
         self.with_paused_applications(|simulation| work(simulation, cluster))
     }
 

@@ -295,6 +295,7 @@ impl Simulation {
             clone.advance(self.hosts.now_ms);
         }
         if let Some(mut producer) = self.producer.take() {
+            self.changed_ms = self.hosts.now_ms;
             self.producer = self.poll(producer.1.as_mut()).is_pending().then_some(producer);
         }
         let Some(Exit { node, reason, restarts }) = self.hosts.exits.pop() else { return Ok(()) };
