@@ -56,7 +56,7 @@ impl Simulation {
         }
         self.stop_cluster(0, false)?;
         self.hosts.all.iter().for_each(|host| host.medium.lock().replace());
-        // The import assigns every partition anew.
+        // The import assigns every partition again.
         self.clusters[0].balancing.kept_replicas.clear();
         let without_object = self.records_without_object(late_ms);
         self.backup.iter_mut().for_each(|it| it.predates_timeline = true);
