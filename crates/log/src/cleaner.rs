@@ -54,6 +54,8 @@ pub struct Cleanable {
     pub cleanable_bytes: u64,
     /// Whether `max.compaction.lag.ms` has passed for any part of the range.
     pub overdue: bool,
+    /// Whether tombstones and markers are retained after their delete horizon. The caller sets this if another replica may lack them.
+    pub ignores_delete_horizons: bool,
 }
 
 impl Cleanable {
@@ -119,8 +121,14 @@ impl Log {
         // A checkpoint outside the log predates a truncation or deletion.
         let first_dirty = known.filter(|offset| (start..=active).contains(offset)).unwrap_or(start);
         let mut first_uncleanable = active.min(stable);
-        let mut cleanable =
-            Cleanable { first_dirty, first_uncleanable, clean_bytes: 0, cleanable_bytes: 0, overdue: false };
+        let mut cleanable = Cleanable {
+            first_dirty,
+            first_uncleanable,
+            clean_bytes: 0,
+            cleanable_bytes: 0,
+            overdue: false,
+            ignores_delete_horizons: false,
+        };
         for (position, segment) in segments.iter().enumerate() {
             let end = segments.get(position + 1).map_or(i64::MAX, |next| next.base_offset);
             if end <= first_dirty {
@@ -158,7 +166,7 @@ impl Log {
             map: self.build_map(dirty, &transactions, dedupe_bytes, truncations)?,
             transactions,
             now_ms: self.world.clock.wall_ms(),
-            expiry_ms: self.world.clock.expiry_ms(),
+            expiry_ms: if dirty.ignores_delete_horizons { i64::MIN } else { self.world.clock.expiry_ms() },
             delete_retention_ms: config.delete_retention_ms,
             producers: self.active_producers(),
             removed: 0,

@@ -203,6 +203,12 @@ impl Partition {
         self.leadership.read().is_leader()
     }
 
+    /// Whether the partition's state is known and its ISR has all replicas, including those that a reassignment adds.
+    pub(crate) fn has_all_replicas_in_isr(&self) -> bool {
+        let role = &self.leadership.read().role;
+        !role.replicas.is_empty() && role.replicas.iter().all(|id| role.isr.contains(id))
+    }
+
     /// The epoch since which this node has led without interruption.
     pub fn leading_since(&self) -> i32 {
         self.leadership.read().since_epoch

@@ -2,8 +2,9 @@
 //!
 //! Invariants: the dirtiest eligible log is compacted first. An uncleanable log is skipped until the next
 //! start and blocks no other. The cleaner offset is written before the next compaction starts, so a crash
-//! repeats at most one. A checkpointed high watermark covers the records that a compaction uses.
-//! Tested in `crates/broker/src/tests/partitions.rs` and `crates/broker/src/tests/histories.rs`.
+//! repeats at most one. A checkpointed high watermark covers the records that a compaction uses. Tombstones and markers
+//! expire only while all replicas are in the ISR.
+//! Tested in `compaction.rs`, `partitions.rs` and `histories.rs` in `crates/broker/src/tests`.
 use super::log_dirs::LogDirectory;
 use super::maintenance::millis;
 use super::{Partitions, Replica};
@@ -105,6 +106,11 @@ impl Partitions {
             // The log was truncated below the checkpoint, which must be persisted for the next start.
             tracing::warn!(%error, "cannot write the cleaner checkpoint");
         }
+        // A replica that misses a tombstone keeps the deleted value, and one that misses a marker gives the transaction another
+        // outcome. Followers retain both too, because they can become the leader. The ISR is read after the range was computed,
+        // so its members have that range. Without the lease, it may be out of date.
+        dirty.ignores_delete_horizons =
+            !(self.lease().holds() && replica.partition.has_all_replicas_in_isr());
         let limit = replica.partition.compaction_limit();
         // A busy mirror can always have a closed segment beyond its limit.
         if limit > dirty.first_dirty && replica.partition.link_mode() == LinkMode::Mirror {

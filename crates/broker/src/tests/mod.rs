@@ -2,6 +2,8 @@
 //! hand-made views in place of the controller.
 pub mod cluster;
 #[cfg(test)]
+mod compaction;
+#[cfg(test)]
 mod corruption;
 #[cfg(test)]
 mod cursor;

@@ -300,6 +300,12 @@ fn aborted_records_supersede_nothing_and_markers_are_eventually_removed() {
     bench.advance(999);
     assert!(clean(&log).contains(&abort));
     bench.advance(1);
+    let dirty = log::Cleanable { ignores_delete_horizons: true, ..log.cleanable(None).expect("cleanable") };
+    assert_eq!(
+        log.clean(&dirty, 1 << 20).expect("clean").records_removed,
+        0,
+        "another replica lacks the marker"
+    );
     assert_eq!(clean(&log), [committed, commit, last, plain], "the producer's last marker stays");
     assert_eq!(log.aborted_between(0, 9).expect("a list"), []);
     let newer = write_plain(&log, 1);
