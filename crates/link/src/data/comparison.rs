@@ -186,8 +186,10 @@ impl DataLink {
                     let only_uploaded = save.start..save.end.min(partition.log().log_start_offset());
                     self.save(assigned, at, only_uploaded).await?;
                 }
+                // Groups may have passed records that compaction had removed, and that are now copied again.
+                let keeps_none = from <= copy.start || self.invalidates_compaction(assigned, from).await?;
                 // The logs can already have differed among the records that the copy has deleted.
-                let replaced_from = if from <= copy.start { from.min(source.start) } else { from };
+                let replaced_from = if keeps_none { from.min(copy.start).min(source.start) } else { from };
                 self.set_aside(assigned, at, from, replaced_from).await
             }
             Action::AwaitDeletion => {

@@ -38,6 +38,17 @@ impl DataLink {
         task.await.map_err(|error| Problem::Transient(error.to_string()))?
     }
 
+    /// Whether a truncation at `from` removes the whole log. See [`log::Log::truncation_invalidates_compaction`].
+    pub(super) async fn invalidates_compaction(
+        &self,
+        assigned: &Assigned,
+        from: i64,
+    ) -> Result<bool, Problem> {
+        let log = assigned.partition.log().clone();
+        let check = self.broker.world().workers.blocking(move || log.truncation_invalidates_compaction(from));
+        check.await.map_err(|error| Problem::Transient(error.to_string()))
+    }
+
     /// Waits for the truncations that have begun, while the partitions are still mirrors.
     pub(crate) async fn finish_truncations(&self) {
         let (_, replicas) = self.led_replicas();

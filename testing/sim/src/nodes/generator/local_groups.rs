@@ -92,11 +92,13 @@ impl Simulation {
                 }
                 let last =
                     known.committed.get(&(*name, index)).filter(|(offset, id)| observed.has(*offset, *id));
-                // The link cannot compare deleted records with the source's, so the group reads them again.
+                // The link cannot compare deleted records with the source's, so the group reads them again. So it does if a compacted
+                // partition is copied again.
                 let is_rewound = |offset: i64, id: WriteId| {
                     (0..=observed.start).contains(&found)
                         && known.committed_at_release.contains(&id)
-                        && model.may_have_been_deleted(id, index, offset, self.hosts.now_ms)
+                        && (*name == TopicName::Compacted
+                            || model.may_have_been_deleted(id, index, offset, self.hosts.now_ms))
                 };
                 let is_removed =
                     |id: WriteId| found == NO_OFFSET && known.committed_at_deletion.contains(&id);
