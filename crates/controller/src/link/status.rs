@@ -14,7 +14,9 @@ pub struct LinkStatus {
     /// The highest lag of a partition or of the source's metadata.
     pub lag_ms: i64,
     /// The copy has the topics, records, znodes and polled offsets that the source had this long ago; `None` if that is unknown.
-    /// Unlike `lag_ms`, it has no threshold and includes no estimate. It equals `lag_ms` while the link does not copy.
+    /// Unlike `lag_ms`, it has no threshold and includes no estimate.
+    /// During a write-back that is not paused, it says the same of the source's topics and records. Otherwise it equals `lag_ms`
+    /// while the link does not copy.
     #[serde(default)]
     pub exact_lag_ms: Option<i64>,
     /// Topics and partitions that the source has created in this time may be unknown. Unlike `lag_ms`, it has no threshold.
@@ -51,6 +53,7 @@ pub struct NodeStatus {
     /// The copy of the znodes, if this node makes it.
     pub tree: Option<TreeStatus>,
     /// The time since the last complete poll of the source's metadata began, if this node polls it. A node of 0.3.0 does not report it.
+    /// After a promotion, the rounds of the write-back count as polls.
     pub metadata_age_ms: Option<i64>,
     /// Whether it has completed such a poll since it became the controller. Until then, `metadata_age_ms` is an estimate.
     pub has_polled_metadata: bool,
