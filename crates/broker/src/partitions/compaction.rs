@@ -4,7 +4,8 @@
 //! start and blocks no other. The cleaner offset is written before the next compaction starts, so a crash
 //! repeats at most one. A checkpointed high watermark covers the records that a compaction uses. Tombstones and markers
 //! expire only while all replicas are in the ISR.
-//! Tested in `compaction.rs`, `partitions.rs` and `histories.rs` in `crates/broker/src/tests`.
+//! Tested in `crates/broker/src/tests/compaction.rs`, `crates/broker/src/tests/partitions.rs` and
+//! `crates/broker/src/tests/histories.rs`.
 use super::log_dirs::LogDirectory;
 use super::maintenance::millis;
 use super::{Partitions, Replica};
