@@ -6,8 +6,9 @@ use base::Mutex;
 use bytes::Bytes;
 use ensemble::Ensemble;
 use kafka::InProcess;
+use kafka_wire::messages::elect_leaders::TopicPartitions;
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
-use kafka_wire::messages::{InitProducerIdRequest, ProduceRequest};
+use kafka_wire::messages::{ElectLeadersRequest, InitProducerIdRequest, ProduceRequest};
 use kafka_wire::{ErrorCode, Request, RequestHeader, Response, decode_response};
 use log::{BatchBuilder, RecordHeader};
 use std::net::SocketAddr;
@@ -74,6 +75,13 @@ pub(super) async fn produce(
             acknowledged.lock().records.push((value, partition));
         }
     }
+}
+
+/// Sends the request of `zoolog partition elect --unclean` for one partition.
+pub(super) async fn elect_uncleanly(frontend: InProcess, partition: i32) {
+    let topic_partitions = Some(vec![TopicPartitions { topic: TOPIC.into(), partitions: vec![partition] }]);
+    let request = ElectLeadersRequest { election_type: 1, topic_partitions, timeout_ms: 1_000 };
+    call(&frontend, request.into(), 2).await;
 }
 
 async fn call(frontend: &InProcess, request: Request, version: i16) -> Option<Response> {

@@ -3,7 +3,7 @@
 //! Acknowledged writes can be lost here, so the ledger and the usual clients do not apply. Invariants, once all nodes run again:
 //! they converge to equal trees and logs without an operator; an acknowledged znode or record that was still on a disk is served or
 //! in a file that was set aside; and its loss is reported, for a znode if that disk showed it as committed. [`RevertedRecord`] has
-//! the exact rule for records.
+//! the exact rule for records. An operator acts only if a node advises an unclean election for a log that the revert has removed.
 use super::super::damage::{self, ZNODES};
 use super::super::disk::Medium;
 use super::super::kafka::{PARTITIONS, TOPIC};
@@ -31,6 +31,8 @@ struct Rollback {
     backups: Vec<Backup>,
     /// The acknowledged records that the partitions lacked after the previous revert.
     lost_records: BTreeSet<String>,
+    /// Each node and partition without a log on the disk directly after the last revert.
+    absent_logs: Vec<(usize, i32)>,
 }
 
 /// Copies of all disks at one time.
@@ -75,6 +77,7 @@ impl Simulation {
             self.stop_all()?;
             let revert = self.revert_disks(&run);
             let evidence = self.evidence(&run, &revert);
+            run.absent_logs = self.absent_logs();
             self.start_after_revert(&mut run, revert.first)?;
             self.converge(&mut run)?;
             self.check_losses(&run, &evidence)?;
@@ -247,6 +250,9 @@ impl Simulation {
                     self.state()
                 ));
             }
+            if self.now_ms + TIMEOUT_MS / 2 > deadline_ms {
+                self.elect_as_advised(run);
+            }
             self.work(run, 100)?;
         }
         let deadline_ms = self.now_ms + TIMEOUT_MS;
@@ -258,6 +264,32 @@ impl Simulation {
                     return Err(format!("{what} after a revert: {}", self.state()));
                 }
                 Some(_) => {}
+            }
+        }
+    }
+
+    fn absent_logs(&self) -> Vec<(usize, i32)> {
+        let all = (0..self.machines.len()).flat_map(|node| (0..PARTITIONS).map(move |it| (node, it)));
+        all.filter(|(node, it)| log_of(&self.machines[*node].medium.lock(), *it).is_none()).collect()
+    }
+
+    /// Requests an unclean election for each offline partition whose ISR member has lost its log in the revert and advises one.
+    fn elect_as_advised(&self, run: &Rollback) {
+        for &(node, partition) in &run.absent_logs {
+            let name = format!("{TOPIC}-{partition}");
+            let mut problems = self.ensemble(node).into_iter().flat_map(|it| it.world().problems.list());
+            if !problems.any(|it| {
+                it.kind == "partition_directory_missing"
+                    && it.subject == name
+                    && it.message.contains("`zoolog partition elect --unclean`")
+            }) {
+                continue;
+            }
+            self.network.note(format_args!("the operator requests an unclean election for {name}"));
+            for process in self.machines.iter().filter_map(|it| it.process.as_ref()) {
+                if let Some(frontend) = process.kafka() {
+                    process.spawn(writer::elect_uncleanly(frontend, partition));
+                }
             }
         }
     }
