@@ -66,26 +66,19 @@ def test_update_changes_the_topics_and_the_address_of_a_running_link(cluster, tm
     logs.wait_equal(source.kafka, target.kafka, "orders")
 
 
-def test_a_wait_covers_a_topic_that_was_created_just_before_it(cluster):
+@pytest.mark.parametrize("writes_back", [False, True], ids=["standby", "write-back"])
+def test_a_wait_covers_a_topic_that_was_created_just_before_it(cluster, writes_back):
     source, target = linked(cluster)
-    # The first wait ends soon after a poll of the source's metadata, so the second one begins long before the next poll.
+    if writes_back:
+        target.cli(*PROMOTE)
+    active, copied_end = (target, "source_end_offset") if writes_back else (source, "end_offset")
+    # The first wait ends soon after a poll of the metadata, so the second one begins long before the next poll.
     for name in ("first", "second"):
-        source.cli("topic", "create", name, "--partitions", 1)
-        source.cli("write", name, "record")
+        active.cli("topic", "create", name, "--partitions", 1)
+        active.cli("write", name, "record")
         status = target.cli.json("link", "status", "--wait")
-        assert [it["end_offset"] for it in status["partitions"] if it["topic"] == name] == [1]
+        assert [it[copied_end] for it in status["partitions"] if it["topic"] == name] == [1]
     # The next poll is more than 1 s away, but the copy is complete.
-    target.link("status", "--wait", 1)
-
-
-def test_a_wait_covers_a_topic_that_was_created_just_before_it_during_a_write_back(cluster):
-    source, target = linked(cluster)
-    target.cli(*PROMOTE)
-    for name in ("first", "second"):
-        target.cli("topic", "create", name, "--partitions", 1)
-        target.cli("write", name, "record")
-        status = target.cli.json("link", "status", "--wait")
-        assert [it["source_end_offset"] for it in status["partitions"] if it["topic"] == name] == [1]
     target.link("status", "--wait", 1)
 
 
