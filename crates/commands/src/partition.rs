@@ -232,6 +232,12 @@ async fn elect(
     }
     errors.iter().for_each(|error| note(&error.to_string()));
     let count = keys.len().saturating_sub(errors.len());
+    if is_unclean && count > 0 {
+        note(
+            "In a compacted topic, a group may have skipped a key whose latest record is now lost. If it needs every key, run \
+             `zoolog group seek GROUP start TOPIC`.",
+        );
+    }
     out.done(
         &format!("Elected {}.", counted(count, "leader")),
         &json!({"elected": count, "failed": errors.len()}),
