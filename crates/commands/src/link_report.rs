@@ -6,6 +6,9 @@ use serde_json::{Value, json};
 
 /// The status shows for how long direct clients have been watched only while that can delay a promotion.
 const QUIET_PERIOD_DEFAULT_MS: i64 = 60_000;
+const COMPACTION_HEADING: &str = "Groups that may have skipped a key, because the source had compacted it and its latest record is missing. \
+     If a group needs every key, run `zoolog group seek GROUP TO TOPIC --partition PARTITION` after the failover. If `zoolog group list` \
+     lacks a share group, first start and stop one of its consumers:";
 
 /// Prints the errors and warnings of a report to stderr.
 pub(crate) fn print_notices(report: &Value) {
@@ -67,11 +70,15 @@ pub(crate) fn print_failover(out: &mut Output, report: &Value, is_dry_run: bool)
         ("The copy ends at these offsets, and new records get the next ones:", &end_rows(report)),
         ("Open transactions and their outcomes:", &report["transactions"]),
         ("Group offsets that are lowered to the end of the copy:", &report["lowered_offsets"]),
-        ("Group offsets that are changed so that no record or output is lost:", &group_offsets(report, true)),
+        (
+            "Group offsets that are changed so that no record or output is lost:",
+            &group_offsets(report, |it| it["is_applied"] == true),
+        ),
         (
             "Groups that may lack output, or may have read another topic with this name. Check that, and if so reset each offset to the value in TO:",
-            &group_offsets(report, false),
+            &group_offsets(report, |it| it["is_applied"] == false && it["reason"] != "compaction"),
         ),
+        (COMPACTION_HEADING, &group_offsets(report, |it| it["reason"] == "compaction")),
     ] {
         if rows.get(0).is_some() {
             out.line(&[heading.as_bytes()])?;
@@ -95,12 +102,12 @@ pub(crate) fn print_failover(out: &mut Output, report: &Value, is_dry_run: bool)
     out.line(&[outcome.as_bytes()])
 }
 
-fn group_offsets(report: &Value, is_applied: bool) -> Value {
+fn group_offsets(report: &Value, is_listed: fn(&Value) -> bool) -> Value {
     let row = |it: &Value| {
         let fields = ["group", "topic", "partition", "from", "to", "reason", "missing_output"];
         Value::Object(fields.into_iter().map(|field| (field.to_owned(), it[field].clone())).collect())
     };
-    items(report, "group_offsets").iter().filter(|it| it["is_applied"] == is_applied).map(row).collect()
+    items(report, "group_offsets").iter().filter(|it| is_listed(it)).map(row).collect()
 }
 
 fn seconds(ms: Option<i64>) -> Value {

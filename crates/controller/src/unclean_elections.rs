@@ -30,7 +30,10 @@ impl Shared {
             if view.partition(topic, *partition).is_some_and(|current| current.leader == state.leader) {
                 self.unclean_elections.add(1);
                 tracing::warn!(%topic, partition, leader = state.leader, "unclean leader election; acknowledged records may be lost");
-                if view.topic(topic).is_some_and(|it| it.config.cleanup_policy.compact && !it.is_internal(true)) {
+                if view
+                    .topic(topic)
+                    .is_some_and(|it| it.config.cleanup_policy.compact && !it.is_internal(true))
+                {
                     tracing::warn!(
                         %topic, partition,
                         "the topic is compacted, so a group may have skipped a key whose latest record is now lost; if it needs \

@@ -96,6 +96,7 @@ impl Coordinators {
             };
             outcome.map_err(|error| format!("{partition}: {error}"))?;
         }
+        crate::share::failover::report_compacted_topics(broker, &copies, report).await;
         for (partition, epoch) in led.iter().filter(|_| !options.is_dry_run) {
             let last_offset = partition.log().log_end_offset() - 1;
             match partition.wait_for_commit(last_offset, *epoch, COMMIT_TIMEOUT).await {

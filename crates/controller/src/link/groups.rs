@@ -22,9 +22,10 @@ pub struct GroupOffset {
 }
 
 impl GroupOffset {
-    /// A report has one entry per key.
-    pub fn key(&self) -> (String, String, i32, bool) {
-        (self.group.clone(), self.topic.clone(), self.partition, self.is_applied)
+    /// A report has one entry per key. Compaction requires another decision of the operator than the other reasons do.
+    pub fn key(&self) -> (String, String, i32, bool, bool) {
+        let is_compaction = self.reason == OffsetReason::Compaction;
+        (self.group.clone(), self.topic.clone(), self.partition, self.is_applied, is_compaction)
     }
 }
 
@@ -43,6 +44,8 @@ pub enum OffsetReason {
     /// The offset was first committed or was removed after the last [`TopicCheck`], so the source may have deleted the topic.
     /// Or the topic was held before the first check, or the commit has the ID of another topic.
     UnconfirmedTopic,
+    /// The group may have skipped a copied record that the source had removed, because a record that is now missing had the same key.
+    Compaction,
 }
 
 /// Relates the commits in `__consumer_offsets`, which name no topic ID, to the linked topics: the link has read the source's end

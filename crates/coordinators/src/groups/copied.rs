@@ -79,7 +79,8 @@ impl CopiedGroups {
         let mut entities = read_entities::<Entry>(world, &partition).await?;
         if has_holds {
             let (read, now) = (partition.clone(), Now { monotonic: 0, wall: world.clock.wall_ms() });
-            let history = world.workers.blocking(move || read_history(&read, Pipelines::Ignored)).await;
+            let history =
+                world.workers.blocking(move || read_history(&read, Pipelines::Ignored, i64::MAX)).await;
             let (conclusions, shares) = history.map_err(|it| it.to_string())??;
             let (view, origin) = (partition.view(), RecordPosition { offset: -1, producer_id: None, now });
             let corrections: Vec<_> = entities.iter().filter_map(|it| shares.correction(it, &view)).collect();

@@ -28,10 +28,12 @@ type PartitionName = (Arc<str>, i32);
 pub(super) fn read_history(
     partition: &Partition,
     pipelines: Pipelines<'_>,
+    complete_until_ms: i64,
 ) -> Result<(Vec<Conclusion>, ShareHistory), String> {
     let (view, log) = (partition.view(), partition.log());
     let link = view.link.as_ref().ok_or("there is no cluster link")?;
     let (mut history, mut next) = (History::new(link, partition.index(), log.log_end_offset(), pipelines), 0);
+    history.complete_until_ms = complete_until_ms;
     let mut shares = ShareHistory::new(&view);
     scan_from(log, log.log_start_offset(), Entry::topic(&view.broker_config).load_bytes, |header, entry| {
         let (LogEntry::Marker { offset, .. }
@@ -98,7 +100,7 @@ impl Copies {
         }
     }
 
-    fn start_offset(&self, topic: &str, partition: i32) -> i64 {
+    pub(crate) fn start_offset(&self, topic: &str, partition: i32) -> i64 {
         self.evidence
             .as_ref()
             .and_then(|it| it.start_offsets.get(topic)?.get(&partition).copied())
@@ -119,12 +121,15 @@ impl Groups {
         let view = self.partitions.view();
         let is_polled = view.link.as_ref().is_some_and(|link| !link.copies_coordinators);
         let (read, evidence) = (partition.clone(), copies.clone());
-        let history =
-            self.world.workers.blocking(move || read_history(&read, evidence.pipelines(is_polled, options)));
+        let history = self.world.workers.blocking(move || {
+            read_history(&read, evidence.pipelines(is_polled, options), options.complete_until_ms)
+        });
         let (conclusions, shares) = history.await.map_err(|error| error.to_string())??;
         let names = conclusions.iter().map(|Conclusion { key, .. }| (key.1.clone(), key.2)).collect();
         let ends = self.copied_ends(&view, names, options).await?;
-        for Conclusion { key: (group_id, topic, index), current, applied, doubted, .. } in conclusions {
+        for Conclusion { key: (group_id, topic, index), current, applied, doubted, before_lag, .. } in
+            conclusions
+        {
             let (end, from) = (
                 ends.get(&(topic.clone(), index)).copied().unwrap_or(0),
                 current.as_ref().map(|it| it.offset),
@@ -144,6 +149,9 @@ impl Groups {
                 missing_output: safe.missing_output,
             };
             report.group_offsets.extend(doubted.filter(|it| target(it) < to).map(|it| named(it, false)));
+            let is_compacted = view.topic(&topic).is_some_and(|it| it.config.cleanup_policy.compact);
+            let before_lag = before_lag.filter(|it| is_compacted && target(it) < to);
+            report.group_offsets.extend(before_lag.map(|it| named(it, false)));
             if from == Some(to) {
                 continue;
             }

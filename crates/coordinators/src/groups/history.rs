@@ -55,6 +55,8 @@ pub(super) struct Commits {
     /// The lowest offset before a commit that has to be undone, and before one that may have to.
     rewound: Option<SafeOffset>,
     doubted: Option<SafeOffset>,
+    /// The lowest offset before a commit that was made while the source may have had records that the copy lacks.
+    before_lag: Option<SafeOffset>,
 }
 
 /// The commits of linked topics in one partition of `__consumer_offsets`.
@@ -72,6 +74,8 @@ pub(super) struct History<'a> {
     /// The position after the last records that compaction has removed so far, or 0. A key's first commit in the log may then
     /// have had predecessors.
     pub(super) gap_end: i64,
+    /// The copies have all records that the source had committed before this time.
+    pub(super) complete_until_ms: i64,
 }
 
 impl<'a> History<'a> {
@@ -82,7 +86,17 @@ impl<'a> History<'a> {
         pipelines: Pipelines<'a>,
     ) -> History<'a> {
         let (markers, keys, staged) = Default::default();
-        History { link, partition, pipelines, markers, keys, staged, log_end, gap_end: 0 }
+        History {
+            link,
+            partition,
+            pipelines,
+            markers,
+            keys,
+            staged,
+            log_end,
+            gap_end: 0,
+            complete_until_ms: i64::MAX,
+        }
     }
 
     /// The position at which the offsets are known to belong to the copy of a topic; `None` if the link has not checked that.
@@ -164,6 +178,9 @@ impl<'a> History<'a> {
     fn commit(&mut self, key: Key, value: OffsetValue, position: i64, verdict: Verdict<'_>) {
         let is_confirmed = self.confirmed_end(&key.1).is_some_and(|end| position < end);
         let is_polled = matches!(self.pipelines, Pipelines::PolledSince(_));
+        // With polled offsets, this log also has the local groups, which read the copy.
+        let is_within_lag =
+            value.committed_at >= self.complete_until_ms && !(is_polled && self.link.is_local_group(&key.0));
         let commits = self.keys.entry(key).or_default();
         // A reset between two polls can have had any lower offset. The failover's own record keeps the time of the commit.
         let is_reset = |previous: &OffsetValue| {
@@ -173,6 +190,9 @@ impl<'a> History<'a> {
         let offset = previous.filter(|it| !is_reset(it)).map(|it| it.offset);
         let before =
             |reason, missing: &[String]| SafeOffset { offset, reason, missing_output: missing.to_vec() };
+        if is_within_lag && commits.before_lag.as_ref().is_none_or(|it| offset < it.offset) {
+            commits.before_lag = Some(before(OffsetReason::Compaction, &[]));
+        }
         let is_certain = offset.is_some() || self.gap_end == 0;
         let slot = if is_certain && verdict != Verdict::Unknown {
             &mut commits.rewound
@@ -229,6 +249,7 @@ impl<'a> History<'a> {
                 current,
                 applied,
                 doubted: doubted.filter(|it| it.offset < kept),
+                before_lag: commits.before_lag,
                 is_unconfirmed,
             }
         };
@@ -246,6 +267,8 @@ pub(super) struct Conclusion {
     pub(super) applied: Option<SafeOffset>,
     /// A lower offset, about which only the operator can decide.
     pub(super) doubted: Option<SafeOffset>,
+    /// The offset from which the group may have read after the source had compacted with records that the copy lacks.
+    pub(super) before_lag: Option<SafeOffset>,
     /// Whether the topic is not held, and no check shows that any of the copied commits belongs to it.
     pub(super) is_unconfirmed: bool,
 }
@@ -371,6 +394,27 @@ mod tests {
                 history.record(record(*offset, *time_ms), position, *time_ms, None);
             }
             assert_eq!(outcome(history), [expected, None], "{hold:?} {records:?}");
+        }
+    }
+
+    #[test]
+    fn the_offset_before_the_lag_is_the_lowest_one_that_precedes_a_recent_commit() {
+        let (old, recent) = (99, 100);
+        for (records, expected) in [
+            (&[(Some(10), old), (Some(20), old)][..], None),
+            (&[(Some(10), old), (Some(20), old), (Some(30), recent), (Some(40), recent)], Some(Some(20))),
+            (&[(Some(20), old), (Some(5), recent), (Some(40), recent)], Some(Some(5))),
+            (&[(Some(30), recent), (Some(40), recent)], Some(None)),
+            (&[(Some(20), old), (None, recent), (Some(40), recent)], Some(None)),
+        ] {
+            let link = link(None, None);
+            let mut history = History::new(&link, 0, 0, Pipelines::Ignored);
+            history.complete_until_ms = recent;
+            for (position, (offset, time_ms)) in (0..).zip(records) {
+                history.record(record(*offset, *time_ms), position, *time_ms, None);
+            }
+            let found = history.finish().pop().and_then(|it| it.before_lag).map(|it| it.offset);
+            assert_eq!(found, expected, "{records:?}");
         }
     }
 

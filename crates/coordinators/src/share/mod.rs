@@ -8,7 +8,9 @@
 //! | `records`, `state` | the records of `__share_group_state`, and their state machine |
 //! | `persister`, `calls` | access to that state machine on any node; its requests |
 //! | `repair` | corrections after a loss of records or of state |
+//! | `failover` | the share groups that the report of a cluster link's failover lists for compacted topics |
 pub(crate) mod calls;
+pub(crate) mod failover;
 pub(crate) mod persister;
 pub(crate) mod progress;
 pub(crate) mod records;

@@ -242,6 +242,11 @@ impl ShareState {
         self.0.as_ref().map(|kept| &kept.key)
     }
 
+    /// The group's start offset or [`NO_START`], once the state is initialized.
+    pub(crate) fn start_offset(&self) -> Option<i64> {
+        self.0.as_ref().map(|kept| kept.now.progress.start)
+    }
+
     /// The earliest log offset that this state needs.
     pub(crate) fn snapshot_offset(&self) -> Option<i64> {
         self.0.as_ref().map(|kept| kept.snapshot_offset)

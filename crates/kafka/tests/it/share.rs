@@ -5,12 +5,12 @@ use crate::linked_offsets::fail_over;
 use crate::power_loss::lose_power;
 use crate::stalling_disk::{Stall, Stalls};
 use controller::admin::{ConfigChanges, ConfigResource};
-use controller::link::{LinkRequest, OffsetReason};
+use controller::link::{LinkRequest, LinkStatus, OffsetReason, StartOptions};
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_wire::messages::*;
 use kafka_wire::{ErrorCode, Str, Uuid};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use testkit::kafka::{Client, Node, batch, call};
 use testkit::{TIMEOUT, until, wait_until};
 
@@ -603,6 +603,51 @@ async fn a_failover_delivers_the_records_that_were_waiting() {
     let (polled, unknown) = tokio::join!(waiting_after_failover(Some(4)), waiting_after_failover(None));
     assert_eq!(polled, (vec![(4, 9, 1)], vec![]));
     assert_eq!(unknown, (vec![(0, 9, 1)], vec![OffsetReason::ShareGroup]));
+}
+
+/// Fails over after the share group has finished four records of a compacted topic, and a consumer group six. Returns the report's
+/// entries about compaction: the group, its offset and the proposed one.
+async fn compaction_entries(poll_offsets: bool) -> Vec<(String, Option<i64>, i64)> {
+    use offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+    let ((source, topic_id), target) =
+        (prepared_node(SMALL).await, Node::with(&[SETTINGS, SMALL].concat()).await);
+    let (topic, compact) = (ConfigResource::Topic("t".to_owned()), [("cleanup.policy", Some("compact"))]);
+    source
+        .controller
+        .alter_configs(&topic, ConfigChanges::Replacement(&compact), false, 10_000)
+        .await
+        .unwrap();
+    wait_until(|| source.broker.applied().borrow().topic("t").unwrap().config.cleanup_policy.compact).await;
+    let (mut client, mut session) = (source.client().await, Session::new(&source, "a", topic_id).await);
+    session.take(4).await;
+    assert_eq!(session.acknowledge(&[(0, 3, &[ACCEPT])]).await, ErrorCode::NONE);
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: 6, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: "t".into(), topic_id, partitions }];
+    let commit = OffsetCommitRequest { group_id: "readers".into(), topics, ..Default::default() };
+    assert_eq!(call!(client, OffsetCommit 8, commit).topics[0].partitions[0].error_code, ErrorCode::NONE);
+    alter(&target, LinkRequest::Start(StartOptions { poll_offsets, ..options(&source) })).await.unwrap();
+    wait_until(|| end_offset(&target, "t") == 10).await;
+    // An earlier poll has limited the start offset to the end of the copy.
+    let copied = Instant::now();
+    until(|| async {
+        let elapsed_ms = copied.elapsed().as_millis() as i64;
+        let json = alter(&target, LinkRequest::Status).await.unwrap();
+        let status: LinkStatus = controller::layout::decode("status", "", json.as_bytes()).unwrap();
+        status.exact_lag_ms.is_some_and(|lag_ms| lag_ms < elapsed_ms)
+    })
+    .await;
+    source.stop().await;
+    let mut entries = fail_over(&target).await.group_offsets;
+    target.stop().await;
+    entries.retain(|it| it.reason == OffsetReason::Compaction && !it.is_applied);
+    entries.into_iter().map(|it| (it.group, it.from, it.to)).collect()
+}
+
+#[tokio::test]
+async fn a_failover_reports_the_groups_that_may_have_skipped_a_key_of_a_compacted_topic() {
+    let expected = vec![("readers".to_owned(), Some(6), 0), (GROUP.to_owned(), Some(4), 0)];
+    let (copied, polled) = tokio::join!(compaction_entries(false), compaction_entries(true));
+    assert_eq!((&copied, &polled), (&expected, &expected));
 }
 
 /// The group's start offset in partition 0 of `t`, whether or not the group lists that partition.

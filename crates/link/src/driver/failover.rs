@@ -9,7 +9,7 @@ use crate::follower::TOPICS_PER_REQUEST;
 use crate::transition::require;
 use crate::{LinkRuntime, data, missing_topics, status};
 use controller::ClusterView;
-use controller::link::{FailoverReport, LinkState, LinkView, NodeRequest, PartitionStatus};
+use controller::link::{FailoverReport, LinkState, LinkView, NodeRequest, OffsetReason, PartitionStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -21,6 +21,7 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the report waits for followers to replicate the end of the copy.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+const SHORTENED_WARNING: &str = "this report is shortened; see the controller's log";
 const OLDER_RECORDS_WARNING: &str = "records from before the lag may be missing too, because the link has no evidence that all topics were completely copied until then";
 
 /// A number that changes with every partition leader election.
@@ -270,7 +271,21 @@ fn merged(mut report: FailoverReport, later: FailoverReport) -> FailoverReport {
     add_new(&mut report.group_offsets, later.group_offsets, |it| it.key());
     add_new(&mut report.warnings, later.warnings, String::clone);
     report.fenced_producers = report.fenced_producers.max(later.fenced_producers);
+    omit_compaction_of_complete_partitions(&mut report);
     report
+}
+
+/// Compaction makes a group skip a key only if the key's latest record is missing. The coordinators do not know which partitions
+/// are incomplete, and a shortened report does not list all of them.
+fn omit_compaction_of_complete_partitions(report: &mut FailoverReport) {
+    if report.warnings.iter().any(|it| it == SHORTENED_WARNING) {
+        return;
+    }
+    let incomplete: BTreeSet<(String, i32)> =
+        report.incomplete_partitions.iter().map(|it| (it.topic.clone(), it.partition)).collect();
+    report.group_offsets.retain(|it| {
+        it.reason != OffsetReason::Compaction || incomplete.contains(&(it.topic.clone(), it.partition))
+    });
 }
 
 /// Halves the lists until the report fits into the link's znode.
@@ -290,7 +305,7 @@ fn shortened(mut report: FailoverReport) -> FailoverReport {
         report.transactions.truncate(report.transactions.len() / 2);
         report.lowered_offsets.truncate(report.lowered_offsets.len() / 2);
         report.group_offsets.truncate(report.group_offsets.len() / 2);
-        report.warnings = vec!["this report is shortened; see the controller's log".to_owned()];
+        report.warnings = vec![SHORTENED_WARNING.to_owned()];
         report.tree = None;
     }
     report
@@ -299,7 +314,7 @@ fn shortened(mut report: FailoverReport) -> FailoverReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use controller::link::{CompleteCopy, LinkedTopic};
+    use controller::link::{CompleteCopy, GroupOffset, LinkedTopic};
     use std::sync::Arc;
 
     #[test]
@@ -313,6 +328,31 @@ mod tests {
         assert_eq!(older_settings_warning(&link), None);
         link.topics.insert("another".into(), Arc::default());
         assert!(older_settings_warning(&link).is_some_and(|it| it.contains("200 of the 201 topics")));
+    }
+
+    #[test]
+    fn compaction_is_reported_beside_other_reasons_and_only_for_incomplete_partitions() {
+        let entry = |partition, reason| GroupOffset {
+            group: "g".into(),
+            topic: "t".into(),
+            partition,
+            from: Some(5),
+            to: 0,
+            reason,
+            is_applied: false,
+            missing_output: Vec::new(),
+        };
+        let (unknown, compaction) = (OffsetReason::UnknownOutput, OffsetReason::Compaction);
+        let all = vec![entry(0, unknown), entry(1, unknown), entry(0, compaction), entry(1, compaction)];
+        let later = FailoverReport { group_offsets: all.clone(), ..Default::default() };
+        let mut report = FailoverReport {
+            incomplete_partitions: vec![PartitionStatus { topic: "t".into(), ..Default::default() }],
+            group_offsets: vec![entry(0, unknown)],
+            ..Default::default()
+        };
+        assert_eq!(merged(report.clone(), later.clone()).group_offsets, all[..3]);
+        report.warnings.push(SHORTENED_WARNING.to_owned());
+        assert_eq!(merged(report, later).group_offsets, all);
     }
 
     #[test]

@@ -70,7 +70,13 @@ impl Client {
             model.report(Check::DeletedDataReturns, format!("{name} has records of an abandoned history"));
             return Ok(None);
         }
-        let reached = model.partition(incarnation, index).groups.entry(group).or_default().reached;
+        let partition = model.partition(incarnation, index);
+        let position = partition.groups.entry(group).or_default();
+        position.skipped.extend(partition.records.range(offset..=last).map(|(_, id)| *id));
+        for (_, id) in &read {
+            position.skipped.remove(id);
+        }
+        let reached = position.reached;
         if committed > reached && offset == committed {
             let text = format!(
                 "{group:?} continues {name}-{index} at {committed}, but has read only up to {reached}"

@@ -7,7 +7,7 @@ use super::group_commands::judge_share_changes;
 use super::model::{Check, Finding, Incarnation, Model, NO_OFFSET, Outcome, Partition, Topic, WriteId};
 use super::observation::{Observation, ObservedPartition, ObservedTopic, Visibility};
 use super::steps::{Group, TopicName};
-use controller::link::{FailoverReport, OffsetReason};
+use controller::link::{FailoverReport, GroupOffset, OffsetReason};
 use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,7 +70,7 @@ impl Failover {
     }
 
     /// Where the report says that a partition's copy ends.
-    fn end_offset(&self, name: TopicName, index: usize) -> Option<i64> {
+    pub(super) fn end_offset(&self, name: TopicName, index: usize) -> Option<i64> {
         *self.report.end_offsets.get(name.as_str())?.get(index)?
     }
 
@@ -86,14 +86,19 @@ impl Failover {
         lists.any(|(_, list)| list.split(", ").any(|it| it == partition))
     }
 
+    /// The entries about which the operator decides, except those that only concern compaction.
+    fn unapplied_offsets(&self) -> impl Iterator<Item = &GroupOffset> {
+        self.report.group_offsets.iter().filter(|it| !it.is_applied && it.reason != OffsetReason::Compaction)
+    }
+
     /// Whether the operator is told to take a group back.
     fn names_group(&self, group: Group) -> bool {
-        self.report.group_offsets.iter().any(|it| it.group == group.as_str() && !it.is_applied)
+        self.unapplied_offsets().any(|it| it.group == group.as_str())
     }
 
     /// The offset to which the report asks the operator to move a group.
     fn proposed_offset(&self, group: Group, name: TopicName, index: usize) -> Option<i64> {
-        let mut unapplied = self.report.group_offsets.iter().filter(|it| !it.is_applied);
+        let mut unapplied = self.unapplied_offsets();
         let key = (group.as_str(), name.as_str(), index);
         unapplied.find(|it| (&*it.group, &*it.topic, it.partition as usize) == key).map(|it| it.to)
     }
@@ -199,6 +204,9 @@ impl Model {
                 findings.extend(judge_share_changes(topic, observed, occasion));
                 if current == Some(&incarnation) || !failover.is_some_and(|it| it.lacks_topic_check) {
                     judge_groups(topic, observed, occasion, &mut findings);
+                }
+                if let Some(failover) = failover.filter(|_| current == Some(&incarnation)) {
+                    findings.extend(self.judge_skipped_keys(topic, observed, failover));
                 }
                 findings.extend(judge_gaps(topic, observed));
             }
@@ -527,6 +535,10 @@ impl Model {
             self.note_lost_records(observation, now_ms);
         }
         if let Occasion::Failover(failover) = occasion {
+            // With polled offsets, the share group's start offset is judged only after a member has joined.
+            let topics = self.history.topics.values();
+            let skips: Vec<_> = topics.flat_map(|it| self.reported_share_skips(it, failover)).collect();
+            self.share_group.accepted.extend(skips);
             for topic in self.history.topics.values_mut() {
                 let name = topic.name;
                 for (index, partition) in topic.partitions.iter_mut().enumerate() {
@@ -606,6 +618,7 @@ impl Model {
             let position = partition.groups.entry(*group).or_default();
             if is_lossy {
                 position.reached = position.reached.min(observed.end);
+                position.skipped.clear();
             }
             (position.committed, position.reached) = (*committed, position.reached.max(*committed));
             position.since_ms.take_if(|_| *committed == NO_OFFSET);

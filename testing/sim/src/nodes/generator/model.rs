@@ -101,6 +101,8 @@ pub(super) struct Position {
     pub(super) since_ms: Option<u64>,
     /// When the deletion of its offset was acknowledged, until its next commit. It is not set if links poll offsets.
     pub(super) deleted_ms: Option<u64>,
+    /// The records that its last fetch of their offsets did not return, since the last failover or restore.
+    pub(super) skipped: BTreeSet<WriteId>,
 }
 
 impl Default for Position {
@@ -111,6 +113,7 @@ impl Default for Position {
             pending: BTreeSet::new(),
             since_ms: None,
             deleted_ms: None,
+            skipped: BTreeSet::new(),
         }
     }
 }

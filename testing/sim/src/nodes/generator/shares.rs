@@ -170,6 +170,10 @@ impl Model {
         now_ms: u64,
         findings: &mut Vec<Finding>,
     ) {
+        let reported = match occasion {
+            Occasion::Failover(failover) => self.reported_share_skips(topic, failover),
+            _ => Vec::new(),
+        };
         for (index, (partition, observed)) in topic.partitions.iter().zip(&observed.partitions).enumerate() {
             let place = format!("{}-{index}", topic.name);
             let Some(start) = observed.share_start else {
@@ -193,6 +197,7 @@ impl Model {
                 *visibility == Visibility::Visible
                     && partition.records.get(offset) == Some(id)
                     && !self.share_group.accepted.contains(id)
+                    && !reported.contains(id)
                     && !self.may_be_deleted(topic, partition, **offset, now_ms)
                     && !self.may_be_compacted(topic, partition, **offset)
             });
