@@ -170,7 +170,8 @@ impl Log {
         let config = self.config();
         let mut writer = self.writer.lock();
         self.check_open()?;
-        let (mut end, mut has_gap) = (self.log_end_offset(), false);
+        let start = self.log_end_offset();
+        let (mut end, mut has_gap) = (start, false);
         for batch in batches {
             let header = batch.header();
             if header.base_offset < end || header.last_offset_delta < 0 {
@@ -187,6 +188,10 @@ impl Log {
             self.allow_gaps()?;
         }
         let rolled = self.write(&mut writer, &config, batches)?;
+        if has_gap {
+            // The batch before the gap can be in an earlier segment.
+            self.extend_offset_checksums(&writer, start - 1).map_err(|error| self.fail(error))?;
+        }
         let info = self.info(batches, NO_TIMESTAMP, rolled);
         drop(writer);
         self.flush_after_append(&config)?;

@@ -21,6 +21,7 @@ use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::header::{BatchHeader, CONTROL_BIT, LOG_APPEND_TIME_BIT, TRANSACTIONAL_BIT};
 use crate::marker::MarkerOutcome;
+use crate::offset_checksum::OffsetChecksum;
 use crate::offset_map::OffsetMap;
 use crate::partition_log::{Log, Writer};
 use crate::piece::Piece;
@@ -256,13 +257,24 @@ impl Log {
         // Deleting the log waits for the cleaning, so stop early.
         self.check_open()?;
         scan.step().or_else(|error| {
-            let writer = self.writer.lock();
-            if writer.truncations != truncations || !self.is_current(segment) {
-                return Ok(None);
-            }
-            self.record_corruption(scan.reached_offset(), &error);
-            Err(error)
+            self.fail_unless_outdated(segment, scan.reached_offset(), error, truncations).map(|()| None)
         })
+    }
+
+    /// Records and returns a read error at `offset`, unless the segment has changed since the cleaning began.
+    fn fail_unless_outdated(
+        &self,
+        segment: &Segment,
+        offset: i64,
+        error: LogError,
+        truncations: u64,
+    ) -> Result<(), LogError> {
+        let writer = self.writer.lock();
+        if writer.truncations != truncations || !self.is_current(segment) {
+            return Ok(());
+        }
+        self.record_corruption(offset, &error);
+        Err(error)
     }
 
     /// Groups the segments that begin before `end`, so that each group fits into one segment under the current configuration.
@@ -324,6 +336,10 @@ impl Log {
                     pending_bytes = 0;
                 }
             }
+            // The result gets a new checksum, which would hide a wrong base offset.
+            if let Err(error) = segment.verify_offset_checksum() {
+                self.fail_unless_outdated(segment, segment.base_offset, error, truncations)?;
+            }
         }
         if !pending.is_empty() {
             let _admission = self.admit(Priority::Low, pending_bytes as u64)?;
@@ -358,6 +374,7 @@ impl Log {
                 return Err(error);
             }
         };
+        let checksum = result.extended_offset_checksum();
         let mut writer = self.writer.lock();
         if writer.truncations != truncations || !group.iter().all(|segment| self.is_current(segment)) {
             base::mark!("log.compaction_is_outdated");
@@ -370,7 +387,7 @@ impl Log {
             "compaction replaces the active segment"
         );
         self.allow_gaps_below(&mut writer, end)?;
-        self.swap(&mut writer, group, &result, config).map_err(|error| self.fail(error))?;
+        self.swap(&mut writer, group, &result, checksum, config).map_err(|error| self.fail(error))?;
         Ok(Some(result.size()))
     }
 
@@ -395,6 +412,7 @@ impl Log {
         writer: &mut Writer,
         group: &[Arc<Segment>],
         result: &Segment,
+        checksum: Option<OffsetChecksum>,
         config: &LogConfig,
     ) -> Result<(), LogError> {
         let base = group[0].base_offset;
@@ -410,6 +428,7 @@ impl Log {
         // Rename the log file last: once it has the `.swap` suffix, a restart treats the result as complete.
         let kinds = [FileKind::TransactionIndex, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log];
         let kinds = &kinds[usize::from(!result.aborted.exists())..];
+        group.iter().try_for_each(|segment| self.remove_offset_checksum(segment))?;
         sync_dir()?;
         kinds.iter().try_for_each(|kind| rename(*kind, CLEANED_SUFFIX, SWAP_SUFFIX))?;
         sync_dir()?;
@@ -433,8 +452,11 @@ impl Log {
             writer.snapshots.insert(base);
         }
         kinds.iter().try_for_each(|kind| rename(*kind, SWAP_SUFFIX, ""))?;
-        sync_dir()?;
         let fresh = Arc::new(Segment::open(&self.world, &self.dir, base, "")?);
+        if let Some(checksum) = checksum.filter(|_| writer.extent.is_some()) {
+            self.save_offset_checksum(&fresh, checksum)?;
+        }
+        sync_dir()?;
         fresh.aborted.copy_checksum_from(&result.aborted);
         let mut segments = self.segments.write();
         for segment in group {

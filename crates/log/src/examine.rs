@@ -14,6 +14,7 @@ use crate::integrity::GAPS_FILE;
 use crate::load::{EPOCHS_FILE, remove_file, remove_segment_files};
 use crate::marker::MarkerOutcome;
 use crate::notice::Notice;
+use crate::offset_checksum::OffsetChecksum;
 use crate::partition_log::{Log, LogOptions};
 use crate::scan::{HeaderScan, Step};
 use crate::segment::{
@@ -91,6 +92,7 @@ pub struct Examined {
     /// Offsets of the producer snapshots.
     pub(crate) snapshots: BTreeSet<i64>,
     pub(crate) segment_ends: BTreeSet<SegmentEnd>,
+    pub(crate) offset_checksums: Vec<OffsetChecksum>,
     /// The first offset after a corrupt region that the owner does not need.
     begins: i64,
     end: i64,
@@ -171,6 +173,7 @@ impl Log {
             wrong_epoch_at,
             snapshots: BTreeSet::new(),
             segment_ends: BTreeSet::new(),
+            offset_checksums: Vec::new(),
             begins: 0,
             end,
             damage: None,
@@ -382,6 +385,7 @@ impl Examined {
                 }
                 None => {
                     self.segment_ends.extend(SegmentEnd::parse(name));
+                    self.offset_checksums.extend(OffsetChecksum::parse(name));
                     self.extent_markers.extend(Extent::parse(name));
                     Notice::restore(world, dir, name);
                 }

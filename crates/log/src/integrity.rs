@@ -237,15 +237,17 @@ impl Log {
         Ok(())
     }
 
-    /// Verifies about `max_bytes` from `offset` on, and at the end of a segment its transaction index.
+    /// Verifies about `max_bytes` from `offset` on, and at the end of a segment its offset checksum and transaction index.
     ///
     /// # Errors
     /// Corruption, which is also recorded, or an I/O error.
     pub fn scrub(&self, offset: i64, max_bytes: u64) -> Result<Scrubbed, LogError> {
         self.check_open()?;
         let scrubbed = self.confirming(|reached| {
-            *reached = offset.max(self.log_start_offset());
+            let start = offset.max(self.log_start_offset());
+            *reached = start;
             let bytes = self.scrub_batches(reached, max_bytes)?;
+            self.scrub_offset_checksum(start, reached)?;
             Ok(Scrubbed { next_offset: *reached, bytes })
         })?;
         self.integrity.scrubbed_bytes.add(scrubbed.bytes);

@@ -40,6 +40,7 @@ mod lz4_reader;
 mod marker;
 pub mod meta;
 mod notice;
+mod offset_checksum;
 mod offset_map;
 pub mod partition_dir;
 pub mod partition_log;

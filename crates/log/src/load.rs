@@ -188,6 +188,7 @@ impl Examined {
             stored_epochs,
             snapshots,
             segment_ends,
+            offset_checksums,
             writers,
             uploaded_end,
             has_corrupt_epochs,
@@ -252,6 +253,7 @@ impl Examined {
         };
         log.integrity.corruptions.add(has_lost_records.into());
         log.integrity.committed_truncations.add(has_lost_records.into());
+        log.load_offset_checksums(offset_checksums)?;
         log.finish_opening(epochs_changed)?;
         log.record_wrong_epochs(&epoch_recovery.corrupt);
         if log.config().flush_messages < i64::MAX {

@@ -18,6 +18,7 @@ impl Log {
         config: &LogConfig,
     ) -> Result<(), LogError> {
         segment.hold_indexes()?;
+        self.remove_offset_checksum(segment)?;
         // Cache entries would keep the file open and its space allocated.
         self.tail.lock().forget_through(segment.base_offset);
         let due = self.world.clock.monotonic_ms().saturating_add(config.file_delete_delay_ms.max(0) as u64);

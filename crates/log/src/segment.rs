@@ -8,6 +8,7 @@ use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::header::{BatchHeader, HEADER_SIZE};
 use crate::index::{Index, OffsetEntry, TimeEntry};
+use crate::offset_checksum::OffsetChecksum;
 use crate::piece::Piece;
 use crate::read::ZeroCopyFile;
 use crate::scan::{HeaderScan, Located, Step};
@@ -101,6 +102,8 @@ pub(crate) struct Segment {
     pub(crate) offset_index: Index<OffsetEntry>,
     pub(crate) time_index: Index<TimeEntry>,
     pub(crate) aborted: AbortedIndex,
+    /// The checksum of the base offsets, if its file exists.
+    pub(crate) offset_checksum: Mutex<Option<OffsetChecksum>>,
     path: PathBuf,
     file: Arc<dyn File>,
     size: AtomicU64,
@@ -165,6 +168,7 @@ impl Segment {
                 index(FileKind::TransactionIndex),
                 has_transaction_index,
             ),
+            offset_checksum: Mutex::new(None),
             path,
             file,
             size: AtomicU64::new(size),

@@ -100,6 +100,7 @@ impl Log {
         active.truncate_to(offset)?;
         active.aborted.truncate_to(active.next_offset()?)?;
         active.sync(false)?;
+        self.truncate_offset_checksum(writer, &active)?;
         active.max_timestamp()?;
         // The log start offset may be within the removed batch.
         self.set_end(active.next_offset()?.max(self.log_start_offset()))?;

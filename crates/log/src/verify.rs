@@ -1,7 +1,8 @@
 //! A scan that returns only batches that are intact.
 //!
 //! The CRC does not cover a batch's base offset, so that is compared with the neighbouring batches. In a log without gaps this finds every
-//! wrong base offset. Where compaction has left gaps, it finds every one that would overlap or reorder batches.
+//! wrong base offset. Where compaction has left gaps, it finds every one that would overlap or reorder batches. The scrub and
+//! compaction find the others with `offset_checksum`.
 use crate::batch::Batch;
 use crate::error::LogError;
 use crate::header::{BatchHeader, HEADER_SIZE};

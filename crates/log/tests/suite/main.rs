@@ -16,6 +16,7 @@ mod lending;
 mod maintenance;
 mod missing_segments;
 mod model;
+mod offset_checksums;
 mod producers;
 mod recovery;
 mod runs;
