@@ -10,9 +10,10 @@ use ensemble::{Coordinator, Write};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_wire::messages::*;
 use kafka_wire::{ErrorCode, Str, Uuid};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use testkit::kafka::{Client, Node, batch, call};
 use testkit::{TIMEOUT, until, wait_until};
+use tokio::time::Instant;
 
 const SETTINGS: &[(&str, &str)] = &[
     ("share.coordinator.state.topic.num.partitions", "3"),
