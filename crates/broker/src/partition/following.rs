@@ -169,8 +169,13 @@ impl Partition {
             }
             outcome => outcome,
         };
+        // An append with a gap can read all headers of a segment for its offset checksum.
+        let mut end = self.log.log_end_offset();
+        let has_gap = batches.iter().any(|batch| {
+            std::mem::replace(&mut end, batch.header().next_offset()) < batch.header().base_offset
+        });
         let info = match self.log.config().flush_messages {
-            i64::MAX => append()?,
+            i64::MAX if !has_gap => append()?,
             _ => blocking(append)?,
         };
         if info.rolled {
