@@ -10,13 +10,17 @@ use crate::failover::Copies;
 use crate::shard::read_entities;
 use broker::Broker;
 use controller::link::{FailoverReport, GroupOffset, OffsetReason};
-use controller::view::ClusterView;
+use controller::view::{ClusterView, is_internal_topic};
 
 /// Adds an entry for each state that this node coordinates in a linked, compacted topic.
 pub(crate) async fn report_compacted_topics(broker: &Broker, copies: &Copies, report: &mut FailoverReport) {
     let partitions = broker.partitions();
     let (view, node_id) = (partitions.view(), partitions.peer_brokers().node_id());
-    let Some(topic) = view.topic(STATE_TOPIC) else { return };
+    let (Some(topic), Some(link)) = (view.topic(STATE_TOPIC), &view.link) else { return };
+    let mut compacted = view.topics.values().filter(|it| it.config.cleanup_policy.compact);
+    if !compacted.any(|it| link.links(&it.name) && !is_internal_topic(&it.name)) {
+        return;
+    }
     for (index, state) in (0..).zip(&topic.partitions) {
         if state.leader >= 0 && state.leader != node_id {
             continue;

@@ -291,6 +291,13 @@ fn omit_compaction_of_complete_partitions(report: &mut FailoverReport) {
 /// Halves the lists until the report fits into the link's znode.
 fn shortened(mut report: FailoverReport) -> FailoverReport {
     while controller::layout::encode(&report).len() > STORED_BYTES_MAX {
+        // Most groups of a compacted topic have such entries, which must not displace the warnings and the actual losses.
+        if report.group_offsets.iter().any(|it| it.reason == OffsetReason::Compaction) {
+            report.group_offsets.retain(|it| it.reason != OffsetReason::Compaction);
+            report.warnings.retain(|it| it != SHORTENED_WARNING);
+            report.warnings.push(SHORTENED_WARNING.to_owned());
+            continue;
+        }
         // The end offsets cannot be found later, so they are shortened last.
         if report.incomplete_partitions.is_empty()
             && report.transactions.is_empty()
@@ -353,6 +360,28 @@ mod tests {
         assert_eq!(merged(report.clone(), later.clone()).group_offsets, all[..3]);
         report.warnings.push(SHORTENED_WARNING.to_owned());
         assert_eq!(merged(report, later).group_offsets, all);
+    }
+
+    #[test]
+    fn a_large_report_omits_the_compaction_entries_first() {
+        let entry = |partition| GroupOffset {
+            group: "g".into(),
+            topic: "t".into(),
+            partition,
+            from: Some(5),
+            to: 0,
+            reason: if partition == 0 { OffsetReason::UnknownOutput } else { OffsetReason::Compaction },
+            is_applied: false,
+            missing_output: Vec::new(),
+        };
+        let stored = shortened(FailoverReport {
+            incomplete_partitions: vec![PartitionStatus::default()],
+            group_offsets: (0..5000).map(entry).collect(),
+            warnings: vec![OLDER_RECORDS_WARNING.to_owned()],
+            ..Default::default()
+        });
+        assert_eq!((stored.incomplete_partitions.len(), stored.group_offsets), (1, vec![entry(0)]));
+        assert_eq!(stored.warnings, [OLDER_RECORDS_WARNING, SHORTENED_WARNING]);
     }
 
     #[test]
