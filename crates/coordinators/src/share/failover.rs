@@ -17,8 +17,11 @@ pub(crate) async fn report_compacted_topics(broker: &Broker, copies: &Copies, re
     let partitions = broker.partitions();
     let (view, node_id) = (partitions.view(), partitions.peer_brokers().node_id());
     let (Some(topic), Some(link)) = (view.topic(STATE_TOPIC), &view.link) else { return };
-    let mut compacted = view.topics.values().filter(|it| it.config.cleanup_policy.compact);
-    if !compacted.any(|it| link.links(&it.name) && !is_internal_topic(&it.name)) {
+    if !view
+        .topics
+        .values()
+        .any(|it| it.config.cleanup_policy.compact && link.links(&it.name) && !is_internal_topic(&it.name))
+    {
         return;
     }
     for (index, state) in (0..).zip(&topic.partitions) {
