@@ -220,6 +220,9 @@ impl Log {
         if writer.has_unsaved_files {
             self.save_unsaved_files(writer)?;
         }
+        if let Some(first) = batches.first() {
+            self.save_epoch_before_append(writer, first.header().partition_leader_epoch)?;
+        }
         let mut rest = batches;
         let mut rolled = false;
         while let Some(first) = rest.first() {

@@ -478,6 +478,8 @@ impl Examined {
             wrong_epoch_at: self.wrong_epoch_at,
             allows_gaps: self.has_gaps_file,
         };
+        // Batches before the checkpoint's first entry are deleted or superseded. Their epochs can be higher than the listed ones.
+        let listed_from = self.stored_epochs.entries().first().map_or(i64::MIN, |first| first.start_offset);
         let (mut position, mut offset) = (0, segment.base_offset);
         loop {
             segment.begin_check(position, offset)?;
@@ -493,7 +495,7 @@ impl Examined {
                     }
                     let (epoch, start_offset) = (header.partition_leader_epoch, header.base_offset);
                     epochs.assign_if_newer(EpochStart { epoch, start_offset });
-                } else {
+                } else if header.next_offset() > listed_from {
                     self.epoch_recovery.note(header, epochs, &self.writers);
                 }
                 if MarkerOutcome::of(batch).is_some_and(|verdict| !verdict.commits) {

@@ -205,8 +205,9 @@ impl Examined {
             log_end = log_start;
         }
         // Entries that are only trimmed at the ends are trimmed again at every startup until the file is rewritten, so that is
-        // not worth a flush.
+        // not worth a flush. An append that would contradict such an entry rewrites the file first.
         let epochs_changed = epochs != stored_epochs || has_corrupt_epochs;
+        let trimmed_epoch = epochs.latest().filter(|last| !epochs_changed && last.start_offset >= log_end);
         epochs.truncate_from_end(log_end);
         epochs.truncate_from_start(log_start);
         let flushed = if options.clean_shutdown { log_end } else { options.recovery_point.min(log_end) };
@@ -223,6 +224,7 @@ impl Examined {
                 cut_to: i64::MAX,
                 unmarked: None,
                 has_unsaved_files: false,
+                trimmed_epoch,
                 extent: None,
                 last_header: None,
             }),

@@ -93,6 +93,8 @@ pub(crate) struct Writer {
     pub(crate) unmarked: Option<Uuid>,
     /// Whether the files of `writers` and `extent` must be written before the next batch.
     pub(crate) has_unsaved_files: bool,
+    /// The newest entry of the epoch checkpoint, if the startup dropped it from memory only, because it has no records.
+    pub(crate) trimmed_epoch: Option<EpochStart>,
     /// `None` unless the log was opened as a replica.
     pub(crate) extent: Option<TrackedExtent>,
     /// The header of the last batch, if this process appended it.
@@ -286,6 +288,25 @@ impl Log {
         if self.epochs.write().assign(epoch, start_offset) {
             self.epochs_unsaved.store(true, Ordering::Release);
         }
+    }
+
+    /// Writes the epoch checkpoint before a batch of `epoch` is appended, if recovery could not derive that epoch. Recovery only
+    /// adds epochs above all that it finds in the checkpoint and in earlier batches, including deleted ones.
+    pub(crate) fn save_epoch_before_append(&self, writer: &mut Writer, epoch: i32) -> Result<(), LogError> {
+        let end = self.log_end_offset();
+        let is_outdated = writer.trimmed_epoch.is_some_and(|it| it.epoch >= epoch || it.start_offset > end);
+        // A log without epochs can still have deleted batches of any epoch in its segments.
+        let may_decrease = self.latest_epoch().map_or_else(|| self.size() > 0, |latest| epoch < latest);
+        if is_outdated || (may_decrease && epoch >= 0) {
+            let mut epochs = self.epochs.write();
+            let mut updated = epochs.clone();
+            updated.truncate_from_end(end);
+            updated.assign(epoch, end);
+            self.write_epochs(&updated).map_err(|error| self.fail_unless_out_of_space(error))?;
+            *epochs = updated;
+            writer.trimmed_epoch = None;
+        }
+        Ok(())
     }
 
     /// Sets the log's topic ID. It is written to `partition.metadata` by [`Log::write_partition_metadata`], at the latest before

@@ -1,7 +1,7 @@
 //! Flipped bits in the leader epochs of batches and of `leader-epoch-checkpoint`, which no checksum covers.
 use crate::common::{Bench, batch};
 use crate::damage::{EPOCH, log_file};
-use log::{AppendOrigin, EpochStart, Log, WriterSpan};
+use log::{AppendOrigin, EpochStart, Log, LogOptions, WriterSpan};
 use std::os::unix::fs::FileExt;
 
 const CHECKPOINT: &str = "leader-epoch-checkpoint";
@@ -97,4 +97,42 @@ fn the_repair_of_a_log_without_records_removes_its_wrong_epoch() {
     log.check_leader_epochs(2);
     log.set_corrupt_segments_aside(log.refetch_offset().unwrap()).unwrap();
     assert_eq!((log.corrupt_offset(), log.latest_epoch()), (None, None));
+}
+
+#[test]
+fn a_lower_epoch_after_deleted_records_survives_a_crash() {
+    // The stored log start offset can be outdated after a crash.
+    for (forgets_epoch, log_start_offset) in [(true, 2), (true, 0), (false, 2), (false, 0)] {
+        let bench = Bench::new();
+        let log = written(&bench, &[6, 6], false);
+        log.flush().unwrap();
+        log.advance_high_watermark(2);
+        log.delete_records_before(2).unwrap();
+        if forgets_epoch {
+            log.truncate_to(2).unwrap();
+        }
+        log.append(batch(&["a"]), 1, AppendOrigin::Client).unwrap();
+        drop(log);
+        let log = Log::open(LogOptions { log_start_offset, ..bench.options(false, 2) }).unwrap();
+        assert_eq!(log.corrupt_offset(), None, "{forgets_epoch}, {log_start_offset}");
+        assert_eq!(log.leader_epochs(), [EpochStart { epoch: 1, start_offset: 2 }]);
+    }
+}
+
+#[test]
+fn an_epoch_without_records_does_not_return_after_an_append() {
+    for (restarts, epoch) in [(true, 1), (true, 2), (false, 1), (false, 2)] {
+        let bench = Bench::new();
+        let mut log = written(&bench, &[1], false);
+        log.start_epoch(6).unwrap();
+        log.flush().unwrap();
+        if restarts {
+            drop(log);
+            log = bench.open();
+        }
+        log.append(batch(&["a"]), epoch, AppendOrigin::Client).unwrap();
+        drop(log);
+        let log = bench.open();
+        assert_eq!((log.corrupt_offset(), log.latest_epoch()), (None, Some(epoch)), "{restarts}");
+    }
 }
