@@ -78,15 +78,16 @@ pub(crate) struct ClusterClock {
 }
 
 impl ClusterClock {
-    /// Replaces the clock of `world`. A node without peers starts with its own time; any other expires nothing at first.
-    pub(crate) fn install(world: &mut World, has_peers: bool) -> Arc<ClusterClock> {
+    /// Replaces the clock of `world`. A node that can have peers expires nothing until [`ClusterClock::synchronize`] has read the
+    /// voters' clocks, or has found that it is the only voter.
+    pub(crate) fn install(world: &mut World, can_have_peers: bool) -> Arc<ClusterClock> {
         let clock = Arc::new(ClusterClock {
             system: world.clock.clone(),
-            earliest: AtomicI64::new(if has_peers { UNKNOWN } else { SYSTEM }),
+            earliest: AtomicI64::new(if can_have_peers { UNKNOWN } else { SYSTEM }),
             latest: AtomicI64::new(SYSTEM),
             current: AtomicI64::new(SYSTEM),
             recorded_ms: AtomicI64::new(0),
-            has_estimate: watch::Sender::new(!has_peers),
+            has_estimate: watch::Sender::new(!can_have_peers),
             is_awaited: Notify::new(),
         });
         world.clock = clock.clone();

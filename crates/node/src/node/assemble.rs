@@ -48,7 +48,9 @@ impl Node {
             kerberos: settings.kerberos,
         })?;
         let store = settings.store()?;
-        let clock = ClusterClock::install(&mut world, !settings.is_standalone());
+        // The znode log can have voters that the configuration does not list.
+        let can_have_peers = !matches!(network, Network::Carried(None));
+        let clock = ClusterClock::install(&mut world, can_have_peers);
         let failed_dirs = crate::failed_dirs::exclude(&world, &mut settings);
         migration::import_apache_data(&world, &network, &settings, None).await?;
         rolling::require_data_behind_fence(&world, &mut settings);

@@ -1,6 +1,7 @@
 //! Tests of complete nodes in one process, through their front ends.
 mod access;
 mod client_ports;
+mod cluster_time;
 mod console;
 mod console_logins;
 mod copied_directories;
