@@ -152,6 +152,7 @@ impl Backup {
             }
             self.is_key_registered.store(true, Ordering::Release);
         }
+        store.rewrite_lost_key_records().await?;
         Ok(())
     }
 

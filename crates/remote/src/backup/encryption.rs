@@ -16,6 +16,7 @@ use base::{Disk as _, SystemDisk};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 pub(super) const SETTING: &str = "remote.backup.encryption.key.file";
@@ -29,6 +30,8 @@ pub(crate) struct BackupKeys {
     keys: Vec<(String, [u8; KEY_BYTES])>,
     /// The IDs in the lines `lost ID`.
     pub(super) lost: Vec<String>,
+    /// The IDs that the bucket had recorded when this process was allowed to use its key, oldest first.
+    pub(super) registered: OnceLock<Vec<String>>,
     has_read_unencrypted: AtomicBool,
 }
 
@@ -71,7 +74,12 @@ impl BackupKeys {
         if keys.is_empty() {
             return Err(invalid("has no key".to_owned()));
         }
-        Ok(BackupKeys { keys, lost, has_read_unencrypted: AtomicBool::new(false) })
+        Ok(BackupKeys {
+            keys,
+            lost,
+            registered: OnceLock::new(),
+            has_read_unencrypted: AtomicBool::new(false),
+        })
     }
 
     /// In the order of the file. There is at least one.

@@ -78,7 +78,21 @@ impl Store {
             }
             recorded = self.record_key(recorded.len(), own[0]).await?;
         }
+        keys.registered.get_or_init(|| recorded.clone());
         Ok(recorded.pop().filter(lacks))
+    }
+
+    /// Writes the records again that the bucket has lost since [`Store::register_backup_key`], as in a restore of the bucket.
+    /// They keep their order, so that an earlier key does not become the current one. Different records take precedence.
+    pub async fn rewrite_lost_key_records(&self) -> Result<(), RemoteError> {
+        let Some(registered) = self.backup_keys.as_deref().and_then(|keys| keys.registered.get()) else {
+            return Ok(());
+        };
+        let mut recorded = self.recorded_keys().await?;
+        while recorded.len() < registered.len() && registered.starts_with(&recorded) {
+            recorded = self.record_key(recorded.len(), &registered[recorded.len()]).await?;
+        }
+        Ok(())
     }
 
     /// Records a key unless another node has taken the sequence number. Returns all records.

@@ -124,6 +124,30 @@ async fn a_new_key_is_accepted_only_together_with_the_current_one() {
 }
 
 #[tokio::test]
+async fn lost_key_records_are_written_again_in_their_order() {
+    let root = tempfile::tempdir().unwrap();
+    let [old, new, rotated] =
+        [OLD, NEW, &format!("{NEW}\n{OLD}")].map(|text| with_keys(root.path(), text).unwrap());
+    for store in [&old, &rotated, &new] {
+        assert_eq!(store.register_backup_key().await, Ok(None));
+    }
+    let records = ["backup/keys/000000", "backup/keys/000001"].map(str::to_owned);
+    let uses = rotated.backup_key_uses().await.unwrap();
+    for lost in [&records[1..], &records[..1], &records[..]] {
+        new.delete(lost).await.unwrap();
+        assert_ne!(rotated.backup_key_uses().await.unwrap(), uses);
+        for store in [&new, &old] {
+            store.rewrite_lost_key_records().await.unwrap();
+        }
+        assert_eq!(rotated.backup_key_uses().await.unwrap(), uses);
+    }
+    new.delete(&records).await.unwrap();
+    assert_eq!(with_keys(root.path(), NEW).unwrap().register_backup_key().await, Ok(None));
+    new.rewrite_lost_key_records().await.unwrap();
+    assert!(new.get(&records[1], 0..1).await.is_err(), "different records take precedence");
+}
+
+#[tokio::test]
 async fn without_records_the_newest_backup_has_the_current_key_unless_it_is_declared_lost() {
     let root = tempfile::tempdir().unwrap();
     let [old, new] = [OLD, NEW].map(|text| with_keys(root.path(), text).unwrap());
