@@ -82,6 +82,39 @@ def test_a_wait_covers_a_topic_that_was_created_just_before_it(cluster, writes_b
     target.link("status", "--wait", 1)
 
 
+def test_a_wait_for_a_write_back_covers_the_records_above_the_high_watermark_of_a_new_leader(cluster):
+    source, target = cluster(), cluster(count=3)
+    topics.create(source.kafka, "orders", 1, 1)
+    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("status", "--wait")
+    target.cli(*PROMOTE)
+    topics.create(target.kafka, "late", 1, 3, min_insync_replicas=3)
+
+    def listed():
+        return target.cli.json("partition", "list", "late")[0]
+
+    def elect(leader):
+        target.cli("partition", "elect", "late", 0)
+        eventually(lambda: listed()["leader"], leader)
+
+    target.cli("partition", "move", "late", 0, "--to", "1,2,3", "--wait")
+    elect(1)
+    target.cli("partition", "move", "late", 0, "--to", "2,1,3", "--wait")
+    target.terminate(3)
+    eventually(lambda: sorted(listed()["in_sync"]), [1, 2])
+    # Below min.insync.replicas, the high watermark does not advance.
+    topics.produce(target.kafka, "late", [("key", "value")], acks=1)
+    # Node 1 knows that the record is not committed. Node 2 fetches it meanwhile, and cannot know that as the next leader.
+    target.link("status", "--wait")
+    elect(2)
+    eventually(lambda: partition(target, "late")["end_offset"], 1)
+    assert "has not caught up" in target.cli.fails(1, "link", "status", "--wait", 5)
+    target.start_node(3)
+    eventually(lambda: sorted(listed()["in_sync"]), [1, 2, 3])
+    status = target.cli.json("link", "status", "--wait")
+    assert [it["source_end_offset"] for it in status["partitions"] if it["topic"] == "late"] == [1]
+
+
 def test_a_topic_that_cannot_be_created_blocks_a_promotion_until_it_is_deselected(cluster):
     source, target = linked(cluster, "--topics", "orders|refunds[.]eu")
     eventually(lambda: target.status()["lag_records"], 0)

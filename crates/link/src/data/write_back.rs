@@ -205,10 +205,15 @@ impl WriteBack {
     }
 
     fn note_prefix(&self, assigned: &Assigned, (high_watermark, end): (i64, i64)) {
+        // Until the high watermark reaches the start of this leader's epoch, records above it may already be committed.
+        let is_end_known = assigned.partition.check_leader(assigned.conditions.leader_epoch).is_ok()
+            && assigned.partition.check_caught_up().is_ok();
         let (own_end, mut progress) = (assigned.partition.high_watermark(), assigned.progress.lock());
         (progress.compared, progress.source_end, progress.written_end) =
             (Some(assigned.conditions), Some(high_watermark), end);
-        progress.note_ends(own_end, self.link.now_ms(), high_watermark);
+        if is_end_known {
+            progress.note_ends(own_end, self.link.now_ms(), high_watermark);
+        }
         if end >= own_end {
             progress.clear_problem();
         }
