@@ -97,5 +97,7 @@ def test_a_lost_quorum_is_named_and_an_unclean_election_restores_a_partition():
         assert "no quorum" in zoolog.fails(1, "ls", "--timeout", 5)
         cluster.start_node(1)
         wait_until(lambda: zoolog.json("partition", "list", "t", "--offline"), 60, "an offline partition", every=0.3)
-        assert zoolog.json("partition", "elect", "t", "--unclean", "-y") == {"elected": 1, "failed": 0}
+        election = zoolog.run("partition", "elect", "t", "--unclean", "-y", "-o", "json")
+        assert json.loads(election.stdout) == {"elected": 1, "failed": 0}
+        assert b"In a compacted topic, a group may have skipped a key" in election.stderr
         assert zoolog("read", "t") == "kept\n"

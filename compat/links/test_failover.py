@@ -100,6 +100,27 @@ def test_the_source_is_killed_under_transactional_load(cluster, kind, count, opt
         logs.assert_prefix(copy, logs.read(source.kafka, name))
 
 
+def test_groups_that_may_have_skipped_a_compacted_key_have_their_own_table(cluster):
+    source, standby = cluster(), cluster()
+    topics.create(source.kafka, "prices", 1, 1, cleanup_policy="compact")
+    write(source, "prices", *"abc")
+    commit(source, "billing", "prices", 2)
+    standby.link("start", "--from", source.kafka, "--no-tree", "--poll-offsets")
+    logs.wait_equal(source.kafka, standby.kafka, "prices")
+    eventually(lambda: committed(standby, "billing", "prices"), 2)
+    standby.link("pause")
+    sections = standby.link("failover", "--yes").split("\n\n")
+
+    def rows(heading):
+        (section,) = (it for it in sections if it.startswith(heading))
+        _, columns, *lines = map(str.split, section.splitlines())
+        table = [dict(zip(columns, it, strict=True)) for it in lines]
+        return [(it["GROUP"], it["TOPIC"], it["FROM"], it["TO"], it["REASON"]) for it in table]
+
+    assert rows("Groups that may have skipped a key") == [("billing", "prices", "2", "0", "compaction")]
+    assert rows("Groups that may lack output") == [("billing", "prices", "2", "0", "unknown-output")]
+
+
 @pytest.mark.parametrize("count", [1, 3])
 def test_a_fail_back_sets_aside_only_what_the_standby_never_had(cluster, zk_client, count):
     primary, standby = cluster(count=count), cluster(count=count)
