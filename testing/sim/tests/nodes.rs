@@ -1,5 +1,6 @@
 //! Checks that the whole-node simulation is deterministic. The `nodes` step of `cargo xtask test` runs fixed seeds, and `cargo
 //! xtask soak` random ones.
+use serde_json::{Value, json};
 use sim::nodes::RevertedRecord;
 use std::process::{Command, Output};
 
@@ -220,6 +221,64 @@ fn step_lists_reach_their_coverage_marks() {
         let output = nodes(&["--here", "--replay", &file]);
         let report = String::from_utf8_lossy(&output.stdout);
         assert!(report.contains(mark) || !cfg!(debug_assertions), "{list} misses {mark}: {report}");
+    }
+}
+
+/// Replays a file of `regressions/`, which must pass, and returns its trace.
+fn trace_of(list: &str) -> String {
+    let file = format!("{}/regressions/{list}.steps", env!("CARGO_MANIFEST_DIR"));
+    let output = nodes(&["--replay", &file, "--loud"]);
+    let trace = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{trace}");
+    trace
+}
+
+/// The first response to the step `link-status`.
+fn first_link_status(trace: &str) -> Value {
+    let (_, later) = trace.split_once("step: link-status").expect("the list has the step");
+    let response = later.lines().find_map(|line| line.split_once(r#"{"action":"status"} at west: "#));
+    serde_json::from_str(response.expect("the standby responds").1).expect("the response is JSON")
+}
+
+/// The judge does not require this, because it counts the records that compaction has removed as read.
+#[test]
+fn a_local_group_returns_to_the_beginning_of_a_compacted_partition_that_is_copied_again() {
+    let trace = trace_of("local-group-in-a-fail-back-of-a-compacted-topic");
+    let lowered = trace.lines().find(|line| line.contains("lowering a committed offset"));
+    let expected = r#"group="local-east" topic="compacted" partition=0 offset=0"#;
+    assert!(lowered.is_some_and(|line| line.ends_with(expected)), "{trace}");
+}
+
+/// All times are simulated. If a change of timing moves the poll out of the range, adjust the list's first wait.
+#[test]
+fn the_stored_time_of_a_complete_copy_includes_the_age_of_a_slow_poll() {
+    const START_MS: i64 = 1_800_000_000_000;
+    let trace = trace_of("slow-poll-before-a-stored-complete-time");
+    let (time, _) = trace.lines().find_map(|line| line.split_once("step: pause")).unwrap();
+    let paused_ms = START_MS + time.trim().parse::<i64>().unwrap();
+    // The poll begins about 600 ms into the pause of 3,800 ms. The minimum age of 2,000 ms alone would give 1,800 ms.
+    let status = first_link_status(&trace);
+    for stored in [&status["complete_ms"], &status["complete_copy"]["time_ms"]] {
+        assert!((0..1_500).contains(&(stored.as_i64().unwrap() - paused_ms)), "{paused_ms}: {status}");
+    }
+}
+
+#[test]
+fn a_status_that_lacks_a_newly_linked_topic_has_no_exact_lag() {
+    let status = first_link_status(&trace_of("topic-linked-while-the-status-is-collected"));
+    let found =
+        json!([status["partitions"], status["errors"], status["lag_records"], status["exact_lag_ms"]]);
+    assert_eq!(found, json!([[], [], 0, null]), "{status}");
+}
+
+#[test]
+fn an_unclean_election_warns_of_skipped_keys_only_in_a_compacted_topic() {
+    for (list, is_compacted) in
+        [("unclean-election-in-a-compacted-topic", true), ("unclean-election-of-an-outdated-replica", false)]
+    {
+        let trace = trace_of(list);
+        assert!(trace.contains("unclean leader election"), "{trace}");
+        assert_eq!(trace.contains("a group may have skipped a key"), is_compacted, "{trace}");
     }
 }
 
