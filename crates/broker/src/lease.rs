@@ -22,6 +22,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 pub struct BrokerLease {
     clock: Arc<dyn Clock>,
     until_ms: AtomicU64,
+    /// The end of the latest lease that had one, or 0. Unlike `until_ms`, it remains when the lease is withdrawn.
+    last_end_ms: AtomicU64,
     /// Whether the last check without a lease found a partition whose followers confirm this leader.
     has_confirmed_partition: AtomicBool,
     /// Wakes [`watch_confirmations`] when the lease does not hold.
@@ -34,6 +36,7 @@ impl BrokerLease {
         BrokerLease {
             clock,
             until_ms: AtomicU64::new(u64::MAX),
+            last_end_ms: AtomicU64::new(0),
             has_confirmed_partition: AtomicBool::new(false),
             expired: Notify::new(),
         }
@@ -43,6 +46,11 @@ impl BrokerLease {
     pub fn holds(&self) -> bool {
         let until_ms = self.until_ms.load(Ordering::Relaxed);
         until_ms == u64::MAX || self.clock.monotonic_ms() < until_ms
+    }
+
+    /// Whether the monotonic time `at_ms` is after the end of every lease so far.
+    pub(crate) fn had_expired_at(&self, at_ms: u64) -> bool {
+        at_ms > self.last_end_ms.load(Ordering::Relaxed)
     }
 
     /// Whether the broker serves any partition, with or without the lease. This may be out of date by a moment.
@@ -57,6 +65,9 @@ impl BrokerLease {
             Lease::Until { broker_epoch, .. } if registered != Some(broker_epoch) => 0,
             lease => lease.until_ms(),
         };
+        if until_ms != u64::MAX {
+            self.last_end_ms.fetch_max(until_ms, Ordering::Relaxed);
+        }
         self.until_ms.store(until_ms, Ordering::Relaxed);
         Duration::from_millis(until_ms.saturating_sub(self.clock.monotonic_ms()))
     }
@@ -109,6 +120,12 @@ pub(crate) async fn watch_confirmations(partitions: Arc<Partitions>) {
             check_confirmations(&partitions);
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
+        // A replica that still leads under the new lease was not replaced while it served without one.
+        partitions.each_partition(|partition| {
+            if partition.has_served_without_lease() && partitions.lease().holds() && partition.is_leader() {
+                partition.set_served_without_lease(false);
+            }
+        });
     }
 }
 

@@ -170,6 +170,9 @@ impl<'a> PendingProduce<'a> {
             Acks::All => partition.commit_outcome(last_offset, leader_epoch),
             Acks::Leader | Acks::None => Some(Ok(())),
         };
+        if matches!((self.request.acks, committed), (Acks::All | Acks::Leader, Some(Ok(())))) {
+            partition.note_acknowledgement();
+        }
         if committed.is_none() {
             self.uncommitted.push(Uncommitted {
                 reply: place,
@@ -305,7 +308,10 @@ async fn wait_for_commits(
                 match outcome.or_else(|| {
                     (!one.partition.may_serve()).then_some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))
                 }) {
-                    Some(Ok(())) => false,
+                    Some(Ok(())) => {
+                        one.partition.note_acknowledgement();
+                        false
+                    }
                     Some(Err(error)) => {
                         replies[one.reply] = ProducedPartition::refused(error, None);
                         false

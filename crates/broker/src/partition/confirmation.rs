@@ -66,6 +66,25 @@ impl Partition {
         self.confirmed_ms().is_some()
     }
 
+    /// Whether the followers confirm this leader for a client's request that arrives without a lease.
+    #[cold]
+    pub(crate) fn admit_without_lease(&self) -> bool {
+        let Some(contact_ms) = self.confirmed_ms() else { return false };
+        // An isolated leader's confirmation can outlast its lease. Only a later contact shows that the ISR may be cut off with it.
+        if self.peer_brokers.lease.had_expired_at(contact_ms) {
+            self.set_served_without_lease(true);
+        }
+        true
+    }
+
+    /// Notes that a producer gets an acknowledgement, which may be based on the followers' confirmation instead of the lease.
+    #[inline]
+    pub(crate) fn note_acknowledgement(&self) {
+        if !self.peer_brokers.lease.holds() && self.is_confirmed() {
+            self.set_served_without_lease(true);
+        }
+    }
+
     /// Whether what was read from this replica before the call may be given to a client as current.
     pub async fn confirm(&self) -> bool {
         self.peer_brokers.lease.holds() || Box::pin(self.confirm_by_followers()).await

@@ -13,7 +13,8 @@ pub(super) struct Integrity {
     former_end: AtomicI64,
     /// Whether a leader has compared the recent epochs of the log with its own since it was opened.
     pub(super) was_compared: AtomicBool,
-    /// Whether it has served clients without a lease, and the quorum has not had it in the ISR since.
+    /// Whether it has acknowledged records without a lease, or served a client while its whole ISR fetched from it after the lease
+    /// had expired, and the quorum has not had it in the ISR since.
     served_without_lease: AtomicBool,
 }
 

@@ -155,12 +155,6 @@ impl Partitions {
 
     pub(super) fn housekeeping(&self) {
         self.each(|replica| {
-            if replica.partition.has_served_without_lease()
-                && self.lease().holds()
-                && replica.partition.is_leader()
-            {
-                replica.partition.set_served_without_lease(false);
-            }
             replica.partition.log().expire_memory(CACHE_AGE_MS);
             replica.partition.log().remove_deleted_files()
         });

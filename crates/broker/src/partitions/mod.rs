@@ -209,10 +209,7 @@ impl Partitions {
     #[cold]
     fn confirmed(&self, topic: &TopicKey, index: i32) -> Option<Arc<Partition>> {
         match self.source(topic, index) {
-            Ok(Source::Partition(partition)) if partition.is_confirmed() => {
-                partition.set_served_without_lease(true);
-                Some(partition)
-            }
+            Ok(Source::Partition(partition)) if partition.admit_without_lease() => Some(partition),
             _ => None,
         }
     }

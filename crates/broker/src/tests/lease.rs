@@ -151,12 +151,8 @@ async fn without_a_lease_a_broker_is_not_a_leader() {
     assert_eq!(cluster.produce(1, Acks::Leader, record("c")).await.error, ErrorCode::NONE);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_replica_that_is_moved_away_keeps_what_may_be_lost() {
-    let (cluster, _leases) = without_quorum(&[]).await;
-    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
-    assert!(serves(&cluster));
-    std::fs::write(cluster.path(2).join("t-0/records_set_aside.txt"), "an earlier loss").unwrap();
+/// Assigns the partition to another broker, and waits until the three replicas are removed.
+async fn move_away(cluster: &TestCluster) {
     cluster.shared.change_partition("t", 0, |state| {
         (state.leader, state.leader_epoch, state.partition_epoch) = (-1, 1, 1);
         (state.replicas, state.isr) = (vec![4], vec![4]);
@@ -165,9 +161,76 @@ async fn a_replica_that_is_moved_away_keeps_what_may_be_lost() {
         cluster.until("the replica is removed", || !cluster.path(id).join("t-0").exists()).await;
     }
     cluster.settle().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_is_moved_away_keeps_what_may_be_lost() {
+    let (cluster, _leases) = without_quorum(&[]).await;
+    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
+    assert!(serves(&cluster));
+    std::fs::write(cluster.path(2).join("t-0/records_set_aside.txt"), "an earlier loss").unwrap();
+    move_away(&cluster).await;
     let kept = |id| {
         let has_records = |dir: &str| std::fs::metadata(format!("{dir}/{:020}.log", 0)).unwrap().len() > 0;
         cluster.problems(id).iter().any(|it| it.subject.ends_with("-stray") && has_records(&it.subject))
     };
     assert_eq!([1, 2, 3].map(kept), [true, true, false]);
+}
+
+/// Three brokers with the topic `t`. The lease of its leader 1 has just expired, and the followers' confirmation has not.
+async fn after_the_lease(is_isolated: bool) -> (TestCluster, watch::Sender<Lease>) {
+    let cluster = TestCluster::start(3, &SETTINGS).await;
+    cluster.create(&[1, 2, 3], &[]).await;
+    let partition = cluster.broker(1).partition_for_test("t", 0);
+    cluster.until("the followers confirm the leader", || partition.is_confirmed()).await;
+    (2..=3).for_each(|id| cluster.shared.cut(1, id, is_isolated));
+    let broker_epoch = cluster.broker(1).applied().borrow().brokers[&1].epoch;
+    let leases = watch::Sender::new(Lease::Until { broker_epoch, until_ms: cluster.now_ms() + 10 });
+    cluster.broker(1).require_lease(leases.subscribe());
+    cluster.until("the lease expires", || !cluster.broker(1).has_lease()).await;
+    (cluster, leases)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_leader_that_acknowledged_nothing_without_a_lease_reports_no_loss() {
+    let (cluster, _leases) = after_the_lease(true).await;
+    assert!(serves(&cluster));
+    assert_ne!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
+    move_away(&cluster).await;
+    assert!(!has_stray(&cluster));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_acknowledged_a_record_without_a_lease_keeps_its_directory() {
+    for (is_isolated, acks) in [(true, Acks::Leader), (false, Acks::All)] {
+        let (cluster, _leases) = after_the_lease(is_isolated).await;
+        assert_eq!(cluster.produce(1, acks, record("a")).await.error, ErrorCode::NONE);
+        move_away(&cluster).await;
+        assert!(has_stray(&cluster), "is_isolated={is_isolated}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_whose_isr_is_cut_off_with_it_keeps_its_directory_after_a_read() {
+    let (cluster, _leases) = after_the_lease(false).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(serves(&cluster));
+    move_away(&cluster).await;
+    assert!(has_stray(&cluster));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_still_leads_under_a_new_lease_reports_no_loss_after_a_later_move() {
+    let (cluster, leases) = after_the_lease(false).await;
+    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    leases.send_replace(Lease::Unlimited);
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    move_away(&cluster).await;
+    assert!(!has_stray(&cluster));
+}
+
+/// Whether broker 1 reports a directory that it has kept.
+fn has_stray(cluster: &TestCluster) -> bool {
+    cluster.problems(1).iter().any(|it| it.subject.ends_with("-stray"))
 }
