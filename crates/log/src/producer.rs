@@ -393,10 +393,13 @@ impl Producers {
 }
 
 fn check_sequence(entry: &ProducerEntry, header: &BatchHeader, offset: i64) -> Result<(), LogError> {
-    let last = if header.producer_epoch == entry.epoch { entry.last_sequence() } else { NO_SEQUENCE };
-    if entry.epoch == NO_PRODUCER_EPOCH {
+    let is_same_epoch = header.producer_epoch == entry.epoch;
+    // A marker has no sequence number, and the batches before it may have been deleted or their state may have expired. In transaction
+    // version 1 the sequence continues after a marker, so only `check_first_sequence` applies, as for an unknown producer.
+    if entry.epoch == NO_PRODUCER_EPOCH || (is_same_epoch && entry.batches.is_empty()) {
         return Ok(());
     }
+    let last = if is_same_epoch { entry.last_sequence() } else { NO_SEQUENCE };
     let expected = if last == NO_SEQUENCE { 0 } else { increment_sequence(last, 1) };
     if header.base_sequence == expected {
         return Ok(());

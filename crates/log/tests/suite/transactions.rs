@@ -2,7 +2,7 @@
 use crate::common::{Bench, NOW, sequenced};
 use log::{
     Aborted, AppendInfo, AppendOrigin, Batch, BatchBuilder, Candidate, CleanupPolicy, Guard, Log, LogConfig,
-    LogError, Marker, MarkerOutcome, ReadLimits, Scratch,
+    LogError, LogOptions, Marker, MarkerOutcome, ReadLimits, Scratch,
 };
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -132,6 +132,49 @@ fn the_first_batch_must_be_the_lowest_that_requested_verification() {
     append(&log, batch(1, 0, 7, 0), given).expect("an unknown producer may start anywhere");
     let given = guard(&log, 2, 0, 7, true);
     assert!(is_out_of_order(append(&log, batch(2, 0, 7, 0), given)), "but not in version 2");
+}
+
+#[test]
+fn a_producer_continues_after_a_crash_if_only_its_marker_remains() {
+    let bench = Bench::new();
+    let log = bench.open();
+    write(&log, 1, 0);
+    let log_start_offset = end(&log, 1, true, false);
+    commit_all(&log);
+    log.delete_records_before(log_start_offset).expect("deleted");
+    drop(log);
+    let log = Log::open(LogOptions { log_start_offset, ..bench.options(false, 0) }).expect("the log opens");
+    append(&log, batch(1, 0, 1, 0), guard(&log, 1, 0, 1, false)).expect("the next transaction");
+}
+
+#[test]
+fn an_expired_producer_continues_after_a_transaction_without_records() {
+    let bench = Bench::new();
+    let log = bench.open();
+    write(&log, 1, 0);
+    end(&log, 1, true, false);
+    bench.advance(bench.config.producer_id_expiration_ms);
+    log.expire_producers();
+    assert!(log.producer(1).is_none());
+    end(&log, 1, false, false);
+    append(&log, batch(1, 0, 1, 0), guard(&log, 1, 0, 1, false)).expect("the next transaction");
+}
+
+#[test]
+fn the_first_batch_is_validated_if_only_a_marker_is_known() {
+    let bench = Bench::new();
+    let log = bench.open();
+    let is_out_of_order = |producer_id, epoch, sequence, is_v2| {
+        let given = guard(&log, producer_id, epoch, sequence, is_v2);
+        let result = append(&log, batch(producer_id, epoch, sequence, 0), given);
+        matches!(result, Err(LogError::OutOfOrderSequence { .. }))
+    };
+    end(&log, 1, true, false);
+    guard(&log, 1, 0, 7, false);
+    assert!(is_out_of_order(1, 0, 8, false), "it has overtaken another batch");
+    assert!(is_out_of_order(1, 1, 7, false), "a new epoch starts at 0");
+    end(&log, 2, true, true);
+    assert!(is_out_of_order(2, 1, 7, true), "a transaction of version 2 starts at 0");
 }
 
 #[test]
