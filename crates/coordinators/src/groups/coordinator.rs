@@ -9,6 +9,7 @@ use super::api::{
 use super::classic::State;
 use super::entry::Entry;
 use super::members::Reply;
+use super::modern::SourceIds;
 use crate::effects::Effects;
 use crate::internal_topics::InternalTopics;
 use crate::machine::Context;
@@ -84,6 +85,12 @@ impl Groups {
         let was_demoted = shard.partition().view().link.as_ref().is_some_and(|link| link.demotions > 0);
         if was_demoted && self.shards.topic() == OFFSETS_TOPIC {
             shard.sweep(&(Arc::new(Entry::forget_source_epochs) as Sweep<Entry>));
+        }
+        if let Some(ids) = SourceIds::of(&shard.partition().view()) {
+            let translate: Sweep<Entry> = Arc::new(move |entry, context, effects| {
+                effects.records.extend(entry.kind.translate_topic_ids(&entry.id, &ids, context.view));
+            });
+            shard.sweep(&translate);
         }
         shard
     }

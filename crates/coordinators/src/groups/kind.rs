@@ -4,13 +4,14 @@ use super::classic::{AfterCommit, CONSUMER_PROTOCOL_TYPE, Classic, Group, State}
 use super::consumer::{ConsumerGroup, ConsumerRecord};
 use super::entry::Entry;
 use super::heartbeats::record_consumers;
-use super::modern::{Draft, Recorded};
+use super::modern::{Draft, Recorded, SourceIds};
 use super::offsets::ExpiryBasis;
 use super::records::GroupRecord;
 use super::share::ShareGroup;
 use super::streams::{StreamsGroup, StreamsRecord};
 use crate::effects::Effects;
 use crate::machine::{Context, Event, Now};
+use controller::ClusterView;
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
 
@@ -90,6 +91,27 @@ impl Kind {
             }
             Kind::Streams(group) => {
                 group.tombstones().into_iter().map(|it| GroupRecord::Streams(id.clone(), it)).collect()
+            }
+        }
+    }
+
+    /// The records that let the members of a group that a cluster link has copied continue with this cluster's topic IDs.
+    pub(super) fn translate_topic_ids(
+        &self,
+        id: &Arc<str>,
+        ids: &SourceIds,
+        view: &ClusterView,
+    ) -> Vec<GroupRecord> {
+        match self {
+            // A classic group uses topic names, and a link forwards no members of share groups.
+            Kind::Classic(_) | Kind::Share(_) => Vec::new(),
+            Kind::Consumer(group) => {
+                let records = group.translate_topic_ids(ids, view).into_iter();
+                records.map(|it| GroupRecord::Consumer(id.clone(), it)).collect()
+            }
+            Kind::Streams(group) => {
+                let records = group.translate_topic_ids(ids, view).into_iter();
+                records.map(|it| GroupRecord::Streams(id.clone(), it)).collect()
             }
         }
     }

@@ -1,7 +1,7 @@
 //! The state of a consumer group, and the validation of its offset requests.
 use super::TopicId;
 use super::record::{ConsumerRecord, Epoch, Matches, Profile};
-use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, Tally, Timers, put, topics_hash};
+use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, SourceIds, Tally, Timers, put, topics_hash};
 use controller::ClusterView;
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
@@ -200,6 +200,18 @@ impl ConsumerGroup {
 
     pub(super) fn topics_hash(&self, view: &ClusterView) -> i64 {
         topics_hash(self.index.topics.keys().filter_map(|name| assignable(view, name)))
+    }
+
+    /// The records that replace the topic IDs of a link's source with this cluster's, without a new epoch.
+    pub(crate) fn translate_topic_ids(&self, ids: &SourceIds, view: &ClusterView) -> Vec<ConsumerRecord> {
+        let topics: Vec<_> = self.index.topics.keys().filter_map(|name| assignable(view, name)).collect();
+        let epoch = self.epoch.as_ref().and_then(|old| {
+            let metadata_hash = ids.local_hash(old.metadata_hash, &topics)?;
+            Some(ConsumerRecord::Epoch(Some(Epoch { epoch: old.epoch, metadata_hash })))
+        });
+        let assignments = self.assignments.replace_keys(|id| ids.local_id(*id));
+        // The hash comes last: if only some of the records are written, the next heartbeat computes a new target.
+        assignments.into_iter().map(ConsumerRecord::from).chain(epoch).collect()
     }
 
     /// Whether this is a member of the consumer protocol.

@@ -136,6 +136,25 @@ impl<K: Ord + Clone> Assignments<K> {
         changed.chain([Change::TargetEpoch(Some(epoch))]).collect()
     }
 
+    /// The records that replace the key of every unit. Epochs are unchanged.
+    pub(crate) fn replace_keys(&self, replace: impl Fn(&K) -> K) -> Vec<Change<K>> {
+        let unit = |(key, number): &Unit<K>| (replace(key), *number);
+        let units = |units: &BTreeMap<Unit<K>, i32>| -> BTreeMap<Unit<K>, i32> {
+            units.iter().map(|(old, epoch)| (unit(old), *epoch)).collect()
+        };
+        let targets = self.targets.iter().filter_map(|(member, old)| {
+            let new: Target<K> = old.iter().map(unit).collect();
+            (new != **old).then(|| Change::Target(member.clone(), Some(Arc::new(new))))
+        });
+        let holdings = self.holdings.iter().filter_map(|(member, old)| {
+            let old: &CurrentAssignment<K> = old;
+            let new =
+                CurrentAssignment { assigned: units(&old.assigned), revoking: units(&old.revoking), ..*old };
+            (new != *old).then(|| Change::Holding(member.clone(), Some(Arc::new(new))))
+        });
+        targets.chain(holdings).collect()
+    }
+
     /// The tombstones of a member, in the order that Kafka expects.
     pub(crate) fn removal(member: &Str) -> [Change<K>; 2] {
         [Change::Holding(member.clone(), None), Change::Target(member.clone(), None)]

@@ -11,12 +11,14 @@
 mod assignments;
 mod current_assignment;
 mod draft;
+mod source_ids;
 mod tally;
 mod timers;
 
 pub(super) use assignments::{Assignments, Change, Target, TargetEpoch};
 pub(super) use current_assignment::{CurrentAssignment, Progress, Unit, by_key, with_epochs};
 pub(super) use draft::{Draft, Recorded};
+pub(super) use source_ids::SourceIds;
 pub(super) use tally::Tally;
 pub(super) use timers::{Timers, Wait};
 
@@ -26,6 +28,7 @@ use kafka_wire::ErrorCode;
 use kafka_wire::messages::consumer_group_records::{GroupKey, GroupPartKey};
 use kafka_wire::{DecodeError, EncodeError, Message, Str, decode_prefixed, encode_prefixed};
 use std::collections::BTreeMap;
+use uuid::Uuid;
 
 /// The epoch of a group and of its target before the first member joins.
 pub(super) const FIRST_EPOCH: i32 = 1;
@@ -110,8 +113,13 @@ pub(super) fn shortened_interval_ms(interval_ms: i32, members: usize) -> i32 {
 /// A hash that changes when one of these topics is created, deleted or expanded. It is stored, so it must be the same on every
 /// node.
 pub(super) fn topics_hash<'a>(topics: impl Iterator<Item = &'a TopicView>) -> i64 {
+    topics_hash_with(topics, |id| id)
+}
+
+/// The hash of these topics if each had the ID that `replace` returns for its own.
+fn topics_hash_with<'a>(topics: impl Iterator<Item = &'a TopicView>, replace: impl Fn(Uuid) -> Uuid) -> i64 {
     let of = |topic: &TopicView| {
-        let (high, low) = topic.id.as_u64_pair();
+        let (high, low) = replace(topic.id).as_u64_pair();
         mixed(mixed(mixed(high) ^ low) ^ topic.partitions.len() as u64)
     };
     topics.map(of).fold(0, u64::wrapping_add).cast_signed()

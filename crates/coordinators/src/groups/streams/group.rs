@@ -4,7 +4,7 @@ use super::plan::Plan;
 use super::record::{Epoch, Profile, StreamsRecord, Topology};
 use super::topology::{inputs, topics};
 use super::{Role, TaskKey};
-use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, Timers, put, topics_hash};
+use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, SourceIds, Timers, put, topics_hash};
 use crate::machine::Context;
 use controller::ClusterView;
 use kafka_wire::ErrorCode;
@@ -156,6 +156,15 @@ impl StreamsGroup {
             (hash, Arc::new(Plan::new(self.subtopologies(), existing)))
         });
         self.plan.insert(plan).clone()
+    }
+
+    /// The record that replaces the topic hash of a link's source with this cluster's, without a new epoch. Tasks have no topic IDs.
+    pub(crate) fn translate_topic_ids(&self, ids: &SourceIds, view: &ClusterView) -> Option<StreamsRecord> {
+        let old = self.epoch.as_ref()?;
+        let existing: Vec<_> =
+            topics(self.subtopologies()).filter_map(|name| view.topic(name)).map(|topic| &**topic).collect();
+        let metadata_hash = ids.local_hash(old.metadata_hash, &existing)?;
+        Some(StreamsRecord::Epoch(Some(Epoch { metadata_hash, ..old.clone() })))
     }
 
     pub(crate) fn has_member(&self, id: &str) -> bool {

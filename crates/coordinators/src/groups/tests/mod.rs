@@ -3,6 +3,7 @@ mod consumer;
 mod conversion;
 mod local_retention;
 mod random;
+mod source_ids;
 mod streams;
 mod topic_identity;
 

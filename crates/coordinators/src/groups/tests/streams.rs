@@ -111,7 +111,7 @@ impl Thread {
     }
 }
 
-fn settle(bench: &mut Bench, threads: &mut [&mut Thread]) {
+pub(super) fn settle(bench: &mut Bench, threads: &mut [&mut Thread]) {
     for _ in 0..4 {
         for thread in threads.iter_mut() {
             thread.beat(bench).unwrap();
