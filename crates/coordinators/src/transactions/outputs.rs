@@ -57,6 +57,12 @@ struct Decisions {
     transactional_id: Arc<str>,
     /// The partitions of transactions that ended before this time are not in the log.
     known_from_ms: i64,
+    /// The end of the last gap in the log before the producer's latest record, or 0.
+    gap_end: i64,
+    /// A gap may have contained the decisions of the markers before this one.
+    compacted_until: Option<Sequence>,
+    /// Whether a recent record of a transaction follows a gap.
+    has_recent_gap: bool,
     /// The last decision or completion.
     last: Option<Sequence>,
     /// The last decision that names each partition of `__consumer_offsets`.
@@ -78,16 +84,27 @@ impl Outputs {
         outputs
     }
 
-    /// Applies the next record of a transactional ID. `is_copied` selects the topics whose records should be in this cluster.
-    pub(crate) fn note(&mut self, id: &Arc<str>, status: &Status, is_copied: impl Fn(&str) -> bool) {
+    /// Applies the next record of a transactional ID. `gap_end` is the offset after the last removed record that precedes it, or 0.
+    /// `is_copied` selects the topics whose records should be in this cluster.
+    pub(crate) fn note(
+        &mut self,
+        id: &Arc<str>,
+        status: &Status,
+        gap_end: i64,
+        is_copied: impl Fn(&str) -> bool,
+    ) {
         use TransactionState::*;
+        let known_from_ms = match status.state {
+            Ongoing | PrepareCommit | PrepareAbort => status.started_at,
+            CompleteCommit => status.updated_at.saturating_add(1),
+            _ => status.updated_at,
+        };
         let decisions = self.producers.entry(status.producer.id).or_insert_with(|| Decisions {
             transactional_id: id.clone(),
-            known_from_ms: match status.state {
-                Ongoing | PrepareCommit | PrepareAbort => status.started_at,
-                CompleteCommit => status.updated_at.saturating_add(1),
-                _ => status.updated_at,
-            },
+            known_from_ms,
+            gap_end: 0,
+            compacted_until: None,
+            has_recent_gap: false,
             last: None,
             last_with_offsets: BTreeMap::new(),
             incomplete: None,
@@ -106,6 +123,14 @@ impl Outputs {
             decisions.last_with_offsets.extend(partitions.iter().map(|index| (*index, sequence(i64::MIN))));
         }
         let is_recent = status.updated_at >= self.uncompared_ms.end;
+        // A copy that was behind while the source compacted has a gap after records that the source no longer has.
+        if std::mem::replace(&mut decisions.gap_end, gap_end) != gap_end {
+            let time_ms =
+                if status.is_v2 && status.state == CompleteCommit { i64::MAX } else { known_from_ms };
+            let until = Sequence { epoch: status.producer.epoch, time_ms };
+            decisions.compacted_until = decisions.compacted_until.max(Some(until));
+            decisions.has_recent_gap |= is_recent && status.state != Empty;
+        }
         if status.state != PrepareCommit || !is_recent || decisions.incomplete.is_some() {
             return;
         }
@@ -144,9 +169,12 @@ impl Outputs {
         {
             return Verdict::Missing(missing);
         }
-        if marker
-            .map_or(!self.uncompared_ms.is_empty(), |it| self.uncompared_ms.contains(&it.sequence.time_ms))
-        {
+        let is_uncompared = match marker {
+            Some(it) => self.uncompared_ms.contains(&it.sequence.time_ms),
+            // After a gap, the failover can have committed because of a record that does not name the transaction's partitions.
+            None => !self.uncompared_ms.is_empty() || decisions.is_some_and(|it| it.has_recent_gap),
+        };
+        if is_uncompared {
             return Verdict::Unknown;
         }
         let recent = marker.filter(|it| it.sequence.time_ms >= self.uncompared_ms.end);
@@ -161,6 +189,7 @@ impl Outputs {
             // Compaction has left only the completion, which names no partitions.
             false if it.last_with_offsets.is_empty() && previous < it.last => Verdict::Unknown,
             false => Verdict::Uncopied,
+            true if Some(sequence) < it.compacted_until => Verdict::Unknown,
             true if it.unverified.is_some_and(|first| sequence >= first) => Verdict::Unknown,
             true => Verdict::Complete,
         }
@@ -221,7 +250,7 @@ pub(crate) mod tests {
         let mut outputs =
             Outputs::new(last.as_slice(), complete_until_ms..complete_until_ms, expired_until_ms);
         for status in decided.flat_map(|number| records(number, is_v2)) {
-            outputs.note(&"copier".into(), &status, |topic| topic == "out");
+            outputs.note(&"copier".into(), &status, 0, |topic| topic == "out");
         }
         outputs
     }
@@ -232,6 +261,29 @@ pub(crate) mod tests {
         let found = [1, 2, 3].map(|number| outputs.verdict(7, offsets_marker(number, true, 0)));
         assert_eq!(found, [Verdict::Complete, Verdict::Unknown, Verdict::Complete]);
         assert_eq!(outputs.verdict(7, None), Verdict::Unknown);
+    }
+
+    #[test]
+    fn a_transaction_whose_decision_may_be_in_a_gap_is_not_complete() {
+        let (complete, uncopied, unknown) = (Verdict::Complete, Verdict::Uncopied, Verdict::Unknown);
+        for is_v2 in [false, true] {
+            // The state has the first transaction, a gap, and these records of the third one.
+            for (kept, complete_until_ms, expected, of_failover) in [
+                (2..3, 0, [unknown, unknown], unknown),
+                (1..3, 0, [unknown, complete], unknown),
+                (0..3, 0, [unknown, complete], unknown),
+                (0..1, 0, [uncopied, uncopied], unknown),
+                (2..3, 400, [complete, complete], complete),
+            ] {
+                let mut outputs = outputs(is_v2, 1..=1, Some(3), (complete_until_ms, 0));
+                for status in &records(3, is_v2)[kept.clone()] {
+                    outputs.note(&"copier".into(), status, 8, |topic| topic == "out");
+                }
+                let found = [2, 3].map(|number| outputs.verdict(7, offsets_marker(number, is_v2, 0)));
+                assert_eq!(found, expected, "{is_v2} {kept:?} {complete_until_ms}");
+                assert_eq!(outputs.verdict(7, None), of_failover, "{is_v2} {kept:?} {complete_until_ms}");
+            }
+        }
     }
 
     #[test]

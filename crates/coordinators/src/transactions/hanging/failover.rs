@@ -83,9 +83,9 @@ impl Transactions {
             !is_internal_topic(topic)
                 && (link.links(topic) || (link.matches(topic) && view.topic(topic).is_none()))
         };
-        let read = self.read_records(None, |record, _| {
+        let read = self.read_records(None, |record, position| {
             if let Some(status) = &record.status {
-                outputs.note(&record.id, status, is_copied);
+                outputs.note(&record.id, status, position.gap_end, is_copied);
             }
         });
         read.await.map_err(|error| format!("cannot read __transaction_state: {error}"))?;
@@ -128,9 +128,9 @@ impl Transactions {
         if by_producer.is_empty() {
             return Ok(());
         }
-        let read = self.read_records(None, |record, leader_epoch| {
+        let read = self.read_records(None, |record, position| {
             let open = record.status.as_ref().and_then(|status| by_producer.get_mut(&status.producer.id));
-            open.into_iter().flatten().for_each(|(_, evidence)| evidence.note(record, leader_epoch));
+            open.into_iter().flatten().for_each(|(_, evidence)| evidence.note(record, position.leader_epoch));
         });
         read.await.map_err(|error| format!("cannot read __transaction_state: {error}"))?;
         for (Suspect { partition, open, entry }, evidence) in by_producer.into_values().flatten() {

@@ -297,12 +297,12 @@ impl Transactions {
         }
         let producers: BTreeSet<i64> = suspects.iter().map(|it| it.open.producer.id).collect();
         let mut ids = BTreeSet::new();
-        self.read_records(shard, |record, leader_epoch| {
+        self.read_records(shard, |record, position| {
             if record.status.as_ref().is_some_and(|status| producers.contains(&status.producer.id)) {
                 ids.insert(record.id.clone());
             }
             if ids.contains(&record.id) {
-                all_evidence.iter_mut().for_each(|evidence| evidence.note(record, leader_epoch));
+                all_evidence.iter_mut().for_each(|evidence| evidence.note(record, position.leader_epoch));
             }
         })
         .await?;

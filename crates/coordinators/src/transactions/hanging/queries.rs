@@ -28,6 +28,15 @@ use uuid::Uuid;
 
 /// ListOffsets' timestamp for the log start offset.
 const EARLIEST: i64 = -2;
+
+/// Where a record is in its partition of `__transaction_state`.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Position {
+    pub(super) leader_epoch: i32,
+    /// The offset after the last removed record that precedes it, or 0.
+    pub(super) gap_end: i64,
+    next_offset: i64,
+}
 /// How long a fetch waits for records that are appended and not committed yet.
 const FETCH_WAIT_MS: i32 = 200;
 
@@ -121,11 +130,11 @@ impl Transactions {
         }
     }
 
-    /// Shows `visit` the records of one partition of `__transaction_state`, or of all, each partition's in order, with their leader epochs.
+    /// Shows `visit` the records of one partition of `__transaction_state`, or of all, each partition's in order, with their positions.
     pub(super) async fn read_records(
         &self,
         only: Option<i32>,
-        mut visit: impl FnMut(&TransactionRecord, i32),
+        mut visit: impl FnMut(&TransactionRecord, Position),
     ) -> Result<(), ErrorCode> {
         let view = self.partitions.view();
         let Some(topic) = view.topic(TRANSACTIONS_TOPIC) else {
@@ -150,16 +159,17 @@ impl Transactions {
     async fn read_partition(
         &self,
         source: Source,
-        visit: &mut impl FnMut(&TransactionRecord, i32),
+        visit: &mut impl FnMut(&TransactionRecord, Position),
     ) -> Result<(), ErrorCode> {
         // The log end and not the high watermark, which may be behind committed records after a leader change.
         let mut end = self.log_end(source).await?;
         let mut offset = self.log_start(source).await?;
+        let mut position = Position::default();
         while offset < end {
             let (bytes, readable_end) = self.read_piece(source, offset).await?;
             // Compaction may meanwhile have removed a record in favour of one after the first end.
             end = end.max(readable_end);
-            let next = visit_records(bytes, visit)?.filter(|next| *next > offset);
+            let next = visit_records(bytes, &mut position, visit)?.filter(|next| *next > offset);
             offset = next.ok_or(ErrorCode::OFFSET_NOT_AVAILABLE)?;
         }
         Ok(())
@@ -246,21 +256,27 @@ fn succeeded(error: ErrorCode) -> Result<(), ErrorCode> {
 /// Decodes the records of whole batches; returns the offset after the last batch.
 fn visit_records(
     bytes: Bytes,
-    visit: &mut impl FnMut(&TransactionRecord, i32),
+    position: &mut Position,
+    visit: &mut impl FnMut(&TransactionRecord, Position),
 ) -> Result<Option<i64>, ErrorCode> {
     let (mut scratch, mut next) = (Scratch::new(), None);
     // The last batch may be cut off; it is read again as the first of the next piece.
     for batch in CheckedBatches::new(bytes) {
         let batch = batch.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
         next = Some(batch.header().next_offset());
+        position.leader_epoch = batch.header().partition_leader_epoch;
         for record in batch.records(&mut scratch).map_err(|_| ErrorCode::CORRUPT_MESSAGE)? {
             let record = record.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
+            if record.offset > position.next_offset {
+                position.gap_end = record.offset;
+            }
+            position.next_offset = record.offset.saturating_add(1);
             let Some(key) = record.key.filter(|_| !batch.header().is_control()) else { continue };
             // A record that this version can't decode may be about the transaction.
             if let Some(record) =
                 TransactionRecord::decode(key, record.value).map_err(|_| ErrorCode::CORRUPT_MESSAGE)?
             {
-                visit(&record, batch.header().partition_leader_epoch);
+                visit(&record, *position);
             }
         }
     }
