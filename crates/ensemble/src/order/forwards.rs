@@ -35,7 +35,9 @@ pub(crate) struct Forwards {
     unsent: i64,
     /// The epoch of the current leader; `None` while there is no leader or its epoch has not reached this node's log.
     leader_epoch: Option<i32>,
-    /// No more results can arrive from the previous leader.
+    /// The epoch of the last leader to which requests were sent. Its results are recorded until sending resumes with another one.
+    results_epoch: Option<i32>,
+    /// The leader was lost, so its outstanding results may never arrive.
     cut_off: bool,
     /// An Envelope is in flight, so new requests accumulate.
     gathering: bool,
@@ -74,6 +76,7 @@ impl Forwards {
             waiting: VecDeque::new(),
             unsent: 1,
             leader_epoch: None,
+            results_epoch: None,
             cut_off: false,
             gathering: false,
             undecided: false,
@@ -104,6 +107,7 @@ impl Forwards {
     /// remaining requests are sent to this epoch's leader.
     pub(crate) fn resume(&mut self, epoch: i32) {
         self.leader_epoch = Some(epoch);
+        self.results_epoch = Some(epoch);
         self.cut_off = false;
         self.unsent = self.first;
         for forward in &mut self.waiting {
@@ -167,9 +171,10 @@ impl Forwards {
         }
     }
 
-    /// Records the results for the requests from `number` on. Returns whether the applier may be waiting for one of them.
+    /// Records the results for the requests from `number` on. Returns whether the applier may be waiting for one of them. A
+    /// leader's last results can arrive after its resignation, which uses another connection.
     pub(crate) fn decide(&mut self, leader_epoch: i32, number: i64, decisions: Vec<LeaderDecision>) -> bool {
-        if self.leader_epoch != Some(leader_epoch) {
+        if self.results_epoch != Some(leader_epoch) {
             return false;
         }
         for (number, decision) in (number..).zip(decisions) {
@@ -348,6 +353,21 @@ mod tests {
         forwards.resume(2);
         let outgoing = forwards.take_unsent(10, 1 << 20).unwrap();
         assert_eq!((outgoing.leader_epoch, outgoing.first, outgoing.requests.len()), (2, 2, 2));
+    }
+
+    #[test]
+    fn results_that_arrive_after_a_resignation_count_until_the_next_leader_is_used() {
+        let mut forwards = forwards(2);
+        forwards.resume(1);
+        forwards.take_unsent(2, 1 << 20);
+        forwards.pause();
+        forwards.decide(1, 1, vec![sequenced(10), decision(11)]);
+        let Matched::Waiting(_, _, plan) = forwards.matched(1) else { panic!("it is in the log") };
+        assert_eq!(plan, Some([Planned::Check].into()));
+        assert!(forwards.pop_due(11).is_none(), "the next leader may have other entries");
+        forwards.resume(2);
+        forwards.decide(1, 2, vec![decision(11)]);
+        assert!(forwards.pop_due(11).is_none(), "the next leader decides again");
     }
 
     #[test]
