@@ -53,6 +53,7 @@ mod state;
 mod tasks;
 mod timeline;
 mod topic;
+mod transfer;
 mod voters;
 mod wakeups;
 mod wire_stat;

@@ -69,15 +69,6 @@ impl Ensemble {
         self.core.replica.standing().leader
     }
 
-    /// Resigns as quorum leader, preferring these voters as successors. Does nothing on another node.
-    pub fn transfer_leadership(&self, preferred: Vec<i32>) {
-        if !self.core.stopped()
-            && let Err(error) = self.core.step(quorum::Event::TransferLeadership(preferred))
-        {
-            self.core.fail(error);
-        }
-    }
-
     /// The address of a node of the quorum, if known.
     pub fn address_of(&self, node: i32) -> Option<net::Address> {
         self.core.replica.address_of(node)

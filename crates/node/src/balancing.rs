@@ -110,7 +110,7 @@ async fn avoid_quorum_leadership(controller: Controller, ensemble: Ensemble) {
         let successors: Vec<i32> = current.filter(|id| !view.avoids_leadership(*id)).collect();
         if view.avoids_leadership(own) && !successors.is_empty() {
             tracing::info!("resigning as quorum leader: this node is draining or in maintenance");
-            ensemble.transfer_leadership(successors);
+            ensemble.transfer_leadership(successors).await;
             tokio::time::sleep(TRANSFER_BACKOFF).await;
         }
     }
