@@ -18,9 +18,10 @@ use crate::metrics::Metrics;
 use crate::order::{Halt, Order};
 use crate::replica::{self, Call, QuorumDriver, QuorumUpdate, Replica};
 use crate::state::{Completion, OpResult, Outcome, Recipients, Refusal, State, WatcherId};
+use crate::tasks::former_leader_lease_start;
 use crate::wakeups::Wakeups;
 use base::{Histogram, Mutex, World};
-use quorum::Event;
+use quorum::{Event, Millis};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -166,7 +167,7 @@ impl Core {
 
     /// Fails all pending requests.
     pub(crate) fn refuse_all(&self) {
-        self.stop_leading();
+        self.stop_leading(None);
         self.order.give_up(&self.state);
     }
 }
@@ -281,7 +282,10 @@ impl Core {
             match news {
                 QuorumUpdate::Committed(offset) => self.wakes.committed(offset),
                 QuorumUpdate::Leads { epoch, start_offset } => self.order.elected(epoch, start_offset),
-                QuorumUpdate::LostLeadership => self.stop_leading(),
+                QuorumUpdate::LostLeadership => {
+                    let now = Millis(self.world.clock.monotonic_ms());
+                    self.stop_leading(turn.quorum().last_contact(now).map(|contact| contact.0));
+                }
                 QuorumUpdate::Follows { leader, epoch } => self.follow(leader, epoch),
                 QuorumUpdate::AppendControl { epoch, records } => {
                     self.order
@@ -302,10 +306,11 @@ impl Core {
         Ok(())
     }
 
-    pub(crate) fn stop_leading(&self) {
-        // The majority was already unreachable for about one fetch timeout before this node noticed.
-        let now = self.world.clock.monotonic_ms();
-        self.order.stop_leading(&self.state, now.saturating_sub(self.config.cluster.fetch_timeout_ms));
+    /// Stops accepting writes. The argument is the last contact with a majority; a node that is stopping passes `None`.
+    pub(crate) fn stop_leading(&self, majority_contact_ms: Option<u64>) {
+        let now_ms = self.world.clock.monotonic_ms();
+        let start_ms = former_leader_lease_start(&self.config, majority_contact_ms, now_ms);
+        self.order.stop_leading(&self.state, start_ms);
     }
 
     fn follow(&self, leader: Option<i32>, epoch: i32) {

@@ -223,7 +223,7 @@ impl RunningEnsemble {
 async fn drain(core: &Core) {
     let end = {
         let _turn = core.replica.turn(&core.log);
-        core.stop_leading();
+        core.stop_leading(None);
         core.log.end()
     };
     let _is_applied = core.state.subscribe().wait_for(|applied| *applied >= end).await.is_ok();

@@ -282,6 +282,14 @@ fn an_unclean_election_warns_of_skipped_keys_only_in_a_compacted_topic() {
     }
 }
 
+/// The remaining lease is one report interval here. If a change of timing moves a report into the election, adjust the list's first wait.
+#[test]
+fn a_quorum_leader_that_resigns_keeps_its_clients() {
+    let trace = trace_of("leader-resigns-with-a-short-session-timeout");
+    assert!(trace.contains("resigning as quorum leader"), "{trace}");
+    assert!(!trace.contains("disconnecting clients"), "{trace}");
+}
+
 #[test]
 fn generated_seeds_pass() {
     let output = nodes(&["--generate", "--seed", "30000", "--seeds", "6", "--jobs", "1"]);

@@ -79,8 +79,8 @@ impl Order {
         sequencer.submit_resolved(Tree::bootstrap_changes(), self.clock.wall_ms(), done)
     }
 
-    /// Steps down and fails all writes that this node sequenced, because their outcome is unknown. `last_contact_ms` is the last
-    /// contact with a majority, from which the lease of this node's clients is measured.
+    /// Steps down and fails all writes that this node sequenced, because their outcome is unknown. The lease of this node's
+    /// clients is measured from `last_contact_ms`, which is no later than the last contact with a majority.
     pub(crate) fn stop_leading(&self, state: &State, last_contact_ms: u64) {
         *self.elected.lock() = None;
         self.contact_ms.store(last_contact_ms, Ordering::Relaxed);

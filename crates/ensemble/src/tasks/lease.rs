@@ -25,6 +25,18 @@ pub(crate) fn lease_ms(config: &EnsembleConfig) -> u64 {
     time_limit_ms(config) + 2 * check_interval_ms(config)
 }
 
+/// The time from which the lease of a former leader is measured. That is its last contact with a majority, or earlier: the
+/// successor may have had no contact with it for a fetch timeout, and leaves its sessions at least half of their timeout.
+pub(crate) fn former_leader_lease_start(
+    config: &EnsembleConfig,
+    majority_contact_ms: Option<u64>,
+    now_ms: u64,
+) -> u64 {
+    let session_half_ms = config.session_timeout_min_ms.max(1) as u64 / 2;
+    let latest_ms = now_ms.saturating_sub(config.cluster.fetch_timeout_ms.min(session_half_ms));
+    majority_contact_ms.map_or(latest_ms, |contact_ms| contact_ms.min(latest_ms))
+}
+
 /// Checks the lease until stopped.
 pub(crate) async fn run(core: Arc<Core>) {
     let time_limit = time_limit_ms(&core.config);
@@ -47,5 +59,30 @@ pub(crate) async fn run(core: Arc<Core>) {
         core.order.give_up(&core.state);
         // Internal sessions are notified when they end, and have no remote client that could act on stale state meanwhile.
         core.state.disconnect_clients(|session| opened_by(session) == Some(core.config.node_id));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(session_timeout_min_ms: i32) -> EnsembleConfig {
+        EnsembleConfig { session_timeout_min_ms, ..EnsembleConfig::new("data".into(), 1, uuid::Uuid::nil()) }
+    }
+
+    #[test]
+    fn a_leader_that_resigns_keeps_a_quarter_of_the_minimum_session_timeout() {
+        for timeout_ms in [400, 2_000, 4_000] {
+            let config = config(timeout_ms);
+            let start_ms = former_leader_lease_start(&config, Some(59_990), 60_000);
+            assert_eq!(start_ms + time_limit_ms(&config), 60_000 + timeout_ms as u64 / 4);
+        }
+    }
+
+    #[test]
+    fn the_lease_of_an_isolated_or_paused_leader_starts_at_its_last_contact() {
+        for contact_ms in [57_000, 30_000] {
+            assert_eq!(former_leader_lease_start(&config(4_000), Some(contact_ms), 60_000), contact_ms);
+        }
     }
 }
