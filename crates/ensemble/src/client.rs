@@ -353,11 +353,11 @@ impl Coordinator for EmbeddedClient {
     fn valid_until_ms(&self) -> u64 {
         let core = &self.ensemble.core;
         let now_ms = core.world.clock.monotonic_ms();
-        let contact_ms = match core.order.leading() {
-            Some(_) => core.replica.last_contact(now_ms).unwrap_or(0),
-            None => now_ms.saturating_sub(core.order.ms_since_leader_contact()),
-        };
-        contact_ms.saturating_add(self.valid_ms)
+        if core.order.leading().is_some() {
+            return core.replica.last_contact(now_ms).unwrap_or(0).saturating_add(self.valid_ms);
+        }
+        let contact_ms = now_ms.saturating_sub(core.order.ms_since_leader_contact());
+        crate::tasks::node_session_valid_until(contact_ms, core.order.stepped_down_ms(), self.valid_ms)
     }
 
     fn closed(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {

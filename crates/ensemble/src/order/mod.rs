@@ -66,6 +66,8 @@ pub(crate) struct Order {
     following: watch::Sender<Option<(i32, i32)>>,
     /// The last time at which the leader is known to have heard from this node, in monotonic milliseconds.
     contact_ms: AtomicU64,
+    /// The monotonic time at which this node last stopped leading, or 0.
+    stepped_down_ms: AtomicU64,
     /// The last other node that this one has followed since it led itself.
     last_leader: Mutex<Option<i32>>,
     service: Arc<Service>,
@@ -84,6 +86,7 @@ impl Order {
     ) -> Order {
         Order {
             contact_ms: AtomicU64::new(clock.monotonic_ms()),
+            stepped_down_ms: AtomicU64::new(0),
             service: Arc::new(Service::new(clock.clone(), measures.clone())),
             clock,
             context,

@@ -83,6 +83,7 @@ impl Order {
     /// clients is measured from `last_contact_ms`, which is no later than the last contact with a majority.
     pub(crate) fn stop_leading(&self, state: &State, last_contact_ms: u64) {
         *self.elected.lock() = None;
+        self.stepped_down_ms.store(self.clock.monotonic_ms(), Ordering::Relaxed);
         self.contact_ms.store(last_contact_ms, Ordering::Relaxed);
         self.leading.send_replace(None);
         {
@@ -92,6 +93,11 @@ impl Order {
             state.read().refuse(waiting);
         }
         state.forget_proposals();
+    }
+
+    /// The monotonic time at which this node last stopped leading, or 0.
+    pub(crate) fn stepped_down_ms(&self) -> u64 {
+        self.stepped_down_ms.load(Ordering::Relaxed)
     }
 
     /// Records the new leader and its epoch. `None` means that no other node is the leader.

@@ -37,6 +37,13 @@ pub(crate) fn former_leader_lease_start(
     majority_contact_ms.map_or(latest_ms, |contact_ms| contact_ms.min(latest_ms))
 }
 
+/// The time until which an internal session of a node that does not lead cannot expire. `valid_ms` is three quarters of the session's
+/// timeout. A former leader's successor may leave it only half of that timeout, which is the limit until they have been in contact.
+pub(crate) fn node_session_valid_until(contact_ms: u64, stepped_down_ms: u64, valid_ms: u64) -> u64 {
+    let until_ms = contact_ms.saturating_add(valid_ms);
+    if contact_ms > stepped_down_ms { until_ms } else { until_ms.min(stepped_down_ms + valid_ms * 2 / 3) }
+}
+
 /// Checks the lease until stopped.
 pub(crate) async fn run(core: Arc<Core>) {
     let time_limit = time_limit_ms(&core.config);
@@ -77,6 +84,16 @@ mod tests {
             let start_ms = former_leader_lease_start(&config, Some(59_990), 60_000);
             assert_eq!(start_ms + time_limit_ms(&config), 60_000 + timeout_ms as u64 / 4);
         }
+    }
+
+    #[test]
+    fn a_former_leader_relies_on_its_own_session_for_at_most_half_of_the_timeout() {
+        // The session's timeout is 6 s.
+        for (timeout_min_ms, until_ms) in [(400, 63_000), (2_000, 63_000), (4_000, 62_500)] {
+            let start_ms = former_leader_lease_start(&config(timeout_min_ms), Some(59_990), 60_000);
+            assert_eq!(node_session_valid_until(start_ms, 60_000, 4_500), until_ms);
+        }
+        assert_eq!(node_session_valid_until(60_100, 60_000, 4_500), 64_600, "in contact with the successor");
     }
 
     #[test]

@@ -35,7 +35,7 @@ mod writer;
 pub(crate) use patches::compact_patches;
 pub(crate) use snapshots::write_snapshot;
 
-pub(crate) use lease::{former_leader_lease_start, lease_ms};
+pub(crate) use lease::{former_leader_lease_start, lease_ms, node_session_valid_until};
 
 use crate::core::Core;
 use base::worker::Worker;
