@@ -291,10 +291,11 @@ pub(super) enum Content {
     Empty,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Entry {
     /// The batch's last offset.
     pub(super) offset: i64,
+    pub(super) leader_epoch: i32,
     pub(super) producer_id: i64,
     pub(super) content: Content,
 }
@@ -310,7 +311,8 @@ pub(super) fn entries(bytes: Bytes) -> Vec<Entry> {
             (None, Some(id)) => Content::Record { id, is_transactional: header.is_transactional() },
             (None, None) => Content::Empty,
         };
-        Entry { offset: header.next_offset() - 1, producer_id: header.producer_id, content }
+        let (offset, leader_epoch) = (header.next_offset() - 1, header.partition_leader_epoch);
+        Entry { offset, leader_epoch, producer_id: header.producer_id, content }
     };
     CheckedBatches::new(bytes).map_while(Result::ok).map(entry).collect()
 }
@@ -327,6 +329,15 @@ pub(super) fn stored_entries(segment: Bytes) -> Vec<Entry> {
     }
     found
 }
+
+/// Ignores the leader epoch, because two leaders can append the same batch when a producer retries.
+impl PartialEq for Entry {
+    fn eq(&self, other: &Self) -> bool {
+        (self.offset, self.producer_id, &self.content) == (other.offset, other.producer_id, &other.content)
+    }
+}
+
+impl Eq for Entry {}
 
 impl Entry {
     pub(super) fn id(&self) -> Option<WriteId> {

@@ -1,5 +1,5 @@
 //! The steps that take a cluster or its bucket back in time, or copy it.
-use super::client::entries;
+use super::client::{Entry, entries};
 use super::execute::{Outcome, done, skipped};
 use super::judge::Occasion;
 use super::model::{Check, History, NO_OFFSET, Number, WriteId};
@@ -15,7 +15,7 @@ use base::Mutex;
 use controller::ClusterLevel;
 use ensemble::ZNODES_TOPIC;
 use health::{LossAction, TopicRestore};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -364,8 +364,8 @@ impl Simulation {
         let before = self.hosts.buckets[0].objects();
         let removed =
             before.iter().filter(|(key, _)| key.starts_with(SEGMENTS) && !remaining.contains_key(*key));
-        let records = removed.flat_map(|(_, (bytes, _))| entries(bytes.clone())).filter_map(|it| it.id());
-        let mut destroyed: BTreeSet<WriteId> = records.collect();
+        let batches: Vec<Entry> = removed.flat_map(|(_, (bytes, _))| entries(bytes.clone())).collect();
+        let mut destroyed: BTreeSet<WriteId> = batches.iter().filter_map(Entry::id).collect();
         self.model.borrow_mut().object_lost_ms.extend(destroyed.iter().map(|id| (*id, self.hosts.now_ms)));
         self.hosts.buckets[0].set_objects(remaining);
         self.disturb(0);
@@ -373,8 +373,7 @@ impl Simulation {
         self.wait(DELETION_MS)?;
         // A restore would bring back disks without these records.
         self.backup.take_if(|_| !destroyed.is_empty());
-        let disks: Vec<_> =
-            self.hosts.nodes_of(0).map(|node| self.records_on_disk(node, TopicName::Tiered)).collect();
+        let disks: Vec<_> = self.hosts.nodes_of(0).map(|node| self.copies_on_disk(node, &batches)).collect();
         let (count, mut model) = (destroyed.len(), self.model.borrow_mut());
         model.endangered.extend(destroyed.iter().filter(|id| !disks.iter().all(|disk| disk.contains(id))));
         destroyed.retain(|id| !disks.iter().any(|disk| disk.contains(id)));
@@ -382,5 +381,15 @@ impl Simulation {
             format!("{count} records leave the bucket, and {} of them are on no disk", destroyed.len());
         model.destroyed.extend(destroyed);
         Ok(text)
+    }
+
+    /// The records of `uploaded` that a node's disk has. A batch of an earlier leader epoch does not count: the producer has
+    /// retried it at a later leader, and the former leader must truncate its own.
+    fn copies_on_disk(&self, node: usize, uploaded: &[Entry]) -> Vec<WriteId> {
+        let is_copy = |stored: &Entry| {
+            uploaded.iter().any(|it| it.id() == stored.id() && it.leader_epoch <= stored.leader_epoch)
+        };
+        let partitions = self.batches_on_disk(node, TopicName::Tiered).into_values();
+        partitions.flat_map(BTreeMap::into_values).filter(is_copy).filter_map(|it| it.id()).collect()
     }
 }
