@@ -303,12 +303,17 @@ impl Partition {
 
     /// The offset from which a follower is to copy: the local log start offset, or for an empty follower with
     /// `follower.fetch.last.tiered.offset.enable` the end of the uploaded records (KIP-1023).
+    ///
+    /// A follower skips no local records that the bucket lacks. The leader uploads them only below the high watermark,
+    /// which may not advance until that follower is in the ISR.
     pub(crate) fn follower_start(&self, request: &FetchPartition) -> i64 {
         let local_start = self.log.log_start_offset();
         let is_new = request.fetch_offset == self.start_before(local_start);
         match self.tier() {
             Some(tier) if is_new && self.view().broker_config.remote.follower_starts_at_tiered_end => {
-                local_start.max(tier.log.load().end_offset())
+                let remote = tier.log.load();
+                let has_local_gap = remote.gaps().any(|gap| gap.end > local_start);
+                if has_local_gap { local_start } else { local_start.max(remote.end_offset()) }
             }
             _ => local_start,
         }
