@@ -1,5 +1,6 @@
 """Changing a running link, what a switch must not lose, and the status and the failover report without a source."""
 
+import json
 import time
 
 import pytest
@@ -83,12 +84,15 @@ def test_a_wait_covers_a_topic_that_was_created_just_before_it(cluster, writes_b
 
 
 def test_a_wait_for_a_write_back_covers_the_records_above_the_high_watermark_of_a_new_leader(cluster):
-    source, target = cluster(), cluster(count=3)
+    source, target = cluster(), cluster(count=3, settings={"auto.leader.rebalance.enable": "false"})
     topics.create(source.kafka, "orders", 1, 1)
     target.link("start", "--from", source.kafka, "--no-tree")
     target.link("status", "--wait")
     target.cli(*PROMOTE)
     topics.create(target.kafka, "late", 1, 3, min_insync_replicas=3)
+    # The link raises the leader epoch of a new topic. That must not happen while a record is uncommitted.
+    floor = target.cli.json("link", "status")["leader_epoch_floor"]
+    eventually(lambda: json.loads(target.cli("get", "/brokers/topics/late/partitions/0/state"))["leader_epoch"] >= floor, True)
 
     def listed():
         return target.cli.json("partition", "list", "late")[0]
