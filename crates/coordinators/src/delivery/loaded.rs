@@ -10,7 +10,7 @@ use crate::share::persister::{Persister, is_retriable};
 use crate::share::progress::{NO_START, Progress};
 use crate::share::records::ShareKey;
 use crate::share::spans::Span;
-use crate::share::state::StateOperation;
+use crate::share::state::{StateOperation, UNREAD};
 use base::Mutex;
 use broker::Isolation;
 use broker::Partition;
@@ -270,6 +270,13 @@ impl LoadedPartition {
 
     /// Reads the persisted state and resumes from it, unless it is the state that is already loaded.
     async fn load(&self, reload_requests: u64) -> Result<(), ErrorCode> {
+        let was_loaded = self.inner.lock().loaded.is_some();
+        // A state that was deleted and created again can have the epoch of the loaded one, but no leader has read it.
+        if was_loaded
+            && self.store.execute_one(&self.key, StateOperation::Summarize).await?.leader_epoch == UNREAD
+        {
+            self.inner.lock().loaded = None;
+        }
         if self.inner.lock().loaded.is_none() {
             self.store.rewind_without_epoch(&self.key, &self.partition, self.epoch).await?;
         }

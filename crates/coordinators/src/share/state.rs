@@ -26,7 +26,7 @@ const LOAD_BYTES: usize = 4 << 20;
 pub(crate) const ANY_EPOCH: i32 = -1;
 
 /// The leader epoch of a state that no leader has read yet.
-const UNREAD: i32 = -1;
+pub(crate) const UNREAD: i32 = -1;
 
 /// The offsets epoch of a state without a start offset, or whose last change was made below [`ClusterLevel::SHARE_OFFSETS_EPOCH`].
 pub(crate) const NO_EPOCH: i32 = -1;

@@ -504,11 +504,12 @@ async fn a_group_is_rewound_after_further_leader_changes() {
     node.stop().await;
 }
 
+/// Sets the start offset once the coordinator has loaded. It creates the group if there is none.
 async fn reset(node: &Node, start_offset: i64) {
     use alter_share_group_offsets::{
         AlterShareGroupOffsetsRequestPartition as Partition, AlterShareGroupOffsetsRequestTopic as Topic,
     };
-    until(|| async { offsets(node).await.is_ok() }).await;
+    until(|| async { matches!(offsets(node).await, Ok(_) | Err(ErrorCode::GROUP_ID_NOT_FOUND)) }).await;
     let partitions = vec![Partition { partition_index: 0, start_offset }];
     let topics = vec![Topic { topic_name: "t".into(), partitions }];
     let request = AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics };
@@ -563,6 +564,49 @@ async fn a_lost_state_is_initialized_again() {
     wait_until(|| node.coordinators.groups().inconsistent_share_states() == 1).await;
     assert_eq!(Session::new(&node, "a", topic_id).await.take(100).await, [(0, 9, 1)]);
     node.stop().await;
+}
+
+#[tokio::test]
+async fn a_group_that_has_lost_its_epoch_is_reset() {
+    let one = [("offsets.topic.num.partitions", "1")];
+    let (node, topic_id) = prepared_node(&one).await;
+    assert_eq!(beat(&node, -1).await.error_code, ErrorCode::NONE);
+    reset(&node, 2).await;
+    let node = lose_power(node, &[SETTINGS, &one].concat(), &[("__consumer_offsets-0", 0)]).await;
+    reset(&node, 7).await;
+    assert_eq!(Session::new(&node, "a", topic_id).await.take(100).await, [(7, 9, 1)]);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_reset_of_a_group_that_has_lost_its_epoch_fences_the_leader() {
+    let one = [("offsets.topic.num.partitions", "1")];
+    // The state has epoch 1, which is also the first epoch of a new group.
+    let (node, topic_id) = prepared_node(&one).await;
+    let node = lose_power(node, &[SETTINGS, &one].concat(), &[("__consumer_offsets-0", 0)]).await;
+    let mut a = Session::new(&node, "a", topic_id).await;
+    assert_eq!(a.take(4).await, [(0, 3, 1)]);
+    reset(&node, 0).await;
+    assert_eq!(a.acknowledge(&[(0, 3, &[ACCEPT])]).await, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    assert_eq!(offsets(&node).await, Ok(vec![(0, 10)]));
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn the_leader_uses_the_start_offset_of_a_group_that_a_reset_has_recreated() {
+    for start in [0, 7] {
+        let (node, topic_id) = prepared_node(&[]).await;
+        let mut a = Session::new(&node, "a", topic_id).await;
+        assert_eq!(a.take(4).await, [(0, 3, 1)]);
+        assert_eq!(a.acknowledge(&[(1, 3, &[ACCEPT])]).await, ErrorCode::NONE);
+        assert_eq!(beat(&node, -1).await.error_code, ErrorCode::NONE);
+        let delete = DeleteGroupsRequest { groups_names: vec![GROUP.into()] };
+        let deleted = call!(node.client().await, DeleteGroups 2, delete);
+        assert_eq!(deleted.results[0].error_code, ErrorCode::NONE);
+        reset(&node, start).await;
+        assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(start, 9, 1)]);
+        node.stop().await;
+    }
 }
 
 #[tokio::test]

@@ -162,13 +162,15 @@ impl ShareGroup {
         if self.persisted.profiles.is_empty() { Ok(()) } else { Err(ErrorCode::NON_EMPTY_GROUP) }
     }
 
-    /// AlterShareGroupOffsets, of those partitions that exist and whose former states are not being deleted.
+    /// AlterShareGroupOffsets, of those partitions that exist and whose former states are not being deleted. `stored_epoch` is the
+    /// highest epoch of their states.
     ///
     /// # Errors
     /// `NON_EMPTY_GROUP` while it has members.
     pub(super) fn begin_altering(
         &mut self,
         starts: &BTreeMap<PartitionId, i64>,
+        stored_epoch: i32,
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
     ) -> Result<StateTasks, ErrorCode> {
@@ -182,8 +184,10 @@ impl ShareGroup {
             }
         }
         if !state_tasks.is_empty() {
-            // A new state epoch fences the leaders that still use the previous start offset.
-            state_tasks.state_epoch = self.record_epoch(self.persisted.hash, effects);
+            // A new state epoch fences earlier resets, and the leaders that still use the previous start offset. The group's epoch
+            // can be below the stored one, because a cluster link or a loss can replace the group without its states.
+            state_tasks.state_epoch = self.persisted.epoch.max(stored_epoch).saturating_add(1);
+            self.record(ShareRecord::Epoch(Some((state_tasks.state_epoch, self.persisted.hash))), effects);
             self.record_topics(topics, effects);
             self.begin_state_tasks(context);
         }

@@ -134,13 +134,20 @@ impl Groups {
             group.begin_deleting(|_| false, context, effects)
         })
         .await?;
+        let orders = starts.keys().map(|id| (*id, StateOperation::Summarize)).collect();
+        let stored = self.share_store.carry(group_id, orders).await;
+        let stored_epoch = stored.values().flatten().map(|it| it.state_epoch).max().unwrap_or(0);
+        // A reset with the epoch that a state already has would not fence its leader, so an unreadable state is not reset.
+        let mut readable = starts.clone();
+        readable.retain(|id, _| stored.get(id).is_some_and(Result::is_ok));
         let altering = self.with_state_tasks(group_id, true, |group, context, effects| {
-            group.begin_altering(starts, context, effects)
+            group.begin_altering(&readable, stored_epoch, context, effects)
         });
         let (state_tasks, failures) = altering.await?;
-        let outcome = |id: &PartitionId| match state_tasks.initialize.contains_key(id) {
-            true => failures.get(id).copied().unwrap_or(ErrorCode::NONE),
-            false => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        let outcome = |id: &PartitionId| match (stored.get(id), state_tasks.initialize.contains_key(id)) {
+            (Some(Err(error)), _) => *error,
+            (_, true) => failures.get(id).copied().unwrap_or(ErrorCode::NONE),
+            (_, false) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
         };
         Ok(starts.keys().map(|id| (*id, outcome(id))).collect())
     }

@@ -260,6 +260,20 @@ fn a_topic_is_not_reinitialized_before_its_state_is_deleted() {
     assert_eq!(bench.state_tasks[0].initialize.len(), 2);
 }
 
+#[test]
+fn a_reset_has_a_higher_epoch_than_the_group_and_its_states() {
+    let (mut bench, starts) = (Bench::new(), BTreeMap::from([((T, 0), 5)]));
+    for (stored_epoch, expected) in [(0, 1), (2, 3), (9, 10), (4, 11)] {
+        bench
+            .administer(|group, context, effects| {
+                group.begin_altering(&starts, stored_epoch, context, effects)
+            })
+            .unwrap();
+        assert_eq!(bench.state_tasks.pop().unwrap().state_epoch, expected);
+        assert_eq!(bench.loaded(0, true).persisted().unwrap().epoch, expected);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
 
@@ -278,7 +292,7 @@ proptest! {
                 8 => bench.view = view_of(&CONFIG, &[("t", 1, 2), ("u", 2 + which as u128, 1 + which)]),
                 9 => {
                     let starts = BTreeMap::from([((T, which as i32), 5)]);
-                    let _refused = bench.administer(|group, context, effects| group.begin_altering(&starts, context, effects));
+                    let _refused = bench.administer(|group, context, effects| group.begin_altering(&starts, 10 * which as i32, context, effects));
                 }
                 _ => {
                     let _refused = bench.administer(|group, context, effects| group.begin_deleting(|_| true, context, effects));
