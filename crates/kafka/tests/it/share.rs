@@ -5,7 +5,7 @@ use crate::linked_offsets::fail_over;
 use crate::power_loss::lose_power;
 use crate::stalling_disk::{Stall, Stalls};
 use controller::admin::{ConfigChanges, ConfigResource};
-use controller::link::{LinkRequest, LinkStatus, OffsetReason, StartOptions};
+use controller::link::{LinkRequest, LinkStatus, OffsetReason, StartOptions, UpdateOptions};
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_wire::messages::*;
@@ -707,8 +707,9 @@ async fn stored_start(node: &Node) -> Option<i64> {
     (!partition.error_code.is_error()).then_some(partition.start_offset)
 }
 
-/// Fails over after the source has deleted the group or only its offsets, and returns what the group then receives.
-async fn received_after_deletion(deletes_group: bool) -> Acquired {
+/// Fails over after the source has deleted the group or only its offsets, and returns what the group then receives. With
+/// `updates_link`, the link is updated between the deletion and the next poll.
+async fn received_after_deletion(deletes_group: bool, updates_link: bool) -> Acquired {
     let ((source, topic_id), target) =
         (prepared_node(SMALL).await, Node::with(&[SETTINGS, SMALL].concat()).await);
     let (mut admin, mut session) = (source.client().await, Session::new(&source, "a", topic_id).await);
@@ -716,6 +717,13 @@ async fn received_after_deletion(deletes_group: bool) -> Acquired {
     assert_eq!(session.acknowledge(&[(0, 3, &[ACCEPT])]).await, ErrorCode::NONE);
     alter(&target, LinkRequest::Start(options(&source))).await.unwrap();
     until(|| async { offsets(&target).await == Ok(vec![(4, 6)]) }).await;
+    if updates_link {
+        // A command cancels the current round, so wait for the next one to begin.
+        session.take(1).await;
+        assert_eq!(session.acknowledge(&[(4, 4, &[ACCEPT])]).await, ErrorCode::NONE);
+        until(|| async { offsets(&target).await == Ok(vec![(5, 5)]) }).await;
+        alter(&target, LinkRequest::Pause).await.unwrap();
+    }
     beat(&source, -1).await;
     let error = if deletes_group {
         let request = DeleteGroupsRequest { groups_names: vec![GROUP.into()] };
@@ -727,6 +735,11 @@ async fn received_after_deletion(deletes_group: bool) -> Acquired {
         call!(admin, DeleteShareGroupOffsets 0, request).responses[0].error_code
     };
     assert_eq!(error, ErrorCode::NONE);
+    if updates_link {
+        let update = UpdateOptions { delete_delay_ms: Some(60_000), ..UpdateOptions::default() };
+        alter(&target, LinkRequest::Update(update)).await.unwrap();
+        alter(&target, LinkRequest::Resume).await.unwrap();
+    }
     until(|| async { stored_start(&target).await == Some(-1) }).await;
     source.stop().await;
     fail_over(&target).await;
@@ -739,6 +752,11 @@ async fn received_after_deletion(deletes_group: bool) -> Acquired {
 
 #[tokio::test]
 async fn a_link_copies_the_deletion_of_start_offsets_and_of_the_group() {
-    let received = tokio::join!(received_after_deletion(false), received_after_deletion(true));
+    let received = tokio::join!(received_after_deletion(false, false), received_after_deletion(true, false));
     assert_eq!(received, (vec![(0, 9, 1)], vec![(0, 9, 1)]));
+}
+
+#[tokio::test]
+async fn a_link_copies_a_deletion_that_precedes_an_update() {
+    assert_eq!(received_after_deletion(true, true).await, [(0, 9, 1)]);
 }

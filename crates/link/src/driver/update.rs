@@ -50,7 +50,10 @@ impl Driver {
             self.check_permissions(&planned).await?;
         }
         let link = self.change(&link, |it| *it = planned.record).await?;
+        // The source cannot tell which start offsets it has deleted since the last poll.
+        let share_deletions = std::mem::take(&mut self.sync.share_deletions);
         self.reset();
+        self.sync.share_deletions = share_deletions;
         self.confirm(&link).await?;
         if changes_topics && link.state.copies() && !link.is_paused {
             let copied = self.copy_metadata(&link).await;

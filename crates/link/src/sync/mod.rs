@@ -77,7 +77,8 @@ pub struct MetadataSync {
     configs: configs::TopicConfigs,
     uncopied: uncopied::Uncopied,
     delays: recreated::Delays,
-    share_deletions: share_deletions::ShareDeletions,
+    /// Kept when the link is updated.
+    pub(crate) share_deletions: share_deletions::ShareDeletions,
     /// The users and groups in which the source differed before the last demotion paused writes.
     before_pause: Vec<String>,
     /// The driver's last check, which can be newer than the stored one.

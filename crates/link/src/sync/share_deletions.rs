@@ -16,7 +16,7 @@ pub(super) type GroupPartitions = BTreeMap<Arc<str>, BTreeSet<PartitionId>>;
 
 /// The partitions that polls have listed, and whose states have not been deleted since.
 #[derive(Default)]
-pub(super) struct ShareDeletions {
+pub(crate) struct ShareDeletions {
     known: GroupPartitions,
 }
 
