@@ -171,7 +171,7 @@ impl Log {
         let mut writer = self.writer.lock();
         self.check_open()?;
         let start = self.log_end_offset();
-        let (mut end, mut has_gap) = (start, false);
+        let (mut end, mut has_gap, mut lacks_records) = (start, false, false);
         for batch in batches {
             let header = batch.header();
             if header.base_offset < end || header.last_offset_delta < 0 {
@@ -182,9 +182,13 @@ impl Log {
                 return Err(LogError::corrupt(&self.dir, 0, reason));
             }
             has_gap |= header.base_offset > end;
+            lacks_records |= header.record_count <= header.last_offset_delta;
             end = header.next_offset();
         }
-        if has_gap {
+        // In a replica, the file also shows that compaction has removed records, which can leave gaps only within batches.
+        let is_first_evidence =
+            lacks_records && writer.extent.is_some() && !self.integrity.has_gaps_file.load(Ordering::Acquire);
+        if has_gap || is_first_evidence {
             self.allow_gaps()?;
         }
         let rolled = self.write(&mut writer, &config, batches)?;

@@ -9,6 +9,7 @@
 //! Crash safety: results are written as `.cleaned` files, which a restart discards. They are fsynced and renamed to `.swap`,
 //! after which a restart completes the swap.
 mod deleted_keys;
+mod evidence;
 mod transactions;
 
 pub use deleted_keys::DeletedKeys;

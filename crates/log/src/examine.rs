@@ -101,7 +101,7 @@ pub struct Examined {
     gapless: bool,
     /// Whether a batch that was read follows a gap, so that the log was once compacted.
     has_gaps: bool,
-    has_gaps_file: bool,
+    pub(crate) has_gaps_file: bool,
     /// The segments whose batches were scanned, which rebuilt their indexes.
     checked: BTreeSet<i64>,
     /// Those of them that contain an abort marker.

@@ -175,6 +175,8 @@ impl Log {
         }
         tracked.extent = extent;
         self.contiguous_from.store(extent.contiguous, Ordering::Release);
+        let gaps_end = if extent.contiguous > extent.start { extent.contiguous } else { 0 };
+        self.integrity.gaps_end.store(gaps_end, Ordering::Release);
         Ok(())
     }
 

@@ -34,6 +34,10 @@ pub(crate) struct Integrity {
     pub(crate) has_transactions: AtomicBool,
     /// False if the directory is known to hold no files that were set aside.
     pub(crate) has_set_aside: AtomicBool,
+    /// Whether [`GAPS_FILE`] exists.
+    pub(crate) has_gaps_file: AtomicBool,
+    /// The offset below which the extent allows gaps, or 0 if it allows none.
+    pub(crate) gaps_end: AtomicI64,
     /// Held while a transaction index is rebuilt; taken before the append lock.
     pub(crate) rebuilding: Mutex<()>,
     pub(crate) corruptions: Counter,
@@ -42,7 +46,12 @@ pub(crate) struct Integrity {
 }
 
 impl Integrity {
-    pub(crate) fn new(log_end: i64, has_set_aside: bool, unconfirmed_epochs: Vec<EpochStart>) -> Integrity {
+    pub(crate) fn new(
+        log_end: i64,
+        has_set_aside: bool,
+        has_gaps_file: bool,
+        unconfirmed_epochs: Vec<EpochStart>,
+    ) -> Integrity {
         Integrity {
             corrupt_offset: NO_CORRUPTION.into(),
             is_reported: false.into(),
@@ -51,6 +60,8 @@ impl Integrity {
             unconfirmed_epochs,
             has_transactions: false.into(),
             has_set_aside: has_set_aside.into(),
+            has_gaps_file: has_gaps_file.into(),
+            gaps_end: 0.into(),
             rebuilding: Mutex::default(),
             corruptions: Counter::default(),
             committed_truncations: Counter::default(),
@@ -190,6 +201,7 @@ impl Log {
             created.map_err(|error| self.fail_unless_out_of_space(LogError::io("creating", &path, error)))?;
             self.dir_changed.store(true, Ordering::Release);
         }
+        self.integrity.has_gaps_file.store(true, Ordering::Release);
         Ok(())
     }
 

@@ -183,6 +183,7 @@ impl Examined {
         let Examined {
             options,
             has_set_aside,
+            has_gaps_file,
             mut segments,
             mut epochs,
             stored_epochs,
@@ -247,7 +248,7 @@ impl Examined {
             flushed_at_ms: AtomicU64::new(world.clock.monotonic_ms()),
             dir_changed: AtomicBool::new(true),
             reserve: world.disk.reserve(dir),
-            integrity: Integrity::new(log_end, has_set_aside, epoch_recovery.unconfirmed),
+            integrity: Integrity::new(log_end, has_set_aside, has_gaps_file, epoch_recovery.unconfirmed),
             offline: OnceLock::new(),
             closed: AtomicBool::new(false),
             config: RwLock::new(Arc::new(options.config)),

@@ -106,7 +106,7 @@ impl Log {
     #[inline]
     pub fn refetch_offset(&self) -> Option<i64> {
         let segment = self.segment_at(self.corrupt_offset()?)?;
-        let base = if self.config().cleanup.compact { 0 } else { segment.base_offset };
+        let base = if self.may_be_compacted() { 0 } else { segment.base_offset };
         Some(base.max(self.log_start_offset()))
     }
 
@@ -114,7 +114,7 @@ impl Log {
     /// again if these are replaced. Compaction uses the records of the closed segments, and the outcomes of their transactions, whose
     /// markers can be in the active segment.
     pub fn truncation_invalidates_compaction(&self, offset: i64) -> bool {
-        if !self.config().cleanup.compact {
+        if !self.may_be_compacted() {
             return false;
         }
         let active = self.active().base_offset;

@@ -63,7 +63,7 @@ impl Log {
             base::mark!("log.truncation_reopens_aborted_transaction");
             self.first_unstable.store(i64::MIN, Ordering::Release);
         }
-        if self.config().cleanup.compact && offset < self.active().base_offset {
+        if self.may_be_compacted() && offset < self.active().base_offset {
             // A compacted segment may become the last one.
             base::mark!("log.truncation_into_compacted_segment");
             self.allow_gaps()?;

@@ -84,7 +84,7 @@ impl Log {
             // Compaction and deletion remove batches that the entries were made from, so a difference proves nothing then. A
             // transaction can have begun in the deleted part of an earlier segment.
             let deleted = 0..self.log_start_offset();
-            let is_explained = self.config().cleanup.compact
+            let is_explained = self.may_be_compacted()
                 || deleted.contains(&segment.base_offset)
                 || stored.iter().any(|it| deleted.contains(&it.first_offset.min(it.last_stable_offset)));
             if !is_explained {

@@ -212,6 +212,45 @@ fn kafka_2_21_the_last_batch_of_a_producer_stays_though_empty() {
     assert_eq!(log.producer(7).expect("known").last_sequence(), before);
 }
 
+/// Checks whether a truncation in the first segment needs the whole log, with `cleanup.policy=delete`, before and after a restart.
+fn assert_compacted_without_policy(mut bench: Bench, log: Log, is_compacted: bool) {
+    bench.config.cleanup = CleanupPolicy { delete: true, compact: false };
+    log.set_config(bench.config.clone());
+    assert_eq!(log.truncation_invalidates_compaction(1), is_compacted);
+    drop(log);
+    assert_eq!(bench.open_replica(false, 0).truncation_invalidates_compaction(1), is_compacted);
+}
+
+#[test]
+fn a_log_counts_as_compacted_after_its_policy_has_changed() {
+    for is_cleaned in [false, true] {
+        let bench = bench(1 << 20);
+        let log = bench.open_replica(false, 0);
+        (0..3).for_each(|value| put(&log, 1, Some(value)));
+        log.roll().unwrap();
+        put(&log, 2, Some(0));
+        if is_cleaned {
+            assert_eq!(clean(&log).records_removed, 2);
+        }
+        assert_compacted_without_policy(bench, log, is_cleaned);
+    }
+}
+
+#[test]
+fn a_replica_counts_as_compacted_if_it_has_copied_a_gap_before_or_within_a_batch() {
+    for (base_offset, last_offset, is_compacted) in [(0, 0, false), (2, 2, true), (0, 2, true)] {
+        let bench = bench(1 << 20);
+        let log = bench.open_replica(false, 0);
+        let mut builder = BatchBuilder::new(base_offset).leader_epoch(0).last_offset(last_offset);
+        builder.append(NOW, Some(&[1]), Some(&[1]), &[]).unwrap();
+        log.append_with_offsets(&[builder.build().unwrap()]).unwrap();
+        put(&log, 2, Some(0));
+        log.roll().unwrap();
+        put(&log, 3, Some(0));
+        assert_compacted_without_policy(bench, log, is_compacted);
+    }
+}
+
 #[test]
 fn small_segments_are_merged() {
     let mut bench = bench(150);
