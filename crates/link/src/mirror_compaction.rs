@@ -60,7 +60,7 @@ fn keeps_more(source: &SourceConfig, local: &LogConfig) -> Option<String> {
             )
         })
     };
-    if source.value("cleanup.policy").is_some_and(|it| !it.to_ascii_lowercase().contains("compact")) {
+    if source.compacts() == Some(false) {
         let cause = "the source has turned compaction off, and the link has not copied that cleanup.policy. See `zoolog link status`";
         return Some(cause.to_owned());
     }

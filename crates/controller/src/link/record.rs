@@ -272,6 +272,10 @@ pub struct LinkedTopic {
     /// Whether groups may still have offsets from before a fail-back that the source lacks. It is set only if offsets are polled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_stale_offsets: bool,
+    /// Whether either cluster may have compacted the topic, although this cluster's `cleanup.policy` does not show that. Zoolog 0.3.0
+    /// ignores it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub was_compacted: bool,
     /// Each partition at the source when an operator last released the topic. It outlasts the release, so that every leader
     /// applies the approved deletions. Empty if a fail-back, a demotion or Zoolog 0.3.0 released the topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]

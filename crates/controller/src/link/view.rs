@@ -101,6 +101,12 @@ impl ClusterView {
         self.link.as_ref().filter(|link| link.links(topic)).map_or(0, |link| link.leader_epoch_floor)
     }
 
+    /// Whether compaction may have removed records of a topic, in this cluster or in the linked one.
+    pub fn may_be_compacted(&self, topic: &str) -> bool {
+        self.topic(topic).is_some_and(|it| it.config.cleanup_policy.compact)
+            || self.link.as_ref().and_then(|link| link.topics.get(topic)).is_some_and(|it| it.was_compacted)
+    }
+
     /// The leader epoch of the latest failover of this cluster or of a cluster that it has copied, or 0 if there was none.
     pub fn failover_epoch(&self) -> i32 {
         // A controller of 0.3.0 stores its failover only in the link.

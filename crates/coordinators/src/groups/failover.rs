@@ -149,8 +149,7 @@ impl Groups {
                 missing_output: safe.missing_output,
             };
             report.group_offsets.extend(doubted.filter(|it| target(it) < to).map(|it| named(it, false)));
-            let is_compacted = view.topic(&topic).is_some_and(|it| it.config.cleanup_policy.compact);
-            let before_lag = before_lag.filter(|it| is_compacted && target(it) < to);
+            let before_lag = before_lag.filter(|it| view.may_be_compacted(&topic) && target(it) < to);
             report.group_offsets.extend(before_lag.map(|it| named(it, false)));
             if from == Some(to) {
                 continue;

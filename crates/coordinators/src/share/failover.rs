@@ -17,11 +17,7 @@ pub(crate) async fn report_compacted_topics(broker: &Broker, copies: &Copies, re
     let partitions = broker.partitions();
     let (view, node_id) = (partitions.view(), partitions.peer_brokers().node_id());
     let (Some(topic), Some(link)) = (view.topic(STATE_TOPIC), &view.link) else { return };
-    if !view
-        .topics
-        .values()
-        .any(|it| it.config.cleanup_policy.compact && link.links(&it.name) && !is_internal_topic(&it.name))
-    {
+    if !link.topics.keys().any(|name| view.may_be_compacted(name) && !is_internal_topic(name)) {
         return;
     }
     for (index, state) in (0..).zip(&topic.partitions) {
@@ -46,7 +42,7 @@ pub(crate) async fn report_compacted_topics(broker: &Broker, copies: &Copies, re
 fn entry(view: &ClusterView, copies: &Copies, state: &ShareState) -> Option<GroupOffset> {
     let (key, from) = (state.key()?, state.start_offset()?);
     let (topic_id, partition) = key.partition;
-    let topic = view.topic_by_id(topic_id).filter(|it| it.config.cleanup_policy.compact)?;
+    let topic = view.topic_by_id(topic_id).filter(|it| view.may_be_compacted(&it.name))?;
     let to = copies.start_offset(&topic.name, partition);
     (view.link.as_ref()?.links(&topic.name) && to < from).then(|| GroupOffset {
         group: key.group.to_string(),

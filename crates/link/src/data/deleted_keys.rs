@@ -11,7 +11,8 @@
 use super::DataLink;
 use super::replica::{Assigned, Problem, Replica};
 use super::worker::{THROTTLE_BURST_MS, throttle_rate};
-use crate::follower::Target;
+use crate::check::optional;
+use crate::follower::{REQUEST_TIMEOUT, Target, may_miss_tombstones, tombstone_retention_ms};
 use crate::verify::{LocalLog, Pace, RecordCheck};
 use broker::Partition;
 use client::kafka::{Isolation, Kafka, OffsetSpec};
@@ -110,6 +111,21 @@ impl Pace for DataLink {
 }
 
 impl DataLink {
+    /// Whether the gap that the copy is about to pass may have had a tombstone.
+    pub(super) async fn needs_key_check(&self, assigned: &Assigned) -> Result<bool, Problem> {
+        let (partition, current_ms) = (&assigned.partition, assigned.progress.lock().current_ms);
+        if !may_miss_tombstones(current_ms, self.now_ms(), partition.log().config().delete_retention_ms) {
+            return Ok(false);
+        }
+        if self.view().may_be_compacted(partition.topic()) {
+            return Ok(true);
+        }
+        // The records can arrive before the policy that has compacted them.
+        let source = self.source.kafka().with_timeout(REQUEST_TIMEOUT);
+        let retention_ms = optional(tombstone_retention_ms(&source, partition.topic()).await);
+        Ok(retention_ms.map_err(transient)?.flatten().is_some())
+    }
+
     /// Must complete before the batches after the gap are appended.
     pub(super) async fn note_unchecked_gap(
         &self,
@@ -129,9 +145,6 @@ impl DataLink {
 
     /// Takes over the checks that earlier leaders have not completed.
     pub(super) async fn load_unchecked_gaps(&self, link: &LinkView, all: &[Assigned]) -> Result<(), Problem> {
-        if !all.iter().any(|it| it.partition.log().config().cleanup.compact) {
-            return Ok(());
-        }
         let _changing = self.unchecked_list.lock().await;
         let listed =
             self.controller.record_copied(link, UNCHECKED, &BTreeSet::new()).await.map_err(transient)?;

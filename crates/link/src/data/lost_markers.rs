@@ -21,8 +21,7 @@ pub(super) async fn check_gap(
 ) -> Result<(), Problem> {
     let Some(gap_end) = fetched.batches.first().map(|it| it.header().base_offset) else { return Ok(()) };
     let (partition, target) = (&assigned.partition, assigned.target());
-    // A compacted topic is not tiered, and `deleted_keys` checks its gaps.
-    if gap_end <= fetched.offset || target.is_compacted {
+    if gap_end <= fetched.offset {
         return Ok(());
     }
     // Both logs have these offsets, and their transactions have ended at the source.

@@ -11,7 +11,7 @@ use super::lost_markers::check_gap;
 use super::replica::{Assigned, Key, Problem};
 use crate::follower::{
     Connection, Copies, FETCH_BYTES_MAX, FETCH_WAIT_MS, FetchFault, Fetched, Fetcher, PartitionCopy, Sink,
-    Target, may_miss_tombstones,
+    Target,
 };
 use base::World;
 use broker::MirrorPosition;
@@ -203,7 +203,8 @@ impl DataLink {
         link: &LinkView,
         fetched: Fetched,
     ) -> Result<usize, Problem> {
-        if fetched.has_gap {
+        // `deleted_keys` checks the gaps of a compacted topic.
+        if fetched.has_gap && !self.view().may_be_compacted(assigned.partition.topic()) {
             Box::pin(check_gap(connection, assigned, &fetched)).await?;
         }
         let Fetched { offset, mut batches, has_gap, high_watermark, log_start_offset, sent_ms, .. } = fetched;
@@ -211,7 +212,7 @@ impl DataLink {
         let was_empty = assigned.partition.log_start_offset() >= offset;
         if was_empty {
             assigned.progress.lock().current_ms = Some(sent_ms);
-        } else if has_gap && needs_key_check(assigned, self.now_ms()) {
+        } else if has_gap && Box::pin(self.needs_key_check(assigned)).await? {
             Box::pin(self.note_unchecked_gap(assigned, link, sent_ms)).await?;
         }
         let bytes: usize = batches.iter().map(Batch::size).sum();
@@ -242,9 +243,4 @@ pub(super) fn throttle_rate(link: &LinkView) -> i64 {
         .throttle_bytes_per_second
         .filter(|_| !matches!(link.state, LinkState::Draining | LinkState::Switching));
     limit.and_then(|it| i64::try_from(it).ok()).unwrap_or(i64::MAX)
-}
-
-fn needs_key_check(assigned: &Assigned, now_ms: i64) -> bool {
-    let (config, progress) = (assigned.partition.log().config(), assigned.progress.lock());
-    config.cleanup.compact && may_miss_tombstones(progress.current_ms, now_ms, config.delete_retention_ms)
 }

@@ -182,6 +182,7 @@ impl TopicConfigs {
         config: &SourceConfig,
         their_replicas: usize,
     ) -> Result<Vec<String>> {
+        Box::pin(round.record_compaction(topic, config)).await?;
         let (controller, now_ms) = (&round.context.controller, round.context.world.clock.monotonic_ms());
         let broker = controller.view().broker_config.clone();
         let replicas = replication_factor(topic);

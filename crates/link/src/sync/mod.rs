@@ -4,11 +4,12 @@
 //! `credentials` finds the passwords that they cannot copy.
 //! `translation` allows for different defaults, `fence_record` distinguishes the
 //! fence from the source's own entries, and `uncopied` and `differences` report what differs. `released_logs` reads what a
-//! release covers.
+//! release covers, and `compacted_topics` records changes of `cleanup.policy`.
 //!
 //! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`], `recreated` and `log_starts` delete
 //! records. Whatever is not copied is reported.
 //! Tested in `compat/links/test_following.py` and `compat/links/test_log_starts.py`.
+mod compacted_topics;
 mod configs;
 mod credentials;
 mod differences;

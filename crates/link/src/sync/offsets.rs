@@ -113,7 +113,9 @@ impl Round<'_> {
         }
         concurrently(deletions).await.into_iter().collect::<Result<()>>()?;
         let mut entries = Vec::new();
-        for (name, entry) in self.link.topics.iter().filter(|(name, _)| same.contains(&***name)) {
+        // The round may have changed the entries since it began.
+        let Some(current) = self.context.controller.view().link.clone() else { return Ok(()) };
+        for (name, entry) in current.topics.iter().filter(|(name, _)| same.contains(&***name)) {
             let entry = LinkedTopic { has_stale_offsets: false, ..LinkedTopic::clone(entry) };
             entries.push((name.clone(), Some(entry)));
         }

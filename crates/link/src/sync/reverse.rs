@@ -166,6 +166,7 @@ impl Round<'_> {
         let mut outcome = Ok(());
         for ((ours, theirs), config) in topics.iter().zip(&configs) {
             let Some(config) = config else { continue };
+            Box::pin(self.record_compaction(ours, config)).await?;
             let is_tiered_there = config.value(TIERED_KEY).is_some_and(|it| it.eq_ignore_ascii_case("true"));
             if ours.config.remote_storage_enable && !is_tiered_there {
                 report.warn(

@@ -63,6 +63,11 @@ impl SourceConfig {
         self.overrides.get(key).or(self.inherited.get(key))
     }
 
+    /// Whether the source's `cleanup.policy` includes `compact`, if it is known.
+    pub(crate) fn compacts(&self) -> Option<bool> {
+        self.value("cleanup.policy").map(|it| it.to_ascii_lowercase().contains("compact"))
+    }
+
     /// On how many replicas the source guarantees an acknowledged record of a topic that has `replicas`.
     pub(crate) fn min_isr(&self, replicas: usize) -> usize {
         self.value(MIN_ISR_KEY).and_then(|it| it.parse::<usize>().ok()).unwrap_or(1).min(replicas)

@@ -152,7 +152,7 @@ impl Scope<'_> {
             }
             let counts = topics.map(|it| it.map_or(0, |it| it.partitions.len() as i32));
             survey.differences.extend(self.compare_counts(name, counts, &offsets));
-            let is_compacted = view.topic(name).is_some_and(|it| it.config.cleanup_policy.compact);
+            let is_compacted = view.may_be_compacted(name);
             for index in 0..counts[0].min(counts[1]) {
                 let target = Target { topic: name.as_str().into(), index, leader_epoch: -1, is_compacted };
                 match offsets.each_ref().map(|it| it.get(&(name.clone(), index))) {
