@@ -5,21 +5,24 @@ use super::execute::{Outcome, SKIPPED, done};
 use super::link_status::NO_LAG;
 use super::simulation::Simulation;
 use super::steps::{Action, CleanupPolicy, TopicName};
-use controller::link::{Difference, DifferenceKind, Holder};
+use controller::link::{Difference, DifferenceKind, Holder, LinkState};
 
 /// How long the brokers of a cluster without faults take to apply a setting.
 const APPLY_MS: u64 = 500;
 
 impl Simulation {
-    /// Whether a difference can be real because one cluster had compacted more than the other when compaction was turned off.
+    /// Whether a difference can be reported because compaction was turned off without the current link's knowledge.
     pub(super) fn may_differ_by_compaction(&self, difference: &Difference) -> bool {
+        let current = self.model.borrow().usable(TopicName::Compacted).map(|(incarnation, _)| incarnation);
         self.has_ended_compaction
+            && (current.is_none() || self.followed_compaction_end != current)
             && difference.kind == DifferenceKind::Records
             && difference.resource == TopicName::Compacted.as_str()
             && matches!(difference.only_in, Some(Holder::Local | Holder::Source))
     }
 
     pub(super) fn set_cleanup_policy(&mut self, cluster: usize, policy: CleanupPolicy) -> Outcome {
+        let was_compacted = !self.has_ended_compaction;
         self.has_ended_compaction |= policy == CleanupPolicy::Delete;
         let outcome = self.run_application(Action::SetCleanupPolicy { policy }, cluster)?;
         self.changed_ms = self.hosts.now_ms;
@@ -27,11 +30,16 @@ impl Simulation {
             return Ok(outcome);
         }
         self.wait(APPLY_MS)?;
-        if [SKIPPED, NO_LAG].contains(&self.await_link()?.as_str()) {
+        let lag = self.await_link()?;
+        let is_followed = was_compacted && lag == NO_LAG && self.standby() == Some(LinkState::Following);
+        if [SKIPPED, NO_LAG].contains(&lag.as_str()) {
             let mut model = self.model.borrow_mut();
             if let Some((incarnation, _)) = model.usable(TopicName::Compacted) {
                 let first = model.next_id();
                 model.topic(incarnation).uncompacted_from = Some(first);
+                if is_followed {
+                    self.followed_compaction_end = Some(incarnation);
+                }
             }
         }
         Ok(outcome)

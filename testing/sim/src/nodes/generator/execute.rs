@@ -57,6 +57,9 @@ impl Simulation {
         if matches!(action, SetCleanupPolicy { .. } | Restore { .. } | LinkStart { .. } | LinkUpdate { .. }) {
             self.model.borrow_mut().history.topics.values_mut().for_each(|it| it.uncompacted_from = None);
         }
+        if matches!(action, Restore { .. } | LinkStart { .. } | LinkUpdate { .. }) {
+            self.followed_compaction_end = None;
+        }
         let of_cluster = |node: usize| cluster * size + node % size;
         match action {
             CreateTopic { .. }

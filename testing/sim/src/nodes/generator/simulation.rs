@@ -145,6 +145,8 @@ pub(super) struct Simulation {
     pub(super) changed_ms: u64,
     /// Whether `cleanup.policy=delete` was ever requested for the compacted topic.
     pub(super) has_ended_compaction: bool,
+    /// The topic whose change to `cleanup.policy=delete` the current link has copied.
+    pub(super) followed_compaction_end: Option<Incarnation>,
     /// Until when a transaction may be open.
     pub(super) transactions_until_ms: u64,
     /// The time that was skipped while all nodes were down.
@@ -233,6 +235,7 @@ impl Simulation {
             corrupt_node: None,
             changed_ms: 0,
             has_ended_compaction: false,
+            followed_compaction_end: None,
             transactions_until_ms: 0,
             downtime_ms: 0,
             clients: 0,

@@ -30,8 +30,8 @@ impl Model {
         failover: &Failover,
     ) -> Vec<Finding> {
         let (name, mut findings) = (topic.name, Vec::new());
-        // The report covers only linked topics that are still compacted.
-        if name != TopicName::Compacted || topic.uncompacted_from.is_some() || self.unlinked == Some(name) {
+        // The report covers only linked topics.
+        if name != TopicName::Compacted || self.unlinked == Some(name) {
             return findings;
         }
         for (index, (partition, observed)) in topic.partitions.iter().zip(&observed.partitions).enumerate() {
