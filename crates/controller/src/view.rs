@@ -6,7 +6,7 @@ use crate::features::Features;
 use crate::layout::{self, NamedPartition, OfflineReplicas, WantedReplicas};
 use crate::level::{ClusterLevel, MemberLevels};
 use crate::link::LinkView;
-use crate::placement::{MoveReason, NodeState, PlacementView};
+use crate::placement::{MoveReason, PlacementView};
 use crate::quotas::QuotaView;
 use crate::shared_map::SharedMap;
 use crate::tiering::RemoteView;
@@ -99,11 +99,12 @@ impl ClusterView {
     }
 
     /// Whether a broker has ever registered and has not been unregistered. Each is a replica of `__znodes` until it is drained.
+    /// From then on, its node state is the only record of it, also after the drain has ended.
     pub fn knows_broker(&self, id: i32) -> bool {
         let known = self.partition(ensemble::ZNODES_TOPIC, 0);
         self.brokers.contains_key(&id)
             || known.is_some_and(|znodes| znodes.replicas.contains(&id))
-            || self.placement.states.get(&id) == Some(&NodeState::Draining)
+            || self.placement.states.contains_key(&id)
     }
 
     /// Whether no other broker than the one that is registered belongs to the cluster.

@@ -6,6 +6,7 @@
 use crate::chroot::Chroot;
 use crate::coordinator::{Coordinator, CoordinatorError, CoordinatorFuture, Write, Written};
 use crate::ensemble::{ConnectError, Ensemble, Session};
+use crate::level::ClusterLevel;
 use crate::state::{
     Closed, Completion, Identities, OpResult, Outcome, Refusal, Subscriber, WatchEvent, WatchKind, opened_by,
     own_session_id,
@@ -303,8 +304,8 @@ impl Coordinator for EmbeddedClient {
         self.session.id()
     }
 
-    fn voter_ids(&self) -> Vec<i32> {
-        self.ensemble.voter_ids()
+    fn voters_below(&self, level: ClusterLevel) -> Vec<i32> {
+        self.ensemble.core.voters_below(level)
     }
 
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (Zxid, Vec<Written>)> {

@@ -3,6 +3,7 @@
 //! The implementation is this process's own ensemble, but it could be an external ZooKeeper (`zookeeper.connect`). The API
 //! therefore guarantees only what a ZooKeeper client gets: a session, ordering within the session, watches, and notification of
 //! session loss.
+use crate::level::ClusterLevel;
 use crate::state::WatchEvent;
 use bytes::Bytes;
 use std::future::Future;
@@ -99,8 +100,8 @@ pub enum Written {
 pub trait Coordinator: Send + Sync + 'static {
     /// The id of the session, the owner of its ephemerals.
     fn session(&self) -> SessionId;
-    /// The IDs of the quorum's voters, as far as this node knows.
-    fn voter_ids(&self) -> Vec<i32>;
+    /// The IDs of the quorum's voters that are not known to support a level.
+    fn voters_below(&self, level: ClusterLevel) -> Vec<i32>;
     /// Executes the writes as one atomic transaction and returns its zxid.
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (Zxid, Vec<Written>)>;
     /// A znode's data and stat; `None` if there is no such znode.

@@ -105,6 +105,14 @@ impl Core {
         level.max(UNREPORTED).min(self.level_limit())
     }
 
+    /// The voters whose recorded level is lower than `level`, or that have none.
+    pub(crate) fn voters_below(&self, level: ClusterLevel) -> Vec<i32> {
+        let shared = self.state.read();
+        let mut nodes = LevelsRecord::read(&shared.tree).map(|record| record.nodes).unwrap_or_default();
+        nodes.insert(self.config.node_id, self.config.supported_level);
+        voters(&shared).filter(|id| nodes.get(id).is_none_or(|supported| *supported < level)).collect()
+    }
+
     /// The lower of this node's level and its leader's.
     fn level_limit(&self) -> ClusterLevel {
         ClusterLevel(self.levels.leader.load(Relaxed)).max(UNREPORTED).min(self.config.supported_level)

@@ -2,7 +2,7 @@
 use super::AdminError;
 use crate::controller::Controller;
 use crate::executor::delete;
-use crate::layout;
+use crate::layout::{self, TopicAssignment};
 use crate::placement::NodeState;
 use crate::reconcile::create;
 use crate::registration::create_if_absent;
@@ -16,7 +16,7 @@ impl Controller {
     pub async fn set_node_state(&self, id: i32, state: NodeState, timeout_ms: u64) -> Result<(), AdminError> {
         let view = self.view();
         let ids = view.broker_ids();
-        if !ids.contains(&id) && !view.placement.states.contains_key(&id) {
+        if !ids.contains(&id) {
             return Err(AdminError::BrokerNotRegistered(id));
         }
         let is_last = ids.iter().all(|other| *other == id || view.node_state(*other) == NodeState::Draining);
@@ -25,12 +25,25 @@ impl Controller {
                 "No other broker can take the replicas of node {id}. Add or resume a node first."
             )));
         }
-        let stored = Some(state).filter(|state| *state != NodeState::Active);
+        let stored = (state != NodeState::Active || self.needs_state_znode(id).await?).then_some(state);
         if stored.is_some() {
             create_if_absent(&*self.coordinator()?, layout::NODE_STATES, None).await?;
         }
         self.write_request(layout::node_state_path(id), stored.map(NodeState::name)).await?;
         self.wait_until(timeout_ms, |view| view.placement.states.get(&id) == stored.as_ref()).await
+    }
+
+    /// Whether the cluster could forget a broker if its state were deleted: a drain has removed it from the assignment of the znode
+    /// log, or may be about to. Reads the tree, because the view may not show the drain yet.
+    async fn needs_state_znode(&self, id: i32) -> Result<bool, AdminError> {
+        let coordinator = self.coordinator()?;
+        coordinator.sync().await?;
+        let Some((state, _)) = coordinator.get(&layout::node_state_path(id)).await? else { return Ok(false) };
+        let path = layout::topic_path(ensemble::ZNODES_TOPIC);
+        let data = coordinator.get(&path).await?.and_then(|(data, _)| data).unwrap_or_default();
+        let is_assigned = layout::decode::<TopicAssignment>("topic assignment", &path, &data)
+            .is_ok_and(|assignment| assignment.partitions.values().any(|replicas| replicas.contains(&id)));
+        Ok(!is_assigned || NodeState::parse(&state.unwrap_or_default()) == Some(NodeState::Draining))
     }
 
     /// Starts or cancels a single balancing run.

@@ -1,7 +1,7 @@
 //! Computes the cluster level from what is known about each member.
 //!
-//! The members are the brokers that are registered, or were and have not been unregistered. A drained broker that is down
-//! is a member only while it is a voter. A member counts with
+//! The members are the brokers that are registered, or were and have not been unregistered, whether they are drained or not.
+//! A member counts with
 //!
 //! | member | level |
 //! |---|---|
@@ -10,13 +10,13 @@
 //! | down | its last known level |
 //! | down, never seen | the recorded level; at least 2 if there is evidence that the cluster ran the second release |
 //!
-//! Invariant: pure. The result depends only on the view and the voters, so all nodes agree, whichever version the controller has.
+//! Invariant: pure. The result depends on the view alone, so all nodes agree, whichever version the controller has.
 //! Tested in `crates/controller/tests/brokers/levels.rs`.
 use super::{ClusterLevel, UNREPORTED_VERSION};
 use crate::layout::BrokerRegistration;
 use crate::view::ClusterView;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// Topics that only nodes of level 2 and above create.
 const LEVEL_2_TOPICS: [&str; 2] = ["__transaction_state", "__share_group_state"];
@@ -85,9 +85,7 @@ impl MemberLevels {
 impl ClusterView {
     /// The level that each member counts with, and its version.
     pub fn member_levels(&self) -> BTreeMap<i32, MemberLevel> {
-        // The view lacks the voters, but the record lists the drained ones.
-        let recorded = self.members.record.iter().flat_map(|record| record.nodes.keys());
-        self.member_levels_with(&BTreeMap::new(), recorded.copied())
+        self.member_levels_with(&BTreeMap::new())
     }
 
     /// The registered brokers that report no level and whose ApiVersions response has not been recorded yet, with their epochs.
@@ -108,31 +106,20 @@ impl ClusterView {
 
     /// What `/cluster/level` should contain, given the results of this node's probes. `None` while there is no record and a probe is
     /// outstanding: the first recorded level is not a guess.
-    pub(super) fn wanted_record(
-        &self,
-        probed: &BTreeMap<i32, MemberLevel>,
-        voters: &[i32],
-    ) -> Option<LevelRecord> {
+    pub(super) fn wanted_record(&self, probed: &BTreeMap<i32, MemberLevel>) -> Option<LevelRecord> {
         let is_probed = |(id, epoch)| probed.get(&id).is_some_and(|it| it.probed_epoch == Some(epoch));
         if self.members.record.is_none() && !self.unprobed_brokers().all(is_probed) {
             return None;
         }
-        let mut nodes = self.member_levels_with(probed, voters.iter().copied());
+        let mut nodes = self.member_levels_with(probed);
         let level = nodes.values().map(|member| member.level).min()?;
         // An assumed level is not recorded, so that later evidence can raise it.
         nodes.retain(|id, _| self.known_level(*id, probed).is_some());
         Some(LevelRecord { version: 1, level, nodes })
     }
 
-    /// The brokers among `voters` are members even if they are drained and down.
-    pub(super) fn member_levels_with(
-        &self,
-        probed: &BTreeMap<i32, MemberLevel>,
-        voters: impl Iterator<Item = i32>,
-    ) -> BTreeMap<i32, MemberLevel> {
-        let former = self.partition(ensemble::ZNODES_TOPIC, 0).into_iter().flat_map(|it| &it.replicas);
-        let voters = voters.filter(|id| self.knows_broker(*id));
-        let ids: BTreeSet<i32> = self.brokers.keys().chain(former).copied().chain(voters).collect();
+    fn member_levels_with(&self, probed: &BTreeMap<i32, MemberLevel>) -> BTreeMap<i32, MemberLevel> {
+        let ids: Vec<i32> = self.broker_ids().into_iter().filter(|id| self.knows_broker(*id)).collect();
         let mut members: BTreeMap<i32, MemberLevel> =
             ids.iter().filter_map(|id| Some((*id, self.known_level(*id, probed)?))).collect();
         let ran_second_release = members.values().any(|member| member.level == ClusterLevel::TRANSACTIONS)
@@ -171,19 +158,22 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn a_drained_broker_that_is_down_counts_only_while_it_is_a_voter() {
+    fn a_drained_broker_that_is_down_counts_in_every_state_until_it_is_unregistered() {
         let member =
             |level| MemberLevel { level: ClusterLevel(level), version: String::new(), probed_epoch: None };
-        let nodes = BTreeMap::from([(1, member(4)), (2, member(5))]);
-        let mut view = ClusterView::default();
-        Arc::make_mut(&mut view.members).record =
-            Some(LevelRecord { version: 1, level: ClusterLevel(4), nodes });
-        Arc::make_mut(&mut view.placement).states.extend([1, 2].map(|id| (id, NodeState::Draining)));
-        let level =
-            |voters: &[i32]| view.wanted_record(&BTreeMap::new(), voters).map(|record| record.level.0);
-        assert_eq!(level(&[1, 2]), Some(4));
-        assert_eq!(level(&[2]), Some(5));
-        assert_eq!(level(&[2, 100]), Some(5), "a voter without a broker does not count");
-        assert!(view.member_levels().keys().eq(&[1, 2]));
+        let level = |view: &ClusterView| view.wanted_record(&BTreeMap::new()).map(|record| record.level.0);
+        // Version 0.3.0 removes such a broker from the record.
+        for nodes in [BTreeMap::from([(1, member(4)), (2, member(5))]), BTreeMap::from([(2, member(5))])] {
+            let mut view = ClusterView::default();
+            Arc::make_mut(&mut view.members).record =
+                Some(LevelRecord { version: 1, level: ClusterLevel(4), nodes });
+            for state in NodeState::ALL {
+                Arc::make_mut(&mut view.placement).states.extend([(1, state), (2, NodeState::Draining)]);
+                assert_eq!(level(&view), Some(4), "{state:?}");
+                assert!(view.member_levels().keys().eq(&[1, 2]), "{state:?}");
+            }
+            Arc::make_mut(&mut view.placement).states.remove(&1);
+            assert_eq!(level(&view), Some(5));
+        }
     }
 }

@@ -62,21 +62,21 @@ impl Shared {
     /// Follows the views until it is dropped.
     pub(crate) async fn record_levels(&self) {
         let (mut views, mut probes) = (self.view.subscribe(), self.probed.subscribe());
-        let mut logged = None;
+        let (mut logged, mut logged_voters) = (None, Vec::new());
         loop {
             let view = views.borrow_and_update().clone();
-            let voters = self.coordinator.load_full().map(|it| it.voter_ids());
-            let (has_session, voters) = (voters.is_some(), voters.unwrap_or_default());
-            let wanted = view.wanted_record(&probes.borrow_and_update(), &voters);
+            let wanted = view.wanted_record(&probes.borrow_and_update());
             let must_retry = match wanted {
                 Some(wanted) if Some(&wanted) != view.members.record.as_ref() => {
-                    !(has_session && self.write_record(&view, &wanted).await)
+                    !self.update_record(&view, wanted, &mut logged_voters).await.unwrap_or_else(|error| {
+                        tracing::debug!(%error, "the cluster level was not recorded");
+                        false
+                    })
                 }
-                // The removal of a voter produces no new view.
-                _ => voters.iter().any(|id| view.is_drained(*id) && !view.brokers.contains_key(id)),
+                _ => false,
             };
             if view.members.record.is_some() && logged != Some(view.level) {
-                log_level(&view, &voters, logged.replace(view.level));
+                log_level(&view, logged.replace(view.level));
             }
             drop(view);
             // Both senders live in `self`, so waiting can't fail.
@@ -88,32 +88,82 @@ impl Shared {
         }
     }
 
-    /// Whether the record was written.
-    async fn write_record(&self, view: &ClusterView, record: &LevelRecord) -> bool {
-        let Some(coordinator) = self.coordinator.load_full() else { return false };
-        let (path, data) = (CLUSTER_LEVEL.to_owned(), Some(layout::encode(record)));
-        let write = match view.members.znode_version {
-            Some(version) => Write::Set { path, data, version },
-            None => create(path, data),
-        };
-        let unchanged = Write::Check { path: BROKER_IDS.to_owned(), version: view.registrations };
-        let written = coordinator.multi(vec![unchanged, write]).await;
-        written.inspect_err(|error| tracing::debug!(%error, "the cluster level was not recorded")).is_ok()
+    /// Writes the record, but keeps the recorded level while there are [`outdated_voters`]. Returns false in that case, because neither
+    /// the removal of a voter nor the upgrade of one without a broker produces a new view.
+    async fn update_record(
+        &self,
+        view: &ClusterView,
+        mut wanted: LevelRecord,
+        logged_voters: &mut Vec<i32>,
+    ) -> Result<bool, CoordinatorError> {
+        let coordinator = self.coordinator.load_full().ok_or(CoordinatorError::ConnectionLost)?;
+        let coordinator: &dyn Coordinator = &**coordinator;
+        let (recorded, mut voters) = (view.members.record.as_ref(), Vec::new());
+        if let Some(level) = recorded.map(|record| record.level).filter(|level| *level < wanted.level) {
+            voters = outdated_voters(coordinator, view, wanted.level).await?;
+            if !voters.is_empty() {
+                wanted.level = level;
+                if voters != *logged_voters {
+                    log_awaited_nodes(level, &voters);
+                }
+            }
+        }
+        *logged_voters = voters;
+        if Some(&wanted) != recorded {
+            write_record(coordinator, view, &wanted).await?;
+        }
+        Ok(logged_voters.is_empty())
     }
 }
 
-fn log_level(view: &ClusterView, voters: &[i32], before: Option<ClusterLevel>) {
+/// The voters that have run a broker and have not shown that they support `level`, but that the view does not list as members. That
+/// happens if the node state of a drained broker is deleted while it is down, as `zoolog node resume` does up to version 0.3.0.
+async fn outdated_voters(
+    coordinator: &dyn Coordinator,
+    view: &ClusterView,
+    level: ClusterLevel,
+) -> Result<Vec<i32>, CoordinatorError> {
+    let mut voters = Vec::new();
+    for id in coordinator.voters_below(level) {
+        if !view.knows_broker(id) && coordinator.get(&layout::incarnation_path(id)).await?.is_some() {
+            voters.push(id);
+        }
+    }
+    Ok(voters)
+}
+
+async fn write_record(
+    coordinator: &dyn Coordinator,
+    view: &ClusterView,
+    record: &LevelRecord,
+) -> Result<(), CoordinatorError> {
+    let (path, data) = (CLUSTER_LEVEL.to_owned(), Some(layout::encode(record)));
+    let write = match view.members.znode_version {
+        Some(version) => Write::Set { path, data, version },
+        None => create(path, data),
+    };
+    let unchanged = Write::Check { path: BROKER_IDS.to_owned(), version: view.registrations };
+    coordinator.multi(vec![unchanged, write]).await?;
+    Ok(())
+}
+
+fn log_level(view: &ClusterView, before: Option<ClusterLevel>) {
     let level = view.level;
-    let members = view.member_levels_with(&BTreeMap::new(), voters.iter().copied());
+    let members = view.member_levels();
     let lowest: Vec<i32> = members.iter().filter(|(_, it)| it.level <= level).map(|(id, _)| *id).collect();
     match before {
         Some(before) if level < before => tracing::warn!(
             "the cluster level fell from {before} to {level} because the nodes {lowest:?} run an older version; the features of higher \
              levels are disabled until these nodes are upgraded or unregistered"
         ),
-        _ if members.values().any(|member| member.level > level) => tracing::info!(
-            "the cluster level is {level}; it rises once the nodes {lowest:?} are upgraded or unregistered"
-        ),
+        _ if !lowest.is_empty() && lowest.len() < members.len() => log_awaited_nodes(level, &lowest),
         _ => tracing::info!("the cluster level is {level}"),
     }
+}
+
+fn log_awaited_nodes(level: ClusterLevel, nodes: &[i32]) {
+    tracing::info!(
+        "the cluster level is {level}; it rises once the nodes {nodes:?} have started with a newer version. If one of them will not \
+         return, run `zoolog node remove ID`"
+    );
 }

@@ -30,7 +30,7 @@ impl NodeState {
         }
     }
 
-    fn parse(text: &[u8]) -> Option<NodeState> {
+    pub(crate) fn parse(text: &[u8]) -> Option<NodeState> {
         NodeState::ALL.into_iter().find(|state| state.name().as_bytes() == text.trim_ascii())
     }
 }
@@ -143,8 +143,8 @@ impl ClusterView {
     /// The IDs of all brokers that are known or hold a replica, running or not, in ascending order.
     pub fn broker_ids(&self) -> Vec<i32> {
         let registered = self.partition(ZNODES_TOPIC, 0).into_iter().flat_map(|znodes| &znodes.replicas);
-        let drained = self.placement.states.keys().filter(|id| self.knows_broker(**id));
-        let ids = self.brokers.keys().chain(registered).chain(drained).chain(self.placement.loads.keys());
+        let with_state = self.placement.states.keys();
+        let ids = self.brokers.keys().chain(registered).chain(with_state).chain(self.placement.loads.keys());
         ids.copied().collect::<BTreeSet<i32>>().into_iter().collect()
     }
 

@@ -332,7 +332,7 @@ impl ViewBuilder {
     /// Computes the cluster level again if `item` can affect it.
     fn update_level(&mut self, item: &Dirty) {
         match item {
-            Dirty::Broker(_) | Dirty::ClusterLevel | Dirty::Features => {}
+            Dirty::Broker(_) | Dirty::ClusterLevel | Dirty::Features | Dirty::Placement => {}
             Dirty::Topic(name) if crate::view::is_internal_topic(name) => {}
             _ => return,
         }

@@ -1,6 +1,7 @@
 //! The cluster level: new clusters, rolling upgrades from releases that report no level, members that are down, and rollback.
 use super::*;
 use controller::level::{LevelRecord, VERSION};
+use controller::placement::NodeState;
 
 /// A broker of a release that reports no level. It only holds its registration.
 struct Released {
@@ -82,6 +83,26 @@ async fn a_cluster_of_the_second_release_keeps_level_2_while_a_member_is_down() 
     let second = cluster.broker(1).await;
     assert_eq!(second.controller.view().level, ClusterLevel::TRANSACTIONS);
     second.controller.unregister_broker(2, TIMEOUT_MS).await.unwrap();
+    first.until(|view| view.level == ClusterLevel::LATEST).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drained_broker_that_is_down_holds_the_level_until_it_is_unregistered() {
+    let cluster = Cluster::start().await;
+    for path in ["/brokers", layout::TOPICS, "/admin", layout::NODE_STATES, "/cluster"] {
+        cluster.create(path, "").await;
+    }
+    cluster.create("/brokers/topics/__znodes", r#"{"version":3,"partitions":{"0":[0]}}"#).await;
+    cluster.create(&layout::node_state_path(7), "draining").await;
+    cluster.create(layout::CLUSTER_LEVEL, r#"{"version":1,"level":4}"#).await;
+    let first = cluster.broker(0).await;
+    for state in [NodeState::Draining, NodeState::Maintenance, NodeState::Active] {
+        first.controller.set_node_state(7, state, TIMEOUT_MS).await.unwrap();
+        let view = first.controller.view();
+        assert_eq!((view.level, view.member_levels()[&7].level), (ClusterLevel(4), ClusterLevel(4)));
+    }
+    first.controller.unregister_broker(7, TIMEOUT_MS).await.unwrap();
     first.until(|view| view.level == ClusterLevel::LATEST).await;
     cluster.stop().await;
 }

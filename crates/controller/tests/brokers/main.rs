@@ -493,8 +493,8 @@ impl Coordinator for FaultyCoordinator {
     fn session(&self) -> tree::SessionId {
         self.client.session()
     }
-    fn voter_ids(&self) -> Vec<i32> {
-        self.client.voter_ids()
+    fn voters_below(&self, level: ClusterLevel) -> Vec<i32> {
+        self.client.voters_below(level)
     }
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (tree::Zxid, Vec<Written>)> {
         let is_state = |write: &Write| matches!(write, Write::Set { path, .. } if path.ends_with("/state"));
