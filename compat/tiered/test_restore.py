@@ -452,6 +452,20 @@ def test_backups_follow_changes_survive_an_outage_and_are_pruned(bucket: Bucket)
         assert tree_objects(bucket) == objects
 
 
+def test_a_missing_increment_in_the_middle_of_the_znode_backup_is_replaced_at_once(bucket: Bucket) -> None:
+    with TieredCluster(bucket, 1, {INTERVAL: 200}) as cluster, zookeeper(cluster) as client:
+        wait_backup(cluster)
+        for number in range(3):
+            client.create(f"/change-{number}")
+            wait_backup(cluster)
+        full_backups, increment = set(tree_objects(bucket, ".full")), tree_objects(bucket)[-3]
+        assert increment not in full_backups
+        bucket.delete(increment)
+        # A backup that reports success must be complete.
+        wait_backup(cluster)
+        assert set(tree_objects(bucket, ".full")) - full_backups
+
+
 def test_a_node_without_a_broker_warns_that_it_writes_no_backups(tmp_path: Path) -> None:
     node = Node({"listeners": "", "remote.log.storage.url": (tmp_path / "bucket").as_uri()}, tmp_path)
     output = restore(node, "--dry-run", code=1)

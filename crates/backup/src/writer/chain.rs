@@ -2,11 +2,13 @@
 //!
 //! Invariants: a chain's sequence number is chosen before the leadership is confirmed, so every successor's chain sorts
 //! after it. A leader deletes only chains that sort before its own, and only while a listing shows its own to be complete.
-//! A chain that has lost its first or its last object ends in the next interval.
+//! A chain of the znodes or the schemas that has lost any object ends in the next interval. So does a chain of a group topic that
+//! has lost its first or its last object.
 //! Tested in `compat/tiered` and `testing/sim/regressions`.
 use super::source::Source;
 use broker::{BackupMonitor, Tiering};
 use controller::tiering::TieringError;
+use controller::view::is_coordinator_topic;
 use remote::RemoteError;
 use remote::backup::{BackupWriter, ChainId, expired_chains};
 
@@ -66,8 +68,8 @@ impl ChainWriter<'_> {
             match self.upload(source, &chain.id, Some(chain.end_offset)).await {
                 Ok((key, end_offset, cost)) => {
                     // This follows the upload, so that it detects a loss of the previous object just before the upload too.
-                    let is_readable = self.can_read_first_and_last_object(chain).await;
-                    chain.is_check_due |= is_check_due || !is_readable;
+                    let seems_complete = self.seems_complete(source, chain).await;
+                    chain.is_check_due |= is_check_due || !seems_complete;
                     if end_offset != chain.end_offset {
                         chain.last_key = key;
                     }
@@ -136,9 +138,14 @@ impl ChainWriter<'_> {
         Ok((key, end_offset, bytes + REQUEST_BYTES))
     }
 
-    /// Reads one byte of each, which costs much less than a listing.
-    async fn can_read_first_and_last_object(&self, chain: &OpenChain) -> bool {
+    /// The check in each interval. The group topics have many partitions, so it reads only one byte of the first and the last object
+    /// of their chains, which costs much less than a listing.
+    async fn seems_complete(&self, source: &Source, chain: &OpenChain) -> bool {
         let store = self.tiering.store();
+        if !is_coordinator_topic(&source.name.topic) {
+            let listed = store.backup_chain(&source.name, &chain.id).await;
+            return matches!(listed, Ok(Some(listed)) if listed.is_complete_to(chain.end_offset));
+        }
         store.get(&chain.first_key, 0..1).await.is_ok()
             && (chain.last_key == chain.first_key || store.get(&chain.last_key, 0..1).await.is_ok())
     }
@@ -151,8 +158,7 @@ impl ChainWriter<'_> {
             own.remaining_bytes = 0;
             return Err(TieringError::Outdated);
         }
-        let listed = chains.last().filter(|chain| chain.id == own.id);
-        if listed.and_then(|chain| Some(chain.contiguous().last()?.end_offset)) < Some(own.end_offset) {
+        if !chains.last().is_some_and(|chain| chain.id == own.id && chain.is_complete_to(own.end_offset)) {
             own.remaining_bytes = 0;
             return Err(RemoteError::NotFound(format!("with a part of the backup of {}", source.name)).into());
         }

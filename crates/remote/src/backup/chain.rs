@@ -40,9 +40,13 @@ impl ChainId {
         end_offset: i64,
         time_ms: i64,
     ) -> String {
-        let ChainId { sequence, epoch, topic_id } = self;
         let base = base_offset.map_or(FULL.to_owned(), |offset| offset.to_string());
-        format!("backup/{log}/{sequence:010}.{epoch}.{topic_id}/{end_offset:020}.{time_ms}.{base}")
+        format!("{}/{end_offset:020}.{time_ms}.{base}", self.directory(log))
+    }
+
+    fn directory(&self, log: &TopicPartition) -> String {
+        let ChainId { sequence, epoch, topic_id } = self;
+        format!("backup/{log}/{sequence:010}.{epoch}.{topic_id}")
     }
 }
 
@@ -76,6 +80,11 @@ impl Chain {
         let next = |last: &&BackupObject| by_base.get(&Some(last.end_offset)).copied();
         std::iter::successors(by_base.get(&None).copied(), next).collect()
     }
+
+    /// Whether the chain has every object up to an offset.
+    pub fn is_complete_to(&self, end_offset: i64) -> bool {
+        self.contiguous().last().is_some_and(|last| last.end_offset >= end_offset)
+    }
 }
 
 /// The chains that a full backup had replaced by `cutoff_ms`. All of them are older than `own`.
@@ -90,6 +99,15 @@ impl Store {
     /// The chains of a log, oldest first.
     pub async fn backup_chains(&self, log: &TopicPartition) -> Result<Vec<Chain>, RemoteError> {
         Ok(chains_of(&self.list(&format!("backup/{log}")).await?))
+    }
+
+    /// One chain of a log, unless it has no objects.
+    pub async fn backup_chain(
+        &self,
+        log: &TopicPartition,
+        id: &ChainId,
+    ) -> Result<Option<Chain>, RemoteError> {
+        Ok(chains_of(&self.list(&id.directory(log)).await?).pop())
     }
 
     /// The chains of all logs.
@@ -146,6 +164,7 @@ mod tests {
         let offsets = [(None, 5), (None, 10), (Some(10), 15), (Some(10), 20), (Some(20), 20), (Some(25), 30)];
         let chains = chains(&offsets.map(|(base, end)| (id(1, 0), base, end)));
         assert_eq!(chains[0].contiguous().iter().map(|it| it.end_offset).collect::<Vec<_>>(), [10, 20]);
+        assert_eq!([15, 20, 30].map(|end| chains[0].is_complete_to(end)), [true, true, false]);
     }
 
     #[test]
