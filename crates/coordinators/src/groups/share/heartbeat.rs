@@ -150,12 +150,11 @@ impl ShareGroup {
         }
     }
 
-    /// Changes with the number of initialized partitions in each topic.
+    /// Changes with the number of partitions in each topic that are initialized and not being reset.
     fn hash(&self, wanted: &[&TopicView]) -> i64 {
         let mut hasher = DefaultHasher::new();
         for topic in wanted {
-            let ready = self.persisted.topics.initialized.get(&topic.id);
-            (topic.id, ready.map_or(0, |ready| ready.partitions.len())).hash(&mut hasher);
+            (topic.id, self.persisted.topics.ready_count(topic.id)).hash(&mut hasher);
         }
         hasher.finish() as i64
     }

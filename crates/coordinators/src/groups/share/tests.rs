@@ -274,6 +274,23 @@ fn a_reset_has_a_higher_epoch_than_the_group_and_its_states() {
     }
 }
 
+#[test]
+fn a_partition_is_listed_but_not_assigned_until_its_reset_completes() {
+    let (mut bench, starts) = (Bench::new(), BTreeMap::from([((T, 0), 5)]));
+    bench.reads("a", 0);
+    bench.finish_state_tasks();
+    bench.beat("a", -1, &[]).unwrap();
+    bench.administer(|group, context, effects| group.begin_altering(&starts, 1, context, effects)).unwrap();
+    let mut loaded = bench.loaded(0, true);
+    let group = ShareGroup::of(&mut loaded.entry, false).unwrap();
+    assert_eq!(group.existing_partitions(&bench.view), [(T, 0), (T, 1)]);
+    bench.wait(1000);
+    assert_eq!(bench.reads("a", 0).1, [1]);
+    bench.finish_state_tasks();
+    bench.wait(1000);
+    assert_eq!(bench.reads("a", 0).1, [0, 1]);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 60, failure_persistence: None, ..ProptestConfig::default() })]
 

@@ -17,7 +17,7 @@ pub(crate) struct Named {
     pub(super) partitions: BTreeSet<i32>,
 }
 
-/// A group's initializing, initialized and deleting partitions.
+/// A group's initializing, initialized and deleting partitions. A partition that is being reset is in the first two lists.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Topics {
     pub(super) initializing: BTreeMap<Uuid, Named>,
@@ -75,10 +75,21 @@ impl Topics {
     pub(super) fn assignable(&self, topics: &[&TopicView]) -> Assignment {
         let ready = |topic: &&TopicView| {
             let mut partitions = self.initialized.get(&topic.id)?.partitions.clone();
-            partitions.retain(|index| topic.partition(*index).is_some());
-            Some((topic.id, partitions))
+            partitions.retain(|index| {
+                topic.partition(*index).is_some() && !has(&self.initializing, (topic.id, *index))
+            });
+            (!partitions.is_empty()).then_some((topic.id, partitions))
         };
         topics.iter().filter_map(ready).collect()
+    }
+
+    /// How many partitions of a topic are initialized and not being reset.
+    pub(super) fn ready_count(&self, topic: Uuid) -> usize {
+        let Some(initialized) = self.initialized.get(&topic) else { return 0 };
+        match self.initializing.get(&topic) {
+            Some(initializing) => initialized.partitions.difference(&initializing.partitions).count(),
+            None => initialized.partitions.len(),
+        }
     }
 
     /// The listed partitions that a topic does not have. The source of a cluster link had them.
@@ -106,9 +117,9 @@ impl Topics {
         (0..).take(topic.partitions.len()).filter(|index| is_lacking((topic.id, *index))).collect()
     }
 
-    /// Marks the state of a partition as being initialized or reinitialized.
+    /// Marks the state of a partition as being initialized or reset. An existing state stays listed as initialized, because it
+    /// keeps its start offset if the reset fails.
     pub(super) fn begin(&mut self, topic: &TopicView, index: i32) {
-        take(&mut self.initialized, (topic.id, index));
         add(&mut self.initializing, (topic.id, index), &topic.name);
     }
 
