@@ -112,13 +112,13 @@ impl Log {
 
     /// Whether compaction may have removed earlier records because of those from `offset` on, so that the whole log must be fetched
     /// again if these are replaced. Compaction uses the records of the closed segments, and the outcomes of their transactions, whose
-    /// markers can be in the active segment.
+    /// markers can be in the active segment. If the log has copied gaps, any later record can have caused them.
     pub fn truncation_invalidates_compaction(&self, offset: i64) -> bool {
         if !self.may_be_compacted() {
             return false;
         }
         let active = self.active().base_offset;
-        if offset < active {
+        if offset < active || self.integrity.has_gaps_file.load(Ordering::Acquire) {
             return true;
         }
         // If the log cannot be read, any transaction may be affected.

@@ -245,6 +245,8 @@ fn a_replica_counts_as_compacted_if_it_has_copied_a_gap_before_or_within_a_batch
         builder.append(NOW, Some(&[1]), Some(&[1]), &[]).unwrap();
         log.append_with_offsets(&[builder.build().unwrap()]).unwrap();
         put(&log, 2, Some(0));
+        let in_active_segment = log.truncation_invalidates_compaction(last_offset + 1);
+        assert_eq!(in_active_segment, is_compacted);
         log.roll().unwrap();
         put(&log, 3, Some(0));
         assert_compacted_without_policy(bench, log, is_compacted);
