@@ -206,22 +206,15 @@ fn the_step_lists_of_fixed_faults_pass_part_4() {
     replay_regressions(4);
 }
 
-/// A change of timing can make a list pass without reaching its branch.
 #[test]
-fn step_lists_reach_their_coverage_marks() {
-    for (list, mark) in [
-        ("last-copy-in-an-open-transaction", "broker.transaction_outcome_is_lost"),
-        ("replicas-moved-after-the-backup-of-the-znodes", "broker.unknown_partition_restored"),
-        ("restore-znodes-from-before-a-repeated-upload", "broker.missing_segment_is_replaced"),
-        ("retention-during-a-demotion", "link.cut_found_later_start"),
-        ("unclean-election-of-an-outdated-replica", "controller.unclean_election"),
-    ] {
-        let file = format!("{}/regressions/{list}.steps", env!("CARGO_MANIFEST_DIR"));
-        // The output is the report of the run, which lists its marks.
-        let output = nodes(&["--here", "--replay", &file]);
-        let report = String::from_utf8_lossy(&output.stdout);
-        assert!(report.contains(mark) || !cfg!(debug_assertions), "{list} misses {mark}: {report}");
-    }
+fn a_step_list_fails_if_it_does_not_reach_its_coverage_mark() {
+    let file = concat!(env!("CARGO_TARGET_TMPDIR"), "/unreached.steps");
+    std::fs::write(file, "setup seed=1 nodes=1\nreaches link.partition_diverged\n").unwrap();
+    let output = nodes(&["--replay", file]);
+    let listing = String::from_utf8_lossy(&output.stdout);
+    let is_reported = listing.contains("the coverage mark link.partition_diverged was not reached");
+    assert_eq!(is_reported, cfg!(debug_assertions), "{listing}");
+    assert_eq!(output.status.success(), !is_reported, "{listing}");
 }
 
 /// Replays a file of `regressions/`, which must pass, and returns its trace.

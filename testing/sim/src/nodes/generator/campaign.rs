@@ -81,18 +81,31 @@ impl Campaign {
         report_of(child)
     }
 
-    /// Runs lists, and prints them with the outcome of each step. Returns whether all passed.
+    /// Runs lists, and prints them with the outcome of each step. Returns whether all passed and reached their coverage marks.
     pub fn replay(&self, lists: &[StepList]) -> io::Result<bool> {
         let (mut coverage, mut has_passed) = (Coverage::default(), true);
         for list in lists {
             let report = self.run_list(list, self.options)?;
             coverage.add(report.marks.iter().map(String::as_str));
-            has_passed &= self.print(&report)?;
+            has_passed &= self.print(&report)? && self.check_marks(list, &report);
         }
         if self.lists_marks {
             print!("{}", coverage.report()?);
         }
         Ok(has_passed)
+    }
+
+    /// Prints the marks that a list requires and its run has not reached. Returns whether there are none.
+    fn check_marks(&self, list: &StepList, report: &Report) -> bool {
+        // Other builds record no marks, and with these options only a violation counts.
+        if !cfg!(debug_assertions) || self.options.mutant.is_some() || self.options.until.is_some() {
+            return true;
+        }
+        let missed: Vec<&String> = list.marks.iter().filter(|mark| !report.marks.contains(*mark)).collect();
+        for mark in &missed {
+            println!("# FAILED: the coverage mark {mark} was not reached");
+        }
+        missed.is_empty()
     }
 
     fn print(&self, report: &Report) -> io::Result<bool> {

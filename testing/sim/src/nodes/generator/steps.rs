@@ -11,6 +11,8 @@ use std::str::FromStr;
 const OTHER_CLUSTER: &str = "other-cluster";
 /// The flag of [`Step::is_repeated`].
 const UNTIL_DONE: &str = "until-done";
+/// Begins a line with one of [`StepList::marks`].
+const REACHES: &str = "reaches ";
 
 /// The features of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -562,6 +564,8 @@ impl From<Action> for Step {
 pub struct StepList {
     pub(super) setup: Setup,
     pub(super) steps: Vec<Step>,
+    /// The coverage marks that a replay must reach. After a change of timing, a list could otherwise pass without testing its branch.
+    pub(super) marks: Vec<String>,
 }
 
 impl StepList {
@@ -610,6 +614,7 @@ impl fmt::Display for Step {
 impl fmt::Display for StepList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{}", self.setup)?;
+        self.marks.iter().try_for_each(|mark| writeln!(f, "{REACHES}{mark}"))?;
         self.steps.iter().try_for_each(|step| writeln!(f, "{step}"))
     }
 }
@@ -637,6 +642,13 @@ impl FromStr for StepList {
                 is_repeated: line.contains(UNTIL_DONE),
             })
         };
-        Ok(StepList { setup, steps: lines.map(step).collect::<Result<_, String>>()? })
+        let (mut steps, mut marks) = (Vec::new(), Vec::new());
+        for line in lines {
+            match line.strip_prefix(REACHES) {
+                Some(mark) => marks.push(mark.trim().to_owned()),
+                None => steps.push(step(line)?),
+            }
+        }
+        Ok(StepList { setup, steps, marks })
     }
 }
