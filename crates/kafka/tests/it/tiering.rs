@@ -618,6 +618,7 @@ async fn a_leader_that_lost_uploaded_records_continues_after_them() {
     until(async || list_offset(&node, -1).await.is_ok()).await;
     assert_eq!(node.client().await.produce("t", 0, batch(&["next"])).await.base_offset, 4);
     assert_reads(&node, 0..5).await;
+    base::marks::assert_reached("broker.leader_restarts_from_bucket");
     node.stop().await;
 }
 

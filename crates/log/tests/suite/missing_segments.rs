@@ -67,6 +67,7 @@ fn a_deleted_segment_is_corruption_at_every_start_until_it_is_fetched_again() {
         assert_eq!((log.log_end_offset(), problem_kinds(&bench)), ((base - 2).max(0), vec![]));
         assert_intact(&bench.open_replica(false, 0));
     }
+    base::marks::assert_reached("log.segment_is_missing");
 }
 
 #[test]
