@@ -263,7 +263,8 @@ impl Cluster {
         });
     }
 
-    fn change(&self, change: impl FnOnce(&mut ClusterView)) {
+    /// Publishes a changed view.
+    pub fn change(&self, change: impl FnOnce(&mut ClusterView)) {
         self.views.send_modify(|view| {
             let mut next = ClusterView::clone(view);
             change(&mut next);

@@ -2,16 +2,34 @@
 //! ran in this cluster, and leave it the offsets of the source's group with the same ID.
 //!
 //! Invariant: a local group has a membership record, so compaction cannot remove the group together with its offsets. If it has no
-//! other one, that is the record of an empty classic group. A transactional batch cannot contain it, so a group that has only committed
-//! in transactions gets it in a move, or from the first expiration that finds it without offsets.
-//! Tested in `crates/coordinators/src/groups/tests/local_retention.rs`.
+//! other one, that is the record of an empty classic group.
+//! Tested in `crates/coordinators/src/groups/tests/local_retention.rs` and `crates/coordinators/src/tests/groups.rs`.
 use super::classic::{Classic, Group};
+use super::coordinator::Groups;
 use super::entry::Entry;
 use super::kind::Kind;
 use super::records::GroupRecord;
 use crate::effects::Effects;
-use crate::machine::Now;
+use crate::machine::{Machine, Now};
 use controller::view::ClusterView;
+use kafka_wire::ErrorCode;
+use std::sync::Arc;
+
+impl Groups {
+    /// Writes the membership record of a new local group before a transactional commit, whose batch cannot contain it. The response to
+    /// that commit waits for both batches.
+    pub(super) fn create_if_local(&self, id: &Arc<str>) -> Result<(), ErrorCode> {
+        if !self.partitions.view().link.as_ref().is_some_and(|link| link.is_local_group(id)) {
+            return Ok(());
+        }
+        let step = self.shards.step(id, |entry, context, effects| {
+            if entry.is_vacant() {
+                entry.record_existence(context.now, effects);
+            }
+        });
+        step.map(|written| written.at_once())
+    }
+}
 
 impl Entry {
     /// Whether the cluster link names this group in `--local-groups`.
