@@ -242,6 +242,16 @@ fn a_local_group_returns_to_the_beginning_of_a_compacted_partition_that_is_copie
     assert!(lowered.is_some_and(|line| line.ends_with(expected)), "{trace}");
 }
 
+/// The judge allows a standby to have either history after a restore.
+#[test]
+fn a_release_does_not_cover_the_records_that_a_later_restore_loses() {
+    let trace = trace_of("restore-of-the-source-during-a-release");
+    let outcomes = Vec::from_iter(trace.lines().filter(|line| line.starts_with("link-status ")));
+    let [_, after_restore, after_release] = outcomes[..] else { panic!("{trace}") };
+    assert!(after_restore.ends_with("the link waits for the operator"), "{trace}");
+    assert!(after_release.ends_with("no lag"), "{trace}");
+}
+
 /// All times are simulated. If a change of timing moves the poll out of the range, adjust the list's first wait.
 #[test]
 fn the_stored_time_of_a_complete_copy_includes_the_age_of_a_slow_poll() {
