@@ -39,10 +39,10 @@ pub(crate) async fn settle(context: &LinkContext, link: &LinkView) -> Result<(),
         false => link.state.accepts_writes(),
     };
     let view = context.controller.view();
-    let from = view.topic(if to_local { OFFSETS_TOPIC } else { LOCAL_GROUPS_TOPIC });
+    let from = view.topic(origin_topic(to_local));
     let Some(from) = from.filter(|_| is_needed) else { return Ok(()) };
     let deadline = Instant::now() + MOVE_TIMEOUT;
-    while let Err(error) = move_offsets(context, link, to_local, from.partitions.len()).await {
+    while let Err(error) = move_offsets(context, link, to_local).await {
         if Instant::now() >= deadline {
             let advice = if to_local { "" } else { ". Deleting the topic __local_group_state gives them up" };
             return Err(format!("cannot move the offsets of the local groups: {error}{advice}"));
@@ -60,12 +60,35 @@ pub(crate) async fn settle(context: &LinkContext, link: &LinkView) -> Result<(),
     Ok(())
 }
 
-async fn move_offsets(
+/// The groups that have offsets at the source and whose IDs match the expression, but which do not exist in this cluster. A switch
+/// leaves them those offsets. That is right for consumers that move here from the source, and wrong for those of a local group that has
+/// expired or was deleted. Nothing distinguishes the two cases.
+pub(crate) async fn only_at_source(context: &LinkContext, link: &LinkView) -> Result<Vec<String>, String> {
+    if !link.copies_coordinators || link.local_groups.is_none() {
+        return Ok(Vec::new());
+    }
+    let mut copied = read_groups(context, link, true).await?;
+    copied.retain(|_, offsets| !offsets.is_empty());
+    if copied.is_empty() {
+        return Ok(Vec::new());
+    }
+    let local = read_groups(context, link, false).await?;
+    Ok(copied.into_keys().filter(|id| !local.contains_key(id)).collect())
+}
+
+/// The topic from which a move reads.
+fn origin_topic(to_local: bool) -> &'static str {
+    if to_local { OFFSETS_TOPIC } else { LOCAL_GROUPS_TOPIC }
+}
+
+/// The offsets of the matching groups in the [`origin_topic`], from all nodes.
+async fn read_groups(
     context: &LinkContext,
     link: &LinkView,
     to_local: bool,
-    partitions: usize,
-) -> Result<(), String> {
+) -> Result<BTreeMap<String, Vec<MovedOffset>>, String> {
+    let partitions =
+        context.controller.view().topic(origin_topic(to_local)).map_or(0, |it| it.partitions.len());
     let request = NodeRequest::Groups(GroupsRequest::Export { to_local });
     let (mut read, mut groups) = (BTreeSet::new(), BTreeMap::new());
     for exported in context.call_nodes::<ExportedGroups>(link, request).await?.into_values() {
@@ -77,6 +100,11 @@ async fn move_offsets(
     if read.len() < partitions {
         return Err("a partition with their offsets has no leader".to_owned());
     }
+    Ok(groups)
+}
+
+async fn move_offsets(context: &LinkContext, link: &LinkView, to_local: bool) -> Result<(), String> {
+    let groups = read_groups(context, link, to_local).await?;
     let Some(first) = groups.keys().next() else { return Ok(()) };
     // This creates the topic.
     coordinator(context, to_local).find(first).await.map_err(|error| error.to_string())?;

@@ -4,6 +4,7 @@
 //! after the failover was requested.
 //! Tested in `compat/links/test_control.py` and `compat/links/test_transitions.py`.
 use super::run::Run;
+use super::verification::warn_of_absent_local_groups;
 use super::{Driver, DriverError, Result, SYNC_INTERVAL};
 use crate::follower::TOPICS_PER_REQUEST;
 use crate::transition::require;
@@ -50,7 +51,8 @@ impl LinkRuntime {
             require(&link, "failover", &[LinkState::Following, LinkState::Forwarding])?;
         }
         let missing = self.missing_data(&link).await;
-        let resolved = self.resolve_on_nodes(&link, true, &missing).await?;
+        let mut resolved = self.resolve_on_nodes(&link, true, &missing).await?;
+        resolved.warnings.extend(warn_of_absent_local_groups(&self.context, &link).await);
         Ok(merged(missing, resolved))
     }
 
@@ -163,6 +165,7 @@ impl Driver {
         let holds =
             run.link.topics.iter().filter_map(|(name, it)| Some(held_warning(name, it.hold.as_ref()?)));
         planned.warnings.extend(holds);
+        planned.warnings.extend(warn_of_absent_local_groups(&self.context, &run.link).await);
         let deadline = Instant::now() + REPLICATION_TIMEOUT;
         let partitions = loop {
             let partitions = status::collect(&self.context, &run.link).await.partitions;
