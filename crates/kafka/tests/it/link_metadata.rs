@@ -1,7 +1,8 @@
-//! A cluster link with an invalid topic znode, with a recreated topic, in a fail-back, and with delayed requests.
+//! A cluster link with an invalid topic znode, with a recreated topic, with changed settings, in a fail-back, and with delayed requests.
 use crate::forwarding::{SMALL, alter, end_offset, errors, following, options};
 use crate::requests::TOPIC;
 use bytes::Bytes;
+use controller::admin::{ConfigChanges, ConfigResource};
 use controller::link::{LinkRequest, PromoteOptions, StartOptions};
 use controller::{ClusterLevel, layout};
 use ensemble::link::{Promotion, StoredState, TreeRequest};
@@ -29,6 +30,39 @@ async fn restart_with_invalid_znode(node: Node) -> (Node, Option<Bytes>) {
 
 fn topic_id(node: &Node, topic: &str) -> Option<Uuid> {
     node.controller.view().topic(topic).map(|it| it.id)
+}
+
+async fn set_retention(node: &Node, topic: &str, ms: i64) {
+    let (resource, value) = (ConfigResource::Topic(topic.to_owned()), ms.to_string());
+    let pairs = [("retention.ms", Some(value.as_str()))];
+    node.controller
+        .alter_configs(&resource, ConfigChanges::Replacement(&pairs), false, 30_000)
+        .await
+        .unwrap();
+}
+
+fn retention_ms(node: &Node, topic: &str) -> Option<i64> {
+    node.controller.view().topic(topic).map(|it| it.config.retention_ms)
+}
+
+/// A retention above the default.
+const YEAR_MS: i64 = 365 * 86_400_000;
+
+#[tokio::test]
+async fn a_record_is_not_written_back_before_a_longer_retention() {
+    let (source, target) = following(&[], None).await;
+    alter(&target, LinkRequest::Promote(PromoteOptions { quiet_ms: 0, ..Default::default() })).await.unwrap();
+    // Each record arrives soon after a round of the metadata, so the next change is made long before the next round.
+    for years in 1..=3 {
+        set_retention(&target, TOPIC, years * YEAR_MS).await;
+        until(|| async {
+            !target.client().await.produce(TOPIC, 0, batch(&["c"])).await.error_code.is_error()
+        })
+        .await;
+        wait_until(|| end_offset(&source, TOPIC) == 2 + years).await;
+        assert_eq!(retention_ms(&source, TOPIC), Some(years * YEAR_MS));
+    }
+    tokio::join!(target.stop(), source.stop());
 }
 
 #[tokio::test]

@@ -4,18 +4,23 @@
 //! Each round starts from the source's log end offsets, so a write with an unknown outcome is never simply repeated. Batches
 //! and markers are sent in the order of `pipeline`, and count as written when the source's high watermark has passed them.
 //!
-//! Invariant: nothing is sent to a partition whose last batch at the source differs from the local one.
-//! Tested in `compat/links/test_records.py`.
+//! Invariants: nothing is sent to a partition whose last batch at the source differs from the local one. Nothing is sent to a broker
+//! whose configuration of the topic can remove records that the local one keeps.
+//! Tested in `compat/links/test_records.py` and `crates/kafka/tests/it/link_metadata.rs`.
 use super::DataLink;
 use super::assignment::Assignment;
 use super::leader::SourceLeader;
 use super::pipeline::{self, Accepted, Item, Request};
 use super::replica::{Assigned, Problem};
+use crate::check::optional;
 use crate::follower::{Connection, Found, REQUEST_TIMEOUT, by_topic, may_be_written_back};
+use crate::sync::source_keeps_less;
 use broker::{Cursor, RequiredRole};
 use client::Error;
 use client::kafka::Call as _;
+use controller::config::TopicConfig;
 use controller::link::LinkView;
+use controller::view::TopicView;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use kafka_wire::messages::describe_producers::TopicRequest;
@@ -45,11 +50,16 @@ const MARKER_TIMEOUT: Duration = Duration::from_secs(120);
 const MARKER_BYTES: usize = 78;
 /// The source authorizes transactional batches by the request's transactional ID.
 const TRANSACTIONAL_ID: &str = "zoolog-link";
+const AWAITS_CONFIG: &str = "the source would remove records that this cluster keeps, because the topic's retention or compaction \
+                             settings have not been written back; if this persists, set the same values on the topic in both clusters";
 
 /// The worker for one source broker.
 pub(super) struct WriteBack {
     link: Arc<DataLink>,
     leader: SourceLeader,
+    /// For each topic, the local configuration for which the broker's was found sufficient. It is compared by identity, because
+    /// the source can have received another value between two equal ones.
+    checked_configs: BTreeMap<Arc<str>, Arc<TopicConfig>>,
 }
 
 /// The batches of one partition that a round has yet to send.
@@ -81,7 +91,7 @@ type Outcomes = Vec<(usize, Result<Option<i64>, ErrorCode>)>;
 
 impl WriteBack {
     pub(super) fn new(link: Arc<DataLink>, leader: SourceLeader) -> WriteBack {
-        WriteBack { link, leader }
+        WriteBack { link, leader, checked_configs: BTreeMap::new() }
     }
 
     pub(super) async fn run(mut self, assignments: watch::Receiver<Assignment>) {
@@ -95,6 +105,7 @@ impl WriteBack {
                         (now_ms + IN_FLIGHT_WAIT_MS, Accepted::default());
                 }
                 previous = assignment.clone();
+                self.checked_configs.clear();
             }
             let (writes, watches) = (link.writes_back && !link.is_paused, now_ms >= next_watch_ms);
             if watches {
@@ -125,6 +136,7 @@ impl WriteBack {
         let connection = self.leader.connect().await?;
         self.locate(&connection, link, due).await?;
         let mut queues = if writes { self.read(due).await } else { Vec::new() };
+        self.check_configs(&connection, &mut queues).await?;
         let sends = !queues.is_empty();
         self.look_up_coordinator_epochs(&connection, &mut queues).await?;
         loop {
@@ -275,6 +287,40 @@ impl WriteBack {
             )));
         }
         Ok(batches)
+    }
+
+    /// Removes the queues of the topics for which the broker lacks a setting that keeps more records. The driver writes it back.
+    /// The local configuration is read after the batches, so it includes every change that preceded them.
+    async fn check_configs(&mut self, connection: &Connection, queues: &mut Vec<Queue>) -> Result<(), Error> {
+        let view = self.link.controller.view();
+        let mut topics: Vec<&Arc<TopicView>> = Vec::new();
+        for queue in queues.iter() {
+            topics.extend(view.topic(queue.assigned.partition.topic()));
+        }
+        topics.dedup_by_key(|topic| topic.id);
+        topics.retain(|topic| {
+            self.checked_configs.get(&topic.name).is_none_or(|it| !Arc::ptr_eq(it, &topic.config))
+        });
+        let names: Vec<&str> = topics.iter().map(|topic| &*topic.name).collect();
+        let mut configs = optional(connection.topic_configs(&names).await)?.unwrap_or_default().into_iter();
+        for topic in topics {
+            let problem = match configs.next() {
+                Some(Ok(entries)) => source_keeps_less(&view.broker_config, &topic.overrides, entries)
+                    .then(|| Problem::Transient(AWAITS_CONFIG.to_owned())),
+                Some(Err(code)) if code.is_retriable() => Some(Problem::from(code)),
+                // The driver cannot write back a configuration that the link may not read, and reports that.
+                _ => None,
+            };
+            let Some(problem) = problem else {
+                self.checked_configs.insert(topic.name.clone(), topic.config.clone());
+                continue;
+            };
+            base::mark!("link.write_back_awaits_config");
+            for queue in queues.extract_if(.., |it| *it.assigned.partition.topic() == topic.name) {
+                self.link.back_off(&queue.assigned, problem.clone());
+            }
+        }
+        Ok(())
     }
 
     async fn look_up_coordinator_epochs(

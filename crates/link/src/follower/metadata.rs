@@ -1,12 +1,12 @@
 //! Reads another cluster's settings, ACLs and quotas.
-use super::requests::Results;
+use super::requests::{Connection, Results};
 use crate::error_code::check;
 use client::Error;
 use client::kafka::{BrokerClient, Kafka};
 use controller::quotas::QuotaEntity;
 use kafka_wire::ErrorCode;
-use kafka_wire::messages::DescribeConfigsRequest;
 use kafka_wire::messages::describe_configs::{DescribeConfigsResource, DescribeConfigsResourceResult};
+use kafka_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use security::authorizer::AclBinding;
 use std::collections::{BTreeMap, BTreeSet};
 use takeover::kafka::quota_entity;
@@ -48,6 +48,28 @@ fn config_entry(entry: &DescribeConfigsResourceResult) -> ConfigEntry {
     ConfigEntry { key: entry.name.to_string(), value: entry.value.as_ref().map(|it| it.to_string()), origin }
 }
 
+fn configs_request(resource_type: i8, names: &[&str]) -> DescribeConfigsRequest {
+    let mut request = DescribeConfigsRequest::default();
+    request.resources.extend(names.iter().map(|name| DescribeConfigsResource {
+        resource_type,
+        resource_name: (*name).into(),
+        configuration_keys: None,
+    }));
+    request
+}
+
+fn configs_in(response: &DescribeConfigsResponse, names: &[&str]) -> Results<Vec<ConfigEntry>> {
+    let results = &response.results;
+    names
+        .iter()
+        .map(|name| match results.iter().find(|it| *it.resource_name == **name) {
+            None => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
+            Some(result) if result.error_code.is_error() => Err(result.error_code),
+            Some(result) => Ok(result.configs.iter().map(config_entry).collect()),
+        })
+        .collect()
+}
+
 /// The configuration of resources of one type, in the order of `names`.
 pub async fn source_configs(
     source: &Kafka,
@@ -56,22 +78,23 @@ pub async fn source_configs(
 ) -> Result<Results<Vec<ConfigEntry>>, Error> {
     let mut configs = Results::new();
     for chunk in names.chunks(TOPICS_PER_REQUEST) {
-        let mut request = DescribeConfigsRequest::default();
-        request.resources.extend(chunk.iter().map(|name| DescribeConfigsResource {
-            resource_type,
-            resource_name: (*name).into(),
-            configuration_keys: None,
-        }));
-        let results = source.call_any(&request).await?.results;
-        configs.extend(chunk.iter().map(
-            |name| match results.iter().find(|it| *it.resource_name == **name) {
-                None => Err(ErrorCode::UNKNOWN_SERVER_ERROR),
-                Some(result) if result.error_code.is_error() => Err(result.error_code),
-                Some(result) => Ok(result.configs.iter().map(config_entry).collect()),
-            },
-        ));
+        let request = configs_request(resource_type, chunk);
+        let response = source.call_any(&request).await?;
+        configs.extend(configs_in(&response, chunk));
     }
     Ok(configs)
+}
+
+impl Connection {
+    /// The configuration of topics as this broker has applied it, in the order of `names`.
+    pub(crate) async fn topic_configs(&self, names: &[&str]) -> Result<Results<Vec<ConfigEntry>>, Error> {
+        let mut configs = Results::new();
+        for chunk in names.chunks(TOPICS_PER_REQUEST) {
+            let response = self.send(configs_request(OF_TOPIC, chunk)).await?;
+            configs.extend(configs_in(&response, chunk));
+        }
+        Ok(configs)
+    }
 }
 
 /// A topic's current `delete.retention.ms`, or 0 if the source does not return it. `None` if the topic is not compacted or is tiered.

@@ -41,15 +41,19 @@ async fn request(
     names: &[&str],
 ) -> Result<Vec<Result<SourceConfig, client::Error>>, client::Error> {
     let config_of = |entries: Result<Vec<ConfigEntry>, ErrorCode>| -> Result<SourceConfig, client::Error> {
-        let mut config = SourceConfig::default();
-        for entry in entries.or_else(|code| check(code, "the source").map(|()| Vec::new()))? {
-            let is_override = entry.origin == ConfigOrigin::Override;
-            let map = if is_override { &mut config.overrides } else { &mut config.inherited };
-            map.extend(entry.value.map(|value| (entry.key, value)));
-        }
-        Ok(config)
+        entries.or_else(|code| check(code, "the source").map(|()| Vec::new())).map(source_config)
     };
     Ok(source_configs(source, resource_type, names).await?.into_iter().map(config_of).collect())
+}
+
+fn source_config(entries: Vec<ConfigEntry>) -> SourceConfig {
+    let mut config = SourceConfig::default();
+    for entry in entries {
+        let is_override = entry.origin == ConfigOrigin::Override;
+        let map = if is_override { &mut config.overrides } else { &mut config.inherited };
+        map.extend(entry.value.map(|value| (entry.key, value)));
+    }
+    config
 }
 
 /// The configuration of each topic; `None` if the source does not permit reading it, or has just deleted the topic.
@@ -85,6 +89,20 @@ fn removes_more(old: &TopicConfig, new: &TopicConfig) -> bool {
         is_lower(old.retention_ms, new.retention_ms) || is_lower(old.retention_bytes, new.retention_bytes);
     (new.cleanup_policy.compact && !old.cleanup_policy.compact)
         || (new.cleanup_policy.delete && (is_shorter || !old.cleanup_policy.delete))
+}
+
+/// Whether the source, with these entries, can remove records that a local topic with these overrides keeps.
+pub(crate) fn source_keeps_less(
+    broker: &BrokerConfig,
+    overrides: &ConfigMap,
+    entries: Vec<ConfigEntry>,
+) -> bool {
+    // `changes_at_source` compares the same translation, so the write-back of the configuration removes each difference found here.
+    let translated = translate(broker, &source_config(entries), overrides, 1).0;
+    let [ours, theirs] = [overrides, &translated].map(|it| TopicConfig::effective(broker, it).0);
+    let compacts_earlier = theirs.min_compaction_lag_ms < ours.min_compaction_lag_ms
+        || theirs.delete_retention_ms < ours.delete_retention_ms;
+    removes_more(&ours, &theirs) || (theirs.cleanup_policy.compact && compacts_earlier)
 }
 
 /// The overrides during the delay of a change from `current` to `wanted`. They keep every record that either of the two keeps.
@@ -270,6 +288,31 @@ mod tests {
         ] {
             let found = during_delay(&BrokerConfig::default(), &map(current), map(wanted));
             assert_eq!(found, map(expected), "{current} / {wanted}");
+        }
+    }
+
+    #[test]
+    fn each_setting_with_which_the_source_removes_more_records_is_detected() {
+        let compact = |setting: &str| format!("cleanup.policy=compact {setting}");
+        for (ours, theirs, expected) in [
+            ("retention.ms=9".to_owned(), "retention.ms=5".to_owned(), true),
+            ("retention.ms=5".to_owned(), "retention.ms=9".to_owned(), false),
+            ("retention.ms=-1".to_owned(), String::new(), true),
+            (String::new(), "retention.bytes=5".to_owned(), true),
+            ("delete.retention.ms=9".to_owned(), "delete.retention.ms=5".to_owned(), false),
+            (String::new(), compact(""), true),
+            (compact(""), "cleanup.policy=compact,delete".to_owned(), true),
+            (compact("retention.ms=9"), compact("retention.ms=5"), false),
+            (compact("min.compaction.lag.ms=9"), compact(""), true),
+            (compact(""), compact("delete.retention.ms=5"), true),
+            (compact("delete.retention.ms=5"), compact(""), false),
+        ] {
+            for origin in [ConfigOrigin::Override, ConfigOrigin::Broker] {
+                let entry = |(key, value): (String, String)| ConfigEntry { key, value: Some(value), origin };
+                let entries = map(&theirs).into_iter().map(entry).collect();
+                let found = source_keeps_less(&BrokerConfig::default(), &map(&ours), entries);
+                assert_eq!(found, expected, "{ours} / {theirs} / {origin:?}");
+            }
         }
     }
 

@@ -161,10 +161,11 @@ impl Round<'_> {
     async fn write_back_configs(&self, topics: &[(&TopicView, &Topic)], report: &mut Report) -> Result<()> {
         let names: Vec<&str> = topics.iter().map(|(ours, _)| &*ours.name).collect();
         let configs = configs::readable(self.source, &names).await?;
-        let (broker, defaults) =
-            (self.context.controller.view().broker_config.clone(), defaults_of(&configs));
-        let mut outcome = Ok(());
-        for ((ours, theirs), config) in topics.iter().zip(&configs) {
+        let (mut outcome, defaults) = (Ok(()), defaults_of(&configs));
+        for ((earlier, theirs), config) in topics.iter().zip(&configs) {
+            // An outdated value could make the source remove records that have been written back since the round began.
+            let view = self.context.controller.view();
+            let Some(ours) = view.topic(&earlier.name).filter(|it| it.id == earlier.id) else { continue };
             let Some(config) = config else { continue };
             Box::pin(self.record_compaction(ours, config)).await?;
             let is_tiered_there = config.value(TIERED_KEY).is_some_and(|it| it.eq_ignore_ascii_case("true"));
@@ -175,7 +176,7 @@ impl Round<'_> {
                 );
             }
             let changes = changes_at_source(
-                &broker,
+                &view.broker_config,
                 (&ours.overrides, replication_factor(ours)),
                 (config, their_replication_factor(theirs)),
                 &defaults,

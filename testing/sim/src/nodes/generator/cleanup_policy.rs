@@ -1,6 +1,7 @@
 //! `zoolog topic set compacted cleanup.policy=...`.
 //!
 //! Invariant: the model forbids compaction only for records that are written after both clusters have had time to apply `delete`.
+//! During a write-back, only the promoted cluster gets that time, because the source must not receive a record before the setting.
 use super::execute::{Outcome, SKIPPED, done};
 use super::link_status::NO_LAG;
 use super::simulation::Simulation;
@@ -30,7 +31,8 @@ impl Simulation {
             return Ok(outcome);
         }
         self.wait(APPLY_MS)?;
-        let lag = self.await_link()?;
+        let writes_back = self.linked_cluster() == Some(self.active);
+        let lag = if writes_back { SKIPPED.to_owned() } else { self.await_link()? };
         let is_followed = was_compacted && lag == NO_LAG && self.standby() == Some(LinkState::Following);
         if [SKIPPED, NO_LAG].contains(&lag.as_str()) {
             let mut model = self.model.borrow_mut();

@@ -60,7 +60,7 @@ fn claims_no_lag(status: &LinkStatus) -> bool {
 
 impl Simulation {
     /// The cluster whose link copies records or writes them back.
-    fn linked_cluster(&self) -> Option<usize> {
+    pub(super) fn linked_cluster(&self) -> Option<usize> {
         match (self.standby(), self.clusters[self.active].link) {
             (Some(_), _) => Some(1 - self.active),
             (None, Some(LinkState::Promoted)) if self.link.writes_back => Some(self.active),
