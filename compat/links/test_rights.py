@@ -295,6 +295,34 @@ def test_an_empty_predecessor_is_reused_if_the_link_may_not_create_topics(with_s
     assert cli(source)("read", "orders", "--template", "{value}").split() == ["new"]
 
 
+def test_a_wait_fails_and_records_wait_while_the_source_refuses_a_setting(with_sasl, cluster, tmp_path):
+    (source, address), target = with_sasl("zoolog", AUTHORIZER | PLAIN), cluster(settings=AUTHORIZER)
+    (file := tmp_path / "source.properties").write_text(PLAIN_LOGIN + WIDER_ACCESS)
+    topics.create(source.kafka, "orders")
+    commit(source, "billing", "orders", 0)
+    transactions.producer(source.kafka, "writer")
+    for operations, *resources in (
+        ("read,write,delete,alter,describe-configs,alter-configs", "--topic", "*"),
+        ("read,delete,describe-configs,alter-configs", "--group", "*"),
+        ("write", "--transactional-id", "*"),
+        ("alter,describe-configs,alter-configs,cluster-action", "--cluster"),
+    ):
+        cli(source)("acl", "create", "--allow", "link", "--operation", operations, *resources)
+    eventually(lambda: len(acls(source)), 15)
+    target.link("start", "--from", address, "--no-tree", "--source-config", file)
+    target.cli(*PROMOTE)
+    target.link("status", "--wait")
+    cli(source)("acl", "create", "--deny", "link", "--operation", "alter-configs", "--topic", "orders")
+    target.cli("topic", "set", "orders", "retention.ms=-1")
+    assert "topic configuration" in target.cli.fails(1, "link", "status", "--wait", 1)
+    write(target, "orders", "kept")
+    target.wait_status("have not been written back")
+    assert cli(source)("read", "orders", "--template", "{value}").split() == []
+    cli(source)("topic", "set", "orders", "retention.ms=-1")
+    target.link("status", "--wait")
+    assert cli(source)("read", "orders", "--template", "{value}").split() == ["kept"]
+
+
 @pytest.mark.parametrize("kind", ["zoolog", *APACHE])
 def test_check_names_each_missing_permission_and_the_documented_acls_suffice(with_sasl, cluster, tmp_path, kind):
     (source, address), target = with_sasl(kind, AUTHORIZER | PLAIN), cluster(settings=AUTHORIZER)

@@ -352,7 +352,8 @@ async fn show_status(
         let is_late = wait.is_some_and(|limit| waited.saturating_sub(extension).as_secs() >= limit);
         if is_done || obstacle.is_some() || is_late {
             print_status(out, &status, lists_partitions)?;
-            let reason = format!("the copy has not caught up{}", obstacle.unwrap_or_default());
+            let cause = obstacle.or_else(|| has_records(&status, waited).then_some(LACKS_METADATA));
+            let reason = format!("the copy has not caught up{}", cause.unwrap_or_default());
             return if is_done { Ok(()) } else { Err(Failure::Failed(reason)) };
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -365,6 +366,10 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 const ASSUMED_LAG_MS: u64 = 4_000;
 /// How long a status may still show what an operator has just changed.
 const STATUS_DELAY: Duration = Duration::from_secs(3);
+
+/// The end of the message if only the metadata is behind.
+const LACKS_METADATA: &str = ": it may lack topic configuration or group offsets. Resolve the errors and warnings of the status. If \
+                              there are none, wait longer: a standby polls the configuration of 200 topics every 2 s";
 
 /// Why the copy cannot catch up by itself, as the end of a sentence.
 fn needs_operator(status: &Value) -> Option<&'static str> {
@@ -391,6 +396,16 @@ fn needs_operator(status: &Value) -> Option<&'static str> {
 
 /// Whether the copy has everything that the source had when the wait began.
 fn has_caught_up(status: &Value, waited: Duration) -> bool {
+    // A server of 0.3.0 does not report the lag of the metadata, so only its errors and its pause show that a poll is missing.
+    let has_metadata = match status.get("exact_metadata_lag_ms") {
+        Some(lag_ms) => is_within(lag_ms.as_u64(), waited),
+        None => status["is_paused"] != true && items(status, "errors").is_empty(),
+    };
+    has_metadata && has_records(status, waited)
+}
+
+/// Whether the copy has the topics, records and znodes that the source had when the wait began.
+fn has_records(status: &Value, waited: Duration) -> bool {
     let exact_lag_ms = status.get("exact_lag_ms").map_or(Some(ASSUMED_LAG_MS), Value::as_u64);
     shows_no_older_lag(status, waited) && is_within(exact_lag_ms, waited)
 }
@@ -457,5 +472,21 @@ mod tests {
         assert_eq!([1_000, 1_750].map(|ms| after(&status, ms)), [false, true]);
         status["partitions"][0]["stopped"] = "diverged".into();
         assert!(!after(&status, 60_000));
+    }
+
+    #[test]
+    fn complete_records_do_not_prove_that_the_metadata_has_caught_up() {
+        let has_caught_up_with = |key: &str, value: Value| {
+            let mut status = json!({"state": "promoted", "lag_records": 0, "lag_ms": 0, "exact_lag_ms": 0});
+            status[key] = value;
+            has_caught_up(&status, Duration::from_secs(5))
+        };
+        assert!(has_caught_up_with("exact_metadata_lag_ms", json!(4_000)));
+        assert!(!has_caught_up_with("exact_metadata_lag_ms", json!(6_000)));
+        assert!(!has_caught_up_with("exact_metadata_lag_ms", Value::Null));
+        // A server of 0.3.0.
+        assert!(has_caught_up_with("errors", json!([])));
+        assert!(!has_caught_up_with("errors", json!(["cannot copy group offsets"])));
+        assert!(!has_caught_up_with("is_paused", json!(true)));
     }
 }

@@ -29,6 +29,8 @@ pub struct LinkRuntime {
     /// The errors and warnings of the driver.
     pub(super) driver_status: Mutex<NodeStatus>,
     pub(super) metadata_age: Mutex<status::MetadataAge>,
+    /// The driver's last `MetadataSync::complete_ms`.
+    pub(super) metadata_complete_ms: Mutex<Option<u64>>,
     data: Mutex<Option<Arc<DataLink>>>,
     verifications: Verifications,
     front_end: Arc<dyn LinkComponent>,
@@ -44,6 +46,7 @@ impl LinkRuntime {
             data: Mutex::default(),
             driver_status: Mutex::default(),
             metadata_age: Mutex::new(status::MetadataAge::Unknown(context.world.clock.monotonic_ms())),
+            metadata_complete_ms: Mutex::default(),
             verifications: Verifications::default(),
             context,
             front_end,
@@ -252,6 +255,9 @@ impl LinkService for LinkRuntime {
             let (age, clock) = (*self.metadata_age.lock(), &self.context.world.clock);
             status.metadata_age_ms = age.age_ms(&link, clock.monotonic_ms(), clock.wall_ms());
             status.has_polled_metadata = matches!(age, status::MetadataAge::Copied(_));
+            let complete_ms = *self.metadata_complete_ms.lock();
+            status.exact_metadata_lag_ms =
+                complete_ms.map(|ms| clock.monotonic_ms().saturating_sub(ms).cast_signed());
         }
         status::correct_lags(&mut status, &link, is_failing, self.context.world.clock.wall_ms());
         self.front_end.report(&mut status);

@@ -208,6 +208,11 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     let metadata_age_ms = reports.iter().filter_map(|(_, it)| it.metadata_age_ms).max();
     status.metadata_age_ms = metadata_age_ms.unwrap_or_else(|| stored_lag_ms(link, now_ms));
     let metadata_lag_ms = metadata_age_ms.filter(|_| link.state.copies()).map_or(0, overdue_ms);
+    let has_write_back = link.writes_back && matches!(link.state, LinkState::Promoted | LinkState::Demoting);
+    status.exact_metadata_lag_ms = match link.state.copies() || has_write_back {
+        true => reports.iter().filter_map(|(_, it)| it.exact_metadata_lag_ms).max(),
+        false => Some(0),
+    };
     let has_polled_metadata = reports.iter().any(|(_, it)| it.has_polled_metadata);
     let listed = reports.iter().find_map(|(_, it)| it.missing_topics.as_ref());
     // The link's record has only the topics whose creation has failed. A controller of an earlier version never reports a list.
@@ -404,6 +409,20 @@ mod tests {
         assert_eq!(exact_lag_ms(&status, true), None, "a new topic or leader");
         status.link.is_paused = true;
         assert_eq!(exact_lag_ms(&status, false), Some(0));
+    }
+
+    #[test]
+    fn a_paused_write_back_keeps_the_lag_of_its_metadata() {
+        let lag_ms = |writes_back, exact_metadata_lag_ms| {
+            let record =
+                LinkRecord { state: LinkState::Promoted, writes_back, is_paused: true, ..Default::default() };
+            let reports = vec![(1, NodeStatus { exact_metadata_lag_ms, ..Default::default() })];
+            let link = LinkView { record, ..Default::default() };
+            combine(&ClusterView::default(), &link, reports, 0).exact_metadata_lag_ms
+        };
+        assert_eq!(lag_ms(true, Some(9_000)), Some(9_000));
+        assert_eq!(lag_ms(true, None), None);
+        assert_eq!(lag_ms(false, None), Some(0));
     }
 
     #[test]

@@ -16,9 +16,14 @@ pub struct LinkStatus {
     /// The copy has the topics, records, znodes and polled offsets that the source had this long ago; `None` if that is unknown.
     /// Unlike `lag_ms`, it has no threshold and includes no estimate.
     /// During a write-back that is not paused, it says the same of the source's topics and records. Otherwise it equals `lag_ms`
-    /// while the link does not copy.
+    /// while the link does not copy. It also counts a poll in which single groups or topic configurations have failed.
     #[serde(default)]
     pub exact_lag_ms: Option<i64>,
+    /// The copy has the configuration of every topic and the polled offsets of every group that the source had this long ago; `None`
+    /// if that is unknown. During a write-back, also a paused one, it says the same of the source's topics and their configuration.
+    /// Otherwise it is 0 while the link does not copy.
+    #[serde(default)]
+    pub exact_metadata_lag_ms: Option<i64>,
     /// Topics and partitions that the source has created in this time may be unknown. Unlike `lag_ms`, it has no threshold.
     #[serde(skip)]
     pub metadata_age_ms: i64,
@@ -57,6 +62,8 @@ pub struct NodeStatus {
     pub metadata_age_ms: Option<i64>,
     /// Whether it has completed such a poll since it became the controller. Until then, `metadata_age_ms` is an estimate.
     pub has_polled_metadata: bool,
+    /// [`LinkStatus::exact_metadata_lag_ms`], if this node is the controller and knows it. A node of 0.3.0 does not report it.
+    pub exact_metadata_lag_ms: Option<i64>,
     /// The topics that were missing or held when this node last read the source's metadata as the controller.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missing_topics: Option<MissingTopics>,

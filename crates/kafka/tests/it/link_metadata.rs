@@ -3,13 +3,14 @@ use crate::forwarding::{SMALL, alter, end_offset, errors, following, options};
 use crate::requests::TOPIC;
 use bytes::Bytes;
 use controller::admin::{ConfigChanges, ConfigResource};
-use controller::link::{LinkRequest, PromoteOptions, StartOptions};
+use controller::link::{LinkRequest, LinkStatus, PromoteOptions, StartOptions};
 use controller::{ClusterLevel, layout};
 use ensemble::link::{Promotion, StoredState, TreeRequest};
 use ensemble::{Coordinator, Identities, Write};
 use kafka_wire::{ApiKey, ErrorCode};
 use testkit::kafka::{Node, batch};
 use testkit::{until, wait_until};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 /// Replaces the data of the topic's znode, and returns the previous data.
@@ -62,6 +63,47 @@ async fn a_record_is_not_written_back_before_a_longer_retention() {
         wait_until(|| end_offset(&source, TOPIC) == 2 + years).await;
         assert_eq!(retention_ms(&source, TOPIC), Some(years * YEAR_MS));
     }
+    tokio::join!(target.stop(), source.stop());
+}
+
+/// Waits until the status says that the copy has the metadata that the original has now.
+async fn wait_for_metadata(target: &Node) {
+    let began = Instant::now();
+    until(|| async {
+        let elapsed_ms = began.elapsed().as_millis() as i64;
+        let json = alter(target, LinkRequest::Status).await.unwrap();
+        let status: LinkStatus = layout::decode("status", "", json.as_bytes()).unwrap();
+        // The server's clock has a resolution of 1 ms.
+        status.exact_metadata_lag_ms.is_some_and(|lag_ms| lag_ms + 1 < elapsed_ms)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_lag_of_the_metadata_covers_more_topics_than_one_request_has() {
+    let (source, target) = following(&[], None).await;
+    let (names, mut client): (Vec<String>, _) =
+        ((0..=200).map(|it| format!("many-{it:03}")).collect(), source.client().await);
+    for name in &names {
+        client.create_topic(name, 1).await;
+    }
+    drop(client);
+    wait_for_metadata(&target).await;
+    // These two are in different requests.
+    let changed = [names[0].as_str(), names[200].as_str()];
+    for name in changed {
+        set_retention(&source, name, YEAR_MS).await;
+    }
+    wait_for_metadata(&target).await;
+    assert_eq!(changed.map(|name| retention_ms(&target, name)), [Some(YEAR_MS); 2]);
+
+    alter(&target, LinkRequest::Promote(PromoteOptions { quiet_ms: 0, ..Default::default() })).await.unwrap();
+    wait_for_metadata(&target).await;
+    for name in changed {
+        set_retention(&target, name, 2 * YEAR_MS).await;
+    }
+    wait_for_metadata(&target).await;
+    assert_eq!(changed.map(|name| retention_ms(&source, name)), [Some(2 * YEAR_MS); 2]);
     tokio::join!(target.stop(), source.stop());
 }
 

@@ -105,6 +105,7 @@ impl Driver {
     fn reset(&mut self) {
         *self.runtime.driver_status.lock() = Default::default();
         *self.runtime.metadata_age.lock() = MetadataAge::Unknown(self.context.world.clock.monotonic_ms());
+        *self.runtime.metadata_complete_ms.lock() = None;
         *self = Driver::new(self.runtime.clone());
     }
 
@@ -295,6 +296,7 @@ impl Driver {
         if let Some(copied_ms) = self.sync.copied_ms {
             *self.runtime.metadata_age.lock() = MetadataAge::Copied(copied_ms);
         }
+        *self.runtime.metadata_complete_ms.lock() = self.sync.complete_ms;
     }
 
     /// The link with its current topics, provided that the record is unchanged.

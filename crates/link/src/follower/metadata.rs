@@ -13,7 +13,7 @@ use takeover::kafka::quota_entity;
 
 /// The resource type of topics in DescribeConfigs.
 pub const OF_TOPIC: i8 = 2;
-/// The most resources in a request. An ordinary round of a link sends one, so its cost does not grow with the number of topics.
+/// The most resources in a request. A round of a link normally sends one, so its cost does not grow with the number of topics.
 pub(crate) const TOPICS_PER_REQUEST: usize = 200;
 /// The name in the temporary ACL that shows whether DENY ACLs apply to the link's principal. That ACL is never copied.
 pub(crate) const PROBE_TOPIC: &str = "__zoolog_link_probe";

@@ -15,7 +15,7 @@ pub(super) use crate::follower::{OF_TOPIC, TOPICS_PER_REQUEST};
 use client::kafka::Kafka;
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig, validate_topic_config};
-use controller::link::LinkState;
+use controller::link::{LinkState, LinkView};
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::MetadataResponse;
@@ -131,10 +131,28 @@ fn during_delay(broker: &BrokerConfig, current: &ConfigMap, mut wanted: ConfigMa
     wanted
 }
 
+/// The topics whose configuration a round covers, in chunks of one request: all without `round`. Otherwise the chunks take turns,
+/// except that one with a pending topic is always included.
+pub(super) fn due_chunks<T>(
+    topics: &[T],
+    round: Option<usize>,
+    is_pending: impl Fn(&T) -> bool,
+) -> Vec<&[T]> {
+    let (count, mut due) = (topics.len().div_ceil(TOPICS_PER_REQUEST), Vec::new());
+    for (index, chunk) in topics.chunks(TOPICS_PER_REQUEST).enumerate() {
+        if round.is_none_or(|round| round % count == index) || chunk.iter().any(&is_pending) {
+            due.push(chunk);
+        }
+    }
+    due
+}
+
 /// What is remembered about the topics between rounds.
 #[derive(Default)]
 pub(super) struct TopicConfigs {
-    pub(super) rounds: usize,
+    rounds: usize,
+    /// When the last poll of each topic began, in monotonic milliseconds, if it has succeeded.
+    polled_ms: BTreeMap<Arc<str>, u64>,
     warnings: BTreeMap<Arc<str>, Vec<String>>,
     /// The values of the retention keys that wait, and when they take effect.
     delayed: BTreeMap<Arc<str>, ([Option<String>; 3], u64)>,
@@ -145,6 +163,12 @@ impl TopicConfigs {
         if let Some((_, due_ms)) = self.delayed.get_mut(topic) {
             *due_ms = 0;
         }
+    }
+
+    /// The time of the oldest poll of a followed topic, or `limit_ms` if that is earlier. `None` if one has no successful poll.
+    pub(super) fn oldest_poll_ms(&self, link: &LinkView, limit_ms: u64) -> Option<u64> {
+        let mut followed = link.topics.iter().filter(|(_, it)| it.hold.is_none());
+        followed.try_fold(limit_ms, |oldest_ms, (name, _)| Some(oldest_ms.min(*self.polled_ms.get(name)?)))
     }
 
     pub(super) async fn copy(
@@ -158,20 +182,21 @@ impl TopicConfigs {
         let (link, view) = (round.link, round.context.controller.view());
         self.warnings.retain(|name, _| link.links(name));
         self.delayed.retain(|name, _| link.links(name));
+        self.polled_ms.retain(|name, _| link.links(name));
         let topics: Vec<&Arc<TopicView>> = link
             .topics
             .iter()
             .filter(|(_, it)| it.hold.is_none())
             .filter_map(|(name, _)| view.topic(name))
             .collect();
-        let mut chunks: Vec<_> = topics.chunks(TOPICS_PER_REQUEST).collect();
         self.rounds += 1;
-        if matches!(link.state, LinkState::Following | LinkState::Forwarding) && !chunks.is_empty() {
-            chunks = vec![chunks[self.rounds % chunks.len()]];
-        }
+        let turn = matches!(link.state, LinkState::Following | LinkState::Forwarding).then_some(self.rounds);
+        let chunks = due_chunks(&topics, turn, |topic| !self.polled_ms.contains_key(&topic.name));
         for chunk in chunks {
             let names: Vec<&str> = chunk.iter().map(|topic| &*topic.name).collect();
+            let began_ms = round.context.world.clock.monotonic_ms();
             for (topic, config) in chunk.iter().zip(describe(round.source, OF_TOPIC, &names).await?) {
+                let is_read = config.is_ok();
                 let outcome = match config {
                     Ok(config) => {
                         self.apply(round, topic, &config, factors.get(&*topic.name).map_or(1, |it| *it)).await
@@ -181,6 +206,11 @@ impl TopicConfigs {
                     }
                     Err(error) => Err(error),
                 };
+                if is_read && outcome.is_ok() {
+                    self.polled_ms.insert(topic.name.clone(), began_ms);
+                } else {
+                    self.polled_ms.remove(&topic.name);
+                }
                 let outcome =
                     outcome.map(|warnings| drop(self.warnings.insert(topic.name.clone(), warnings)));
                 report.add(&format!("the configuration of topic {}", topic.name), outcome);
@@ -314,6 +344,19 @@ mod tests {
                 assert_eq!(found, expected, "{ours} / {theirs} / {origin:?}");
             }
         }
+    }
+
+    #[test]
+    fn chunks_take_turns_unless_a_topic_is_pending() {
+        let topics: Vec<usize> = (0..=2 * TOPICS_PER_REQUEST).collect();
+        let due = |round: Option<usize>, pending: Option<usize>| -> Vec<usize> {
+            let chunks = due_chunks(&topics, round, |topic| Some(*topic) == pending);
+            chunks.iter().map(|chunk| chunk[0] / TOPICS_PER_REQUEST).collect()
+        };
+        assert_eq!(due(None, None), [0, 1, 2]);
+        assert_eq!(due(Some(4), None), [1]);
+        assert_eq!(due(Some(5), Some(7)), [0, 2]);
+        assert!(due_chunks(&topics[..0], Some(1), |_| true).is_empty());
     }
 
     #[test]

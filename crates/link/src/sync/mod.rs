@@ -76,6 +76,7 @@ type Result<T, E = SyncError> = std::result::Result<T, E>;
 pub struct MetadataSync {
     context: LinkContext,
     configs: configs::TopicConfigs,
+    written_configs: reverse::WrittenConfigs,
     uncopied: uncopied::Uncopied,
     delays: recreated::Delays,
     /// Kept when the link is updated.
@@ -87,6 +88,9 @@ pub struct MetadataSync {
     /// When the last round began that has reached its end, in monotonic milliseconds. Single resources may have failed in it.
     /// After a promotion, it is a round of the write-back.
     pub(crate) copied_ms: Option<u64>,
+    /// The copy has the topics, the configuration and the polled offsets that the original had at this time. Unlike `copied_ms`, it
+    /// does not advance while one of them fails or waits for its turn.
+    pub(crate) complete_ms: Option<u64>,
 }
 
 /// The inputs of one round.
@@ -114,6 +118,10 @@ impl Report {
         self.warnings.iter().map(|(message, subjects)| format!("{message}: {}", examples(subjects))).collect()
     }
 
+    fn warning_count(&self) -> usize {
+        self.warnings.values().map(Vec::len).sum()
+    }
+
     fn add_topic(&mut self, name: &str, outcome: Result<()>) {
         if let Err(error) = &outcome {
             self.topic_errors.insert(name.to_owned(), error.to_string());
@@ -137,12 +145,14 @@ impl MetadataSync {
         MetadataSync {
             context,
             configs,
+            written_configs: Default::default(),
             uncopied,
             delays,
             share_deletions,
             before_pause,
             topic_check: None,
             copied_ms: None,
+            complete_ms: None,
         }
     }
 
@@ -179,12 +189,17 @@ impl MetadataSync {
         round.copy_replication_factors(&metadata, &mut report).await;
         let outcome = self.configs.copy(&round, &metadata, &mut report).await;
         report.add("topic configuration", outcome);
+        // Some failures to copy offsets are only warnings, because they must not block a promotion.
+        let earlier_warnings = report.warning_count();
         let share_groups = round.copy_offsets(&metadata, &mut report).await;
         if let Err(error) = Box::pin(self.share_deletions.copy(&round, share_groups)).await {
             report.warn("cannot check which start offsets of share groups the source has deleted", error);
         }
         if let Err(error) = Box::pin(round.delete_stale_offsets()).await {
             report.errors.push(format!("cannot delete the group offsets that the source lacks: {error}"));
+        }
+        if report.errors.is_empty() && report.warning_count() == earlier_warnings {
+            self.complete_ms = self.complete_ms.max(self.configs.oldest_poll_ms(&link, began_ms));
         }
         if report.errors.is_empty() {
             self.uncopied.report(&round, &mut report).await;
@@ -208,16 +223,17 @@ impl MetadataSync {
         let began_ms = self.context.world.clock.monotonic_ms();
         let link = self.with_current_topics(link)?;
         let round = Round { context: &self.context, source, link: &link };
-        self.configs.rounds += 1;
         let written = async {
             let (cluster, mut report) = (source.cluster().await?, Report::default());
-            let turn = (!is_complete).then_some(self.configs.rounds);
-            let outcome = round.write_back_topics(&cluster, turn, &mut self.delays, &mut report).await;
+            let (configs, delays) = (&mut self.written_configs, &mut self.delays);
+            let outcome = round.write_back_topics(&cluster, is_complete, configs, delays, &mut report).await;
             // The status reports a change that the source does not permit. Later rounds would fail in the same way.
             if outcome.as_ref().err().is_none_or(SyncError::is_limitation) {
                 self.copied_ms = Some(began_ms);
             }
-            outcome?;
+            if outcome? {
+                self.complete_ms = Some(began_ms);
+            }
             round.report_acls(is_complete, &mut report).await?;
             let Some(broker) = cluster.brokers.first().filter(|_| is_complete) else {
                 return Ok(report.warnings());

@@ -14,20 +14,43 @@ use controller::config::ConfigMap;
 use controller::link::LinkedTopic;
 use controller::view::{OFFSETS_TOPIC, TopicView, is_coordinator_topic, is_internal_topic};
 use log::id::format_id;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// The key of the FindCoordinator request that makes the source create a coordinator's topic.
 const COORDINATOR_KEY: &str = "zoolog-link";
+const UNREADABLE_CONFIG: &str =
+    "the link cannot read the configuration of these topics at the source, so it is not written back";
+
+/// What is remembered about the configuration of the source's topics between rounds.
+#[derive(Default)]
+pub(super) struct WrittenConfigs {
+    rounds: usize,
+    /// Each local topic as it was when its configuration was last written back, unless a later attempt has failed.
+    topics: BTreeMap<Arc<str>, Arc<TopicView>>,
+}
+
+impl WrittenConfigs {
+    /// Whether the source may lack a topic's configuration.
+    fn is_pending(&self, topic: &TopicView) -> bool {
+        let written = self.topics.get(&topic.name);
+        written.is_none_or(|it| {
+            it.id != topic.id || it.overrides != topic.overrides || it.config != topic.config
+        })
+    }
+}
 
 impl Round<'_> {
-    /// Writes back topics, partitions and topic configuration; with `round`, the configuration of only some topics. One failure
-    /// does not keep the other topics from being written back.
+    /// Writes back topics, partitions and topic configuration. Unless `checks_all`, the topics whose configuration is unchanged take
+    /// turns. One failure does not keep the other topics from being written back. Returns whether no configuration is left out.
     pub(super) async fn write_back_topics(
         &self,
         cluster: &Cluster,
-        round: Option<usize>,
+        checks_all: bool,
+        written: &mut WrittenConfigs,
         delays: &mut Delays,
         report: &mut Report,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let view = self.context.controller.view();
         let deleted: Vec<_> = self.link.topics.iter().filter(|(name, _)| is_deleted(&view, name)).collect();
         self.record_deleted(&deleted).await?;
@@ -63,12 +86,14 @@ impl Round<'_> {
             let created = self.create_at_source(topic, theirs, cluster.brokers.len(), &defaults).await;
             outcome = outcome.and(created.map_err(Into::into));
         }
-        let chunks = existing.len().div_ceil(TOPICS_PER_REQUEST);
-        for (index, chunk) in existing.chunks(TOPICS_PER_REQUEST).enumerate() {
-            if round.is_none_or(|round| round % chunks == index) {
-                outcome = outcome.and(self.write_back_configs(chunk, report).await);
-            }
+        written.topics.retain(|name, _| view.topic(name).is_some());
+        written.rounds += 1;
+        let turn = (!checks_all).then_some(written.rounds);
+        let chunks = configs::due_chunks(&existing, turn, |(ours, _)| written.is_pending(ours));
+        for chunk in chunks {
+            outcome = outcome.and(self.write_back_configs(chunk, written, report).await);
         }
+        let has_all_configs = existing.iter().all(|(ours, _)| written.topics.contains_key(&ours.name));
         for (ours, theirs) in existing {
             if their_replication_factor(theirs) < replication_factor(ours) {
                 report.warn("these topics have fewer replicas at the source", &ours.name);
@@ -86,7 +111,7 @@ impl Round<'_> {
                 examples(invalid)
             )));
         }
-        outcome
+        outcome.map(|()| has_all_configs)
     }
 
     /// Whether the link has already assigned the source's topic of that name to this one.
@@ -157,16 +182,26 @@ impl Round<'_> {
         }
     }
 
-    /// What the link cannot read at the source is not copied after a demotion either, so it is skipped.
-    async fn write_back_configs(&self, topics: &[(&TopicView, &Topic)], report: &mut Report) -> Result<()> {
+    /// What the link cannot read at the source is not copied after a demotion either, so it is only a warning.
+    async fn write_back_configs(
+        &self,
+        topics: &[(&TopicView, &Topic)],
+        written: &mut WrittenConfigs,
+        report: &mut Report,
+    ) -> Result<()> {
         let names: Vec<&str> = topics.iter().map(|(ours, _)| &*ours.name).collect();
         let configs = configs::readable(self.source, &names).await?;
-        let (mut outcome, defaults) = (Ok(()), defaults_of(&configs));
+        let defaults = defaults_of(&configs);
+        let mut outcome: Result<(), Error> = Ok(());
         for ((earlier, theirs), config) in topics.iter().zip(&configs) {
+            written.topics.remove(&earlier.name);
             // An outdated value could make the source remove records that have been written back since the round began.
             let view = self.context.controller.view();
             let Some(ours) = view.topic(&earlier.name).filter(|it| it.id == earlier.id) else { continue };
-            let Some(config) = config else { continue };
+            let Some(config) = config else {
+                report.warn(UNREADABLE_CONFIG, &ours.name);
+                continue;
+            };
             Box::pin(self.record_compaction(ours, config)).await?;
             let is_tiered_there = config.value(TIERED_KEY).is_some_and(|it| it.eq_ignore_ascii_case("true"));
             if ours.config.remote_storage_enable && !is_tiered_there {
@@ -181,9 +216,12 @@ impl Round<'_> {
                 (config, their_replication_factor(theirs)),
                 &defaults,
             );
-            if !changes.is_empty() {
-                outcome =
-                    outcome.and(self.source.change_settings(Resource::Topic(&ours.name), &changes).await);
+            if !changes.is_empty()
+                && let Err(error) = self.source.change_settings(Resource::Topic(&ours.name), &changes).await
+            {
+                outcome = outcome.and(Err(error));
+            } else {
+                written.topics.insert(ours.name.clone(), ours.clone());
             }
         }
         Ok(outcome?)

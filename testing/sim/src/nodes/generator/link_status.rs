@@ -102,7 +102,9 @@ impl Simulation {
             let waited_ms = self.hosts.now_ms.saturating_sub(as_of_ms);
             let status = self.link_status(cluster)?.flatten();
             let is_confirmed = |it: &LinkStatus| {
-                it.exact_lag_ms.is_some_and(|ms| ms.unsigned_abs() + MARGIN_MS <= waited_ms)
+                let is_within =
+                    |lag_ms: Option<i64>| lag_ms.is_some_and(|ms| ms.unsigned_abs() + MARGIN_MS <= waited_ms);
+                is_within(it.exact_lag_ms) && is_within(it.exact_metadata_lag_ms)
             };
             let is_waiting = status.as_ref().is_some_and(waits_for_operator);
             self.link.has_accident = is_waiting;
@@ -116,7 +118,7 @@ impl Simulation {
                 }
                 _ if !must_catch_up => return Ok("the link is behind".to_owned()),
                 status if self.hosts.now_ms > end_ms => {
-                    let shown = status.map(|it| (it.lag_records, it.lag_ms, it.errors, it.tree));
+                    let shown = status.map(|it| (it.lag_records, it.lag_ms, it.errors, it.warnings, it.tree));
                     return Err(self.fail(
                         Check::NoRecovery,
                         format!("without any fault, the link stays behind: {shown:?}"),
