@@ -83,18 +83,6 @@ def test_a_wait_covers_a_topic_that_was_created_just_before_it(cluster, writes_b
     target.link("status", "--wait", 1)
 
 
-def test_a_wait_fails_while_a_write_back_is_paused(cluster):
-    source, target = linked(cluster)
-    target.cli(*PROMOTE)
-    target.link("status", "--wait")
-    target.link("pause")
-    target.cli("topic", "create", "late", "--partitions", 1)
-    assert "zoolog link resume" in target.cli.fails(1, "link", "status", "--wait")
-    target.link("resume")
-    target.link("status", "--wait")
-    source.cli("partition", "list", "late")
-
-
 def test_a_wait_for_a_write_back_covers_the_records_above_the_high_watermark_of_a_new_leader(cluster):
     source, target = cluster(), cluster(count=3, settings={"auto.leader.rebalance.enable": "false"})
     topics.create(source.kafka, "orders", 1, 1)

@@ -226,6 +226,8 @@ def test_a_recovered_cluster_writes_nothing_back_until_it_is_resumed(cluster):
     target.terminate(1)
     target.cli("recover", *target.nodes[1].arguments(), "--restored", "--yes")
     target.start_node(1)
+    # The source has all records, but a paused link does not write back topics and settings.
+    assert "until you run `zoolog link resume`" in target.cli.fails(1, "link", "status", "--wait")
     target.cli("write", "orders", "second")
     assert "was restored" in target.cli.fails(1, "link", "status", "--wait", 5)
     assert "paused" in target.cli.fails(1, "link", "demote", "--yes")

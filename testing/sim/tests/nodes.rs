@@ -281,6 +281,14 @@ fn the_stored_time_of_a_complete_copy_includes_the_age_of_a_slow_poll() {
     }
 }
 
+/// The judge does not require this, because it applies the shortest retention that a topic has ever had.
+#[test]
+fn the_source_keeps_the_records_that_follow_a_longer_retention() {
+    let trace = trace_of("write-back-after-a-longer-retention");
+    let report = trace.lines().find(|line| line.contains(r#""is_done":true"#));
+    assert!(report.is_some_and(|line| line.contains(r#""difference_count":0"#)), "{trace}");
+}
+
 #[test]
 fn a_status_that_lacks_a_newly_linked_topic_has_no_exact_lag() {
     let status = first_link_status(&trace_of("topic-linked-while-the-status-is-collected"));
