@@ -12,7 +12,7 @@ from harness import topics
 from harness.bucket import SHORT_INTERVALS, FileBucket
 from links import logs
 from links.clusters import SECONDS, ZoologCluster
-from links.steps import commit, committed, eventually, write
+from links.steps import cli, commit, committed, eventually, write
 from moving.clients import records_of, results
 from transactions import clients as transactions
 
@@ -287,29 +287,32 @@ def test_a_stray_write_is_reported_even_after_a_restart(cluster, options):
     assert target.cli.run("link", "demote", "--yes", code=None).returncode != 0
 
 
+def end_in_gap(segment, kept, end_offset):
+    """Leaves what remains if the cleaner removes the last batches before an empty active segment."""
+    segment.write_bytes(kept)
+    for suffix in ("log", "index", "timeindex"):
+        (segment.parent / f"{end_offset:020}.{suffix}").touch()
+    for file in segment.parent.glob(".zoolog*"):
+        # Zoolog has recorded that the log has no gaps.
+        file.unlink()
+    segment.with_suffix(".timeindex").write_bytes(b"")
+
+
 @pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
 def test_a_source_log_that_ends_in_a_compaction_gap_can_be_promoted(cluster, kind):
     source, early, late = cluster(kind), cluster(), cluster(count=3)
     stop = source.terminate if kind == "zoolog" else lambda it: (source.process(it).terminate(), source.process(it).wait())
-    directory = (source.data if kind == "zoolog" else source.places[1].dirs[0]) / "state-0"
+    segment = (source.data if kind == "zoolog" else source.places[1].dirs[0]) / "state-0" / f"{0:020}.log"
     topics.create(source.kafka, "state", cleanup_policy="compact")
     write(source, "state", "kept")
     stop(1)
-    segment = directory / f"{0:020}.log"
     kept = segment.read_bytes()
     source.start()
     write(source, "state", "removed", "too")
     follow(early, source)
     logs.wait_equal(source.kafka, early.kafka, "state")
     stop(1)
-    # This is what remains if the cleaner removes the last batches before an empty active segment.
-    segment.write_bytes(kept)
-    for suffix in ("log", "index", "timeindex"):
-        (directory / f"{3:020}.{suffix}").touch()
-    for file in directory.glob(".zoolog*"):
-        # Zoolog has recorded that the log has no gaps.
-        file.unlink()
-    segment.with_suffix(".timeindex").write_bytes(b"")
+    end_in_gap(segment, kept, 3)
     source.start()
     early.link(*PROMOTE, "--no-write-back", "--no-fence")
     follow(late, source)
@@ -320,6 +323,26 @@ def test_a_source_log_that_ends_in_a_compaction_gap_can_be_promoted(cluster, kin
     assert write(late, "state", "next") == [3]
     late.link("demote", "--yes")
     assert records_of(source.kafka, "state") == records_of(late.kafka, "state") == [(0, 0, b"kept"), (0, 3, b"next")]
+
+
+def test_a_copy_passes_a_final_gap_after_compaction_was_turned_off(cluster):
+    source, standby = cluster(), cluster()
+    segment = source.data / "state-0" / f"{0:020}.log"
+    topics.create(source.kafka, "state", cleanup_policy="compact")
+    write(source, "state", "kept")
+    follow(standby, source)
+    logs.wait_equal(source.kafka, standby.kafka, "state")
+    standby.link("pause")
+    source.terminate(1)
+    kept = segment.read_bytes()
+    source.start()
+    write(source, "state", "removed", "too")
+    cli(source)("topic", "set", "state", "cleanup.policy=delete", "--yes")
+    source.terminate(1)
+    end_in_gap(segment, kept, 3)
+    source.start()
+    standby.link("resume")
+    eventually(lambda: partition(standby, "state").get("high_watermark"), 3)
 
 
 def test_the_copy_continues_after_its_disk_was_full(cluster, tmp_path):

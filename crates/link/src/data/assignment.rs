@@ -136,10 +136,12 @@ impl DataLink {
                     );
                 }
                 Some(Ok((address, conditions))) => {
-                    wanted
-                        .entry(address)
-                        .or_default()
-                        .push(Assigned { replica: replica.clone(), conditions });
+                    let may_be_compacted = view.may_be_compacted(replica.partition.topic());
+                    wanted.entry(address).or_default().push(Assigned {
+                        replica: replica.clone(),
+                        conditions,
+                        may_be_compacted,
+                    });
                 }
                 Some(Err(_)) if replica.progress.lock().retry_ms > self.now_ms() => {}
                 Some(Err(problem)) => self.back_off(replica, problem),

@@ -12,7 +12,7 @@ use super::DataLink;
 use super::replica::{Assigned, Problem, Replica};
 use super::worker::{THROTTLE_BURST_MS, throttle_rate};
 use crate::check::optional;
-use crate::follower::{REQUEST_TIMEOUT, Target, may_miss_tombstones, tombstone_retention_ms};
+use crate::follower::{REQUEST_TIMEOUT, may_miss_tombstones, tombstone_retention_ms};
 use crate::verify::{LocalLog, Pace, RecordCheck};
 use broker::Partition;
 use client::kafka::{Isolation, Kafka, OffsetSpec};
@@ -167,7 +167,7 @@ impl DataLink {
                     progress.compared.zip(gap_ms)
                 };
                 let Some((conditions, gap_ms)) = due else { continue };
-                let assigned = Assigned { replica: replica.clone(), conditions };
+                let assigned = Assigned { replica: replica.clone(), conditions, may_be_compacted: true };
                 if let Err(Problem::Transient(reason) | Problem::Stopped(reason)) =
                     Box::pin(self.check_keys(&assigned, gap_ms)).await
                 {
@@ -293,7 +293,7 @@ impl DataLink {
             source: &source,
             workers: self.broker.world().workers,
             // The source may have turned compaction off since the copy passed the gap.
-            target: &Target { is_compacted: true, ..assigned.target() },
+            target: &assigned.target(),
             was_written_back: self.link().is_some_and(|link| link.demotions > 0),
             pace: self,
         };

@@ -74,11 +74,15 @@ pub(super) struct Conditions {
 pub(super) struct Assigned {
     pub(super) replica: Arc<Replica>,
     pub(super) conditions: Conditions,
+    /// See [`ClusterView::may_be_compacted`].
+    pub(super) may_be_compacted: bool,
 }
 
 impl PartialEq for Assigned {
     fn eq(&self, other: &Assigned) -> bool {
-        Arc::ptr_eq(&self.replica, &other.replica) && self.conditions == other.conditions
+        Arc::ptr_eq(&self.replica, &other.replica)
+            && self.conditions == other.conditions
+            && self.may_be_compacted == other.may_be_compacted
     }
 }
 
@@ -103,7 +107,7 @@ impl Assigned {
             topic: self.partition.topic().clone(),
             index: self.partition.index(),
             leader_epoch: self.conditions.source_epoch,
-            is_compacted: self.partition.log().config().cleanup.compact,
+            is_compacted: self.may_be_compacted,
         }
     }
 
