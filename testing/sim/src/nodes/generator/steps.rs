@@ -631,7 +631,7 @@ impl FromStr for StepList {
         if setup.nodes == 0 {
             return Err("the setup needs `nodes=1` or more".to_owned());
         }
-        let step = |line: &str| {
+        let step = |line: &str| -> Result<Step, String> {
             let mut words =
                 line.split_whitespace().filter(|word| ![OTHER_CLUSTER, UNTIL_DONE].contains(word));
             let name = words.next().unwrap_or_default().to_owned();
