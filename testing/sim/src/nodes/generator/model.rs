@@ -233,6 +233,8 @@ pub(super) struct ShareGroup {
     pub(super) exists: bool,
     /// Whether the active cluster is known to start it at the first record.
     pub(super) is_configured: bool,
+    /// Whether a link can copy start offsets without the group, so that only a request that names the partitions returns them.
+    pub(super) has_unlisted_offsets: bool,
     /// The records for which an accept was sent.
     pub(super) accepted: BTreeSet<WriteId>,
     /// Those whose accept the active cluster has confirmed.

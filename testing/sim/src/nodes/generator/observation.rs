@@ -6,7 +6,6 @@ use super::topics::TOPIC_RESOURCE;
 use kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use kafka_wire::messages::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
-    DescribeShareGroupOffsetsResponseTopic,
 };
 use kafka_wire::messages::{DescribeConfigsRequest, DescribeShareGroupOffsetsRequest};
 use kafka_wire::{ErrorCode, Response};
@@ -122,31 +121,18 @@ impl Client {
         Ok(configs.map(|it| (it.name.to_string(), it.value.unwrap_or_default().to_string())).collect())
     }
 
-    async fn describe_share_offsets(
-        &mut self,
-        topics: Option<Vec<DescribeShareGroupOffsetsRequestTopic>>,
-    ) -> Result<Vec<DescribeShareGroupOffsetsResponseTopic>, Failure> {
+    async fn read_share_offsets(&mut self, observation: &mut Observation) -> Result<(), Failure> {
+        let all = observation.iter().map(|(name, topic)| DescribeShareGroupOffsetsRequestTopic {
+            topic_name: name.as_str().into(),
+            partitions: (0..topic.partitions.len() as i32).collect(),
+        });
+        let topics = self.model.borrow().share_group.has_unlisted_offsets.then(|| all.collect());
         let group = DescribeShareGroupOffsetsRequestGroup { group_id: Group::Share.as_str().into(), topics };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
-        let Response::DescribeShareGroupOffsets(response) =
-            self.send(Target::Group(Group::Share), request, 1).await?
-        else {
-            unreachable!()
-        };
-        Ok(response.groups.into_iter().flat_map(|it| it.topics).collect())
-    }
-
-    async fn read_share_offsets(&mut self, observation: &mut Observation) -> Result<(), Failure> {
-        let described = match self.describe_share_offsets(None).await {
-            // A link that polls offsets copies the start offsets without the group. A member that joins resumes at them.
-            Err(failure) if failure.code == Some(ErrorCode::GROUP_ID_NOT_FOUND) => {
-                let topics = observation.iter().map(|(name, topic)| DescribeShareGroupOffsetsRequestTopic {
-                    topic_name: name.as_str().into(),
-                    partitions: (0..topic.partitions.len() as i32).collect(),
-                });
-                self.describe_share_offsets(Some(topics.collect())).await?
-            }
-            described => described?,
+        let described = match self.send(Target::Group(Group::Share), request, 1).await {
+            Ok(Response::DescribeShareGroupOffsets(it)) => it.groups.into_iter().flat_map(|it| it.topics),
+            Err(failure) if failure.code != Some(ErrorCode::GROUP_ID_NOT_FOUND) => return Err(failure),
+            _ => return Ok(()),
         };
         for topic in described {
             let Some(observed) = observation.values_mut().find(|it| it.id == topic.topic_id) else {

@@ -208,7 +208,8 @@ impl Simulation {
         let mut hosts = Hosts::new(plan, rng, network);
         let level = setup.level.map_or(ClusterLevel::LATEST, ClusterLevel);
         hosts.all.iter_mut().for_each(|host| host.level = level);
-        let model = Model::new(CLOCK_ERROR_MS + setup.skew_ms.unwrap_or(0).unsigned_abs());
+        let mut model = Model::new(CLOCK_ERROR_MS + setup.skew_ms.unwrap_or(0).unsigned_abs());
+        model.share_group.has_unlisted_offsets = setup.poll_offsets;
         Simulation {
             producer: None,
             applications: None,
