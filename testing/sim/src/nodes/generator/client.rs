@@ -89,8 +89,8 @@ pub(super) struct Client {
     /// After this time it repeats no request.
     pub(super) deadline_ms: u64,
     pub(super) timeout: Duration,
-    /// The node whose clock is wrong.
-    pub(super) wrong_clock: Option<usize>,
+    /// The node whose clock is wrong, or the nodes that can forward a write to it.
+    pub(super) wrong_clocks: Range<usize>,
     /// It selects the cluster for each request of a long-running application.
     pub(super) control: Option<Rc<Control>>,
     /// The known node of each target, by the first node of its cluster.

@@ -149,9 +149,9 @@ impl Client {
         Ok(())
     }
 
-    /// Blames the node of the last request, unless its own clock is wrong.
+    /// Blames the node of the last request, unless a wrong clock may have determined its response.
     fn report_timestamp(&self, what: String) {
-        if self.wrong_clock != Some(self.last_node) {
+        if !self.wrong_clocks.contains(&self.last_node) {
             let text = format!("node {}, whose clock is right, {what}", self.last_node);
             self.model.borrow_mut().report(Check::WrongTimestamp, text);
         }

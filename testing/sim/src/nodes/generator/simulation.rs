@@ -349,7 +349,10 @@ impl Simulation {
             model: self.model.clone(),
             deadline_ms: self.hosts.now_ms + ms,
             timeout: Duration::from_millis(2_500),
-            wrong_clock: self.wrong_clock.map(|(node, _)| node),
+            wrong_clocks: self.wrong_clock.map_or(0..0, |(node, _)| {
+                let may_forward = cluster != self.active && self.hosts.nodes_of(self.active).contains(&node);
+                if may_forward { self.hosts.nodes_of(cluster) } else { node..node + 1 }
+            }),
             control: None,
             routes: BTreeMap::new(),
             lookups: self.clients as usize,
