@@ -295,7 +295,7 @@ def test_an_empty_predecessor_is_reused_if_the_link_may_not_create_topics(with_s
     assert cli(source)("read", "orders", "--template", "{value}").split() == ["new"]
 
 
-def test_a_wait_fails_and_records_wait_while_the_source_refuses_a_setting(with_sasl, cluster, tmp_path):
+def link_with_the_documented_acls(with_sasl, cluster, tmp_path):
     (source, address), target = with_sasl("zoolog", AUTHORIZER | PLAIN), cluster(settings=AUTHORIZER)
     (file := tmp_path / "source.properties").write_text(PLAIN_LOGIN + WIDER_ACCESS)
     topics.create(source.kafka, "orders")
@@ -310,6 +310,22 @@ def test_a_wait_fails_and_records_wait_while_the_source_refuses_a_setting(with_s
         cli(source)("acl", "create", "--allow", "link", "--operation", operations, *resources)
     eventually(lambda: len(acls(source)), 15)
     target.link("start", "--from", address, "--no-tree", "--source-config", file)
+    return source, target
+
+
+def test_a_wait_ends_although_the_link_may_not_read_a_configuration(with_sasl, cluster, tmp_path):
+    source, target = link_with_the_documented_acls(with_sasl, cluster, tmp_path)
+    cli(source)("acl", "create", "--deny", "link", "--operation", "describe-configs", "--topic", "orders")
+    target.wait_status("cannot read the topic configuration")
+    target.link("status", "--wait", 30)
+    target.cli(*PROMOTE)
+    write(target, "orders", "kept")
+    target.link("status", "--wait", 30)
+    assert cli(source)("read", "orders", "--template", "{value}").split() == ["kept"]
+
+
+def test_a_wait_fails_and_records_wait_while_the_source_refuses_a_setting(with_sasl, cluster, tmp_path):
+    source, target = link_with_the_documented_acls(with_sasl, cluster, tmp_path)
     target.cli(*PROMOTE)
     target.link("status", "--wait")
     cli(source)("acl", "create", "--deny", "link", "--operation", "alter-configs", "--topic", "orders")

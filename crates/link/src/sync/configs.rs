@@ -151,7 +151,8 @@ pub(super) fn due_chunks<T>(
 #[derive(Default)]
 pub(super) struct TopicConfigs {
     rounds: usize,
-    /// When the last poll of each topic began, in monotonic milliseconds, if it has succeeded.
+    /// When the last poll of each topic began, in monotonic milliseconds, if it has succeeded or the link may not read the topic's
+    /// configuration.
     polled_ms: BTreeMap<Arc<str>, u64>,
     warnings: BTreeMap<Arc<str>, Vec<String>>,
     /// The values of the retention keys that wait, and when they take effect.
@@ -196,7 +197,6 @@ impl TopicConfigs {
             let names: Vec<&str> = chunk.iter().map(|topic| &*topic.name).collect();
             let began_ms = round.context.world.clock.monotonic_ms();
             for (topic, config) in chunk.iter().zip(describe(round.source, OF_TOPIC, &names).await?) {
-                let is_read = config.is_ok();
                 let outcome = match config {
                     Ok(config) => {
                         self.apply(round, topic, &config, factors.get(&*topic.name).map_or(1, |it| *it)).await
@@ -206,7 +206,7 @@ impl TopicConfigs {
                     }
                     Err(error) => Err(error),
                 };
-                if is_read && outcome.is_ok() {
+                if outcome.is_ok() {
                     self.polled_ms.insert(topic.name.clone(), began_ms);
                 } else {
                     self.polled_ms.remove(&topic.name);

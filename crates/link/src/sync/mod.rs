@@ -107,6 +107,8 @@ struct Report {
     errors: Vec<String>,
     /// Why each topic could not be created or extended.
     topic_errors: BTreeMap<String, String>,
+    /// Whether the round has left out start offsets of share groups that a later one may copy.
+    lacks_share_offsets: bool,
 }
 
 impl Report {
@@ -118,8 +120,10 @@ impl Report {
         self.warnings.iter().map(|(message, subjects)| format!("{message}: {}", examples(subjects))).collect()
     }
 
-    fn warning_count(&self) -> usize {
-        self.warnings.values().map(Vec::len).sum()
+    /// Outdated start offsets only cause repeated deliveries, so a failure to copy them must not block a promotion.
+    fn warn_of_share_offsets(&mut self, message: &str, error: SyncError) {
+        self.lacks_share_offsets |= !error.is_limitation();
+        self.warn(message, error);
     }
 
     fn add_topic(&mut self, name: &str, outcome: Result<()>) {
@@ -189,16 +193,17 @@ impl MetadataSync {
         round.copy_replication_factors(&metadata, &mut report).await;
         let outcome = self.configs.copy(&round, &metadata, &mut report).await;
         report.add("topic configuration", outcome);
-        // Some failures to copy offsets are only warnings, because they must not block a promotion.
-        let earlier_warnings = report.warning_count();
         let share_groups = round.copy_offsets(&metadata, &mut report).await;
         if let Err(error) = Box::pin(self.share_deletions.copy(&round, share_groups)).await {
-            report.warn("cannot check which start offsets of share groups the source has deleted", error);
+            report.warn_of_share_offsets(
+                "cannot check which start offsets of share groups the source has deleted",
+                error,
+            );
         }
         if let Err(error) = Box::pin(round.delete_stale_offsets()).await {
             report.errors.push(format!("cannot delete the group offsets that the source lacks: {error}"));
         }
-        if report.errors.is_empty() && report.warning_count() == earlier_warnings {
+        if report.errors.is_empty() && !report.lacks_share_offsets {
             self.complete_ms = self.complete_ms.max(self.configs.oldest_poll_ms(&link, began_ms));
         }
         if report.errors.is_empty() {

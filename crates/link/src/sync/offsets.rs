@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) const SHARE: &str = "share";
+const SHARE_OFFSETS_FAILED: &str = "cannot copy the start offsets of share groups";
 
 type Offsets<T> = BTreeMap<(String, i32), T>;
 
@@ -47,9 +48,8 @@ impl Round<'_> {
                 self.poll_committed(&self.source.at(address.clone()), broker.node_id, &mut polled, report)
                     .await;
             }
-            // Outdated start offsets only cause repeated deliveries, so they must not block a promotion.
             if let Err(error) = self.poll_shared(&address, &mut polled, report).await {
-                report.warn("cannot copy the start offsets of share groups", error);
+                report.warn_of_share_offsets(SHARE_OFFSETS_FAILED, error);
             }
         }
         let committed = polled.committed.iter().flat_map(|(_, offsets)| offsets.keys());
@@ -79,7 +79,10 @@ impl Round<'_> {
             let starts =
                 by_id.into_iter().filter_map(|(partition, start)| Some((partition, start?))).collect();
             if let Err(error) = self.context.coordinators.groups().copy_share_offsets(&id, starts).await {
-                report.warn("cannot copy the start offsets of share groups", format!("{group}: {error}"));
+                report.warn_of_share_offsets(
+                    SHARE_OFFSETS_FAILED,
+                    SyncError::Refused(format!("{group}: {error}")),
+                );
             }
         }
         listed
@@ -234,7 +237,7 @@ impl Round<'_> {
                     let starts = offsets.into_iter().map(|(partition, it)| (partition, it.start));
                     polled.shared.push((group, starts.collect()));
                 }
-                Err(error) => report.warn("cannot copy the start offsets of share groups", error),
+                Err(error) => report.warn_of_share_offsets(SHARE_OFFSETS_FAILED, error.into()),
             }
         }
         Ok(())

@@ -199,7 +199,9 @@ impl Round<'_> {
             let view = self.context.controller.view();
             let Some(ours) = view.topic(&earlier.name).filter(|it| it.id == earlier.id) else { continue };
             let Some(config) = config else {
+                // A link may run without this permission, so nothing waits for the configuration.
                 report.warn(UNREADABLE_CONFIG, &ours.name);
+                written.topics.insert(ours.name.clone(), ours.clone());
                 continue;
             };
             Box::pin(self.record_compaction(ours, config)).await?;
