@@ -259,11 +259,13 @@ impl Simulation {
             }
             Reply::Done(_) if accepted_loss.is_some() => "done with --accept-data-loss".to_owned(),
             Reply::Done(_) => "done".to_owned(),
-            Reply::Refused(message) => format!("refused: {}", message.chars().take(160).collect::<String>()),
-            Reply::Unknown => {
+            Reply::Refused(message) if !message.contains("its outcome is unknown") => {
+                format!("refused: {}", message.chars().take(160).collect::<String>())
+            }
+            Reply::Refused(_) | Reply::Unknown => {
                 self.heal_all()?;
                 self.wait(UNKNOWN_COMMAND_MS)?;
-                "no response".to_owned()
+                "the outcome is unknown".to_owned()
             }
         };
         let state = self.read_link_state(cluster, began_ms, accepted_loss)?;
