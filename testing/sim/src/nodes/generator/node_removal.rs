@@ -63,7 +63,7 @@ impl Simulation {
         while is_down && self.hosts.now_ms < end_ms && !self.is_unregistered_everywhere(node) {
             self.wait(POLL_MS)?;
         }
-        let kafka = self.command_client(cluster);
+        let kafka = self.command_client(cluster).with_timeout(client::TIMEOUT_DEFAULT);
         if let Err(error) = self.complete(remove(&kafka, id))? {
             if was_calm && is_down {
                 self.report(
