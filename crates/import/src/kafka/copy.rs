@@ -87,6 +87,10 @@ impl PartitionCopy for Copy {
         }
     }
 
+    fn was_compacted(&self) -> bool {
+        false
+    }
+
     fn compared_position(&self) -> Option<(i32, i64)> {
         self.state.lock().is_compared.then(|| (self.source_epoch(), self.log.log_end_offset()))
     }

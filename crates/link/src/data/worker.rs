@@ -149,6 +149,10 @@ impl PartitionCopy for Assigned {
         Assigned::target(self)
     }
 
+    fn was_compacted(&self) -> bool {
+        self.may_be_compacted
+    }
+
     fn compared_position(&self) -> Option<(i32, i64)> {
         self.is_compared().then(|| (self.conditions.source_epoch, self.position().end_offset))
     }

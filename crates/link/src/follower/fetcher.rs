@@ -3,7 +3,7 @@
 //! One request is in flight. A batch is neither decompressed nor copied. Invariant: a partition is fetched only while its log is known
 //! to be a prefix of the source's.
 use super::batches::new_batches;
-use super::metadata::tombstone_retention_ms;
+use super::metadata::may_have_gaps;
 use super::requests::{Connection, REQUEST_TIMEOUT, Target};
 use base::World;
 use broker::{FollowerSession, SessionPartition};
@@ -40,6 +40,8 @@ pub trait PartitionCopy: Sync {
     fn source_id(&self) -> Uuid;
     /// The partition at the source.
     fn target(&self) -> Target;
+    /// Whether the topic is known to have been compacted, whatever the source's `cleanup.policy` is now.
+    fn was_compacted(&self) -> bool;
     /// The source's leader epoch and the log end offset, while the log is known to be a prefix of that leader's.
     fn compared_position(&self) -> Option<(i32, i64)>;
     /// The leader epoch of the last record.
@@ -308,7 +310,7 @@ impl Fetcher {
         for (Stalled { copy, target, offset, source_end }, header) in stalled.into_iter().zip(headers) {
             // The copy's configuration can be outdated, and a fetch from tiered storage can be empty without a gap.
             if header != Ok(None)
-                || !matches!(tombstone_retention_ms(&source, &target.topic).await, Ok(Some(_)))
+                || !matches!(may_have_gaps(&source, &target.topic, copy.was_compacted()).await, Ok(true))
             {
                 continue;
             }

@@ -97,16 +97,31 @@ impl Connection {
     }
 }
 
-/// A topic's current `delete.retention.ms`, or 0 if the source does not return it. `None` if the topic is not compacted or is tiered.
-pub async fn tombstone_retention_ms(source: &Kafka, topic: &str) -> Result<Option<i64>, Error> {
+/// A topic's current configuration. It is empty if the topic is tiered.
+async fn untiered_config(source: &Kafka, topic: &str) -> Result<Vec<ConfigEntry>, Error> {
     let entries = match source_configs(source, OF_TOPIC, &[topic]).await?.pop() {
-        Some(Err(code)) => return check(code, format_args!("topic {topic}")).map(|()| None),
+        Some(Err(code)) => return check(code, format_args!("topic {topic}")).map(|()| Vec::new()),
         found => found.and_then(Result::ok).unwrap_or_default(),
     };
-    let value = |key: &str| entries.iter().find(|it| it.key == key).and_then(|it| it.value.as_deref());
-    let is_compacted = value("cleanup.policy").is_some_and(|it| it.contains("compact"))
-        && value("remote.storage.enable") != Some("true");
-    Ok(is_compacted.then(|| value("delete.retention.ms").and_then(|it| it.parse().ok()).unwrap_or(0)))
+    Ok(if value_of(&entries, "remote.storage.enable") == Some("true") { Vec::new() } else { entries })
+}
+
+fn value_of<'a>(entries: &'a [ConfigEntry], key: &str) -> Option<&'a str> {
+    entries.iter().find(|it| it.key == key).and_then(|it| it.value.as_deref())
+}
+
+/// A topic's current `delete.retention.ms`, or 0 if the source does not return it. `None` if the topic is not compacted or is tiered.
+pub async fn tombstone_retention_ms(source: &Kafka, topic: &str) -> Result<Option<i64>, Error> {
+    let entries = untiered_config(source, topic).await?;
+    let is_compacted = value_of(&entries, "cleanup.policy").is_some_and(|it| it.contains("compact"));
+    let retention_ms = value_of(&entries, "delete.retention.ms").and_then(|it| it.parse().ok());
+    Ok(is_compacted.then(|| retention_ms.unwrap_or(0)))
+}
+
+/// Whether an empty fetch below the high watermark shows a compaction gap. In a tiered topic, it does not.
+pub(super) async fn may_have_gaps(source: &Kafka, topic: &str, was_compacted: bool) -> Result<bool, Error> {
+    let entries = untiered_config(source, topic).await?;
+    Ok(value_of(&entries, "cleanup.policy").is_some_and(|it| was_compacted || it.contains("compact")))
 }
 
 /// All ACLs; `None` if the source has no authorizer.
