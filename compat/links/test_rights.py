@@ -269,6 +269,17 @@ def test_a_topic_that_is_recreated_after_the_promotion_is_recreated_at_the_sourc
     assert cli(source)("read", "orders", "--template", "{value}").split() == list("vwxyz")
 
 
+def allow_all_but_topic_creation(source):
+    for operations, *resources in (
+        ("read,write,delete,alter,describe-configs,alter-configs", "--topic", "*"),
+        ("read,delete,describe-configs,alter-configs", "--group", "*"),
+        ("write", "--transactional-id", "*"),
+        ("alter,describe-configs,alter-configs,cluster-action", "--cluster"),
+    ):
+        cli(source)("acl", "create", "--allow", "link", "--operation", operations, *resources)
+    eventually(lambda: len(acls(source)), 15)
+
+
 @pytest.mark.parametrize("kind", ["zoolog", *APACHE])
 def test_an_empty_predecessor_is_reused_if_the_link_may_not_create_topics(with_sasl, cluster, tmp_path, kind):
     (source, address), target = with_sasl(kind, AUTHORIZER | PLAIN), cluster(settings=AUTHORIZER)
@@ -278,14 +289,7 @@ def test_an_empty_predecessor_is_reused_if_the_link_may_not_create_topics(with_s
         topics.create(source.kafka, name)
     commit(source, "billing", "other", 0)
     transactions.producer(source.kafka, "writer")
-    for operations, *resources in (
-        ("read,write,delete,alter,describe-configs,alter-configs", "--topic", "*"),
-        ("read,delete,describe-configs,alter-configs", "--group", "*"),
-        ("write", "--transactional-id", "*"),
-        ("alter,describe-configs,alter-configs,cluster-action", "--cluster"),
-    ):
-        cli(source)("acl", "create", "--allow", "link", "--operation", operations, *resources)
-    eventually(lambda: len(acls(source)), 15)
+    allow_all_but_topic_creation(source)
     target.link("start", *options)
     target.cli(*PROMOTE)
     target.cli("topic", "delete", "orders", "--yes")
@@ -295,26 +299,19 @@ def test_an_empty_predecessor_is_reused_if_the_link_may_not_create_topics(with_s
     assert cli(source)("read", "orders", "--template", "{value}").split() == ["new"]
 
 
-def link_with_the_documented_acls(with_sasl, cluster, tmp_path):
+def start_link_with_acls(with_sasl, cluster, tmp_path):
     (source, address), target = with_sasl("zoolog", AUTHORIZER | PLAIN), cluster(settings=AUTHORIZER)
     (file := tmp_path / "source.properties").write_text(PLAIN_LOGIN + WIDER_ACCESS)
     topics.create(source.kafka, "orders")
     commit(source, "billing", "orders", 0)
     transactions.producer(source.kafka, "writer")
-    for operations, *resources in (
-        ("read,write,delete,alter,describe-configs,alter-configs", "--topic", "*"),
-        ("read,delete,describe-configs,alter-configs", "--group", "*"),
-        ("write", "--transactional-id", "*"),
-        ("alter,describe-configs,alter-configs,cluster-action", "--cluster"),
-    ):
-        cli(source)("acl", "create", "--allow", "link", "--operation", operations, *resources)
-    eventually(lambda: len(acls(source)), 15)
+    allow_all_but_topic_creation(source)
     target.link("start", "--from", address, "--no-tree", "--source-config", file)
     return source, target
 
 
 def test_a_wait_ends_although_the_link_may_not_read_a_configuration(with_sasl, cluster, tmp_path):
-    source, target = link_with_the_documented_acls(with_sasl, cluster, tmp_path)
+    source, target = start_link_with_acls(with_sasl, cluster, tmp_path)
     cli(source)("acl", "create", "--deny", "link", "--operation", "describe-configs", "--topic", "orders")
     target.wait_status("cannot read the topic configuration")
     target.link("status", "--wait", 30)
@@ -325,7 +322,7 @@ def test_a_wait_ends_although_the_link_may_not_read_a_configuration(with_sasl, c
 
 
 def test_a_wait_fails_and_records_wait_while_the_source_refuses_a_setting(with_sasl, cluster, tmp_path):
-    source, target = link_with_the_documented_acls(with_sasl, cluster, tmp_path)
+    source, target = start_link_with_acls(with_sasl, cluster, tmp_path)
     target.cli(*PROMOTE)
     target.link("status", "--wait")
     cli(source)("acl", "create", "--deny", "link", "--operation", "alter-configs", "--topic", "orders")
