@@ -388,6 +388,8 @@ impl Log {
             "compaction replaces the active segment"
         );
         self.allow_gaps_below(&mut writer, end)?;
+        // The file may be missing because the disk was full. Recovery needs it to accept the gaps.
+        self.create_extent_marker(&mut writer)?;
         self.swap(&mut writer, group, &result, checksum, config).map_err(|error| self.fail(error))?;
         Ok(Some(result.size()))
     }

@@ -26,6 +26,7 @@ use crate::uploaded_end::{self, UploadedEnd};
 use crate::writers::{self, WriterSpans};
 use base::OpenMode;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -421,7 +422,7 @@ impl Examined {
             }
             let start = if gapless { start_of(segment)? } else { segment.base_offset };
             if let Some((position, due)) = before.filter(|(_, due)| {
-                *due != start && (gapless || self.is_lost_tail(&segments[index - 1], *due))
+                *due != start && (gapless || self.is_lost_tail(&segments[index - 1], *due..start))
             }) {
                 base::mark!("log.recovery_finds_gap_between_segments");
                 let reason = format!("the next segment begins at offset {}", segment.base_offset);
@@ -445,21 +446,25 @@ impl Examined {
         Ok(())
     }
 
-    /// Whether a gap after a segment that ends at `offset` means that a power loss took its last batches, but not the
-    /// next file. Compaction leaves the same gaps, so after any sign of it, present or past, only a recorded end counts.
-    fn is_lost_tail(&self, segment: &Segment, offset: i64) -> bool {
+    /// Whether the gap after a segment means that a power loss took its last batches, but not the next file.
+    /// Compaction leaves the same gaps, so after any sign of it, present or past, only a recorded end counts.
+    fn is_lost_tail(&self, segment: &Segment, gap: Range<i64>) -> bool {
+        let offset = gap.start;
         let LogOptions { clean_shutdown, recovery_point, .. } = &self.options;
         let was_longer = |end: &SegmentEnd| end.base_offset == segment.base_offset && end.end_offset > offset;
         !clean_shutdown
             && offset >= *recovery_point
             // The segment is complete if the next one began at its end and was deleted.
             && !self.orphaned_indexes.contains(&offset)
-            && (!self.may_have_gaps() || self.segment_ends.iter().any(was_longer))
+            && (!self.may_have_gaps_below(gap.end) || self.segment_ends.iter().any(was_longer))
     }
 
-    /// Whether there is any sign of compaction.
-    pub(crate) fn may_have_gaps(&self) -> bool {
-        self.options.config.cleanup.compact || self.has_gaps || self.has_gaps_file
+    /// Whether there is any sign of compaction below `offset`. After a change of `cleanup.policy`, the extent can be the only one.
+    pub(crate) fn may_have_gaps_below(&self, offset: i64) -> bool {
+        self.options.config.cleanup.compact
+            || self.has_gaps
+            || self.has_gaps_file
+            || self.extent_markers.iter().any(|extent| offset <= extent.contiguous)
     }
 
     /// Scans a segment. Returns its end position and the next expected offset.

@@ -56,9 +56,9 @@ impl Log {
     pub fn open_replica(options: LogOptions, trusts_marker: bool) -> Result<Log, LogError> {
         options.create_dir()?;
         let mut examined = Log::examine(options, Trust::Flushed)?;
+        let deleted = examined.deleted_segments();
         let markers = std::mem::take(&mut examined.extent_markers);
         let known = markers.iter().copied().max().filter(|_| trusts_marker);
-        let deleted = examined.deleted_segments();
         let start = known.map(|known| known.start).or(deleted.first().copied());
         let lacks_start = start.map_or(Ok(false), |start| examined.restore_start(start))?;
         let log = examined.open()?;
@@ -199,8 +199,10 @@ impl Examined {
     /// segment that retention or compaction was removing.
     fn deleted_segments(&self) -> Vec<i64> {
         let first = self.segments.keys().next().copied().unwrap_or(i64::MAX);
-        let is_evidence =
-            |base: &i64| self.options.clean_shutdown || (*base > first && !self.may_have_gaps());
+        let is_evidence = |base: &i64| {
+            self.options.clean_shutdown
+                || (*base > first && !self.may_have_gaps_below(base.saturating_add(1)))
+        };
         self.orphaned_indexes.iter().copied().filter(is_evidence).collect()
     }
 

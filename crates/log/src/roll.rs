@@ -70,7 +70,10 @@ impl Log {
         if base_offset > self.log_end_offset() {
             match replaces_old && self.segments.read().len() == 1 {
                 true => self.allow_start_at(writer, base_offset)?,
-                false => self.allow_gaps_below(writer, base_offset)?,
+                false => {
+                    self.record_contiguous_ends().map_err(|error| self.fail_unless_out_of_space(error))?;
+                    self.allow_gaps_below(writer, base_offset)?;
+                }
             }
         }
         let mut prepare = || {

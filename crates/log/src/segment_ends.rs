@@ -3,14 +3,16 @@
 //! A power loss can keep a new segment and lose the last batches of the previous one. In a compacted log, the offsets
 //! alone do not show that. Each record is an empty file whose name holds the segment's base offset and end offset.
 //!
-//! Invariants: a record is durable before the next segment exists. It is durably removed before compaction replaces
-//! its segment, and before anything is appended after a truncation of it. Tested in `crates/log/tests/suite/recovery.rs`.
+//! Invariants: a record is durable before the extent allows a gap after its segment and, if the log can already have gaps, before the
+//! next segment exists. It is durably removed before compaction replaces its segment, and before anything is appended after a
+//! truncation of it. Tested in `crates/log/tests/suite/recovery.rs`.
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::integrity::GAPS_FILE;
 use crate::partition_log::Log;
 use crate::segment::Segment;
 use base::OpenMode;
+use std::sync::atomic::Ordering;
 
 const PREFIX: &str = ".zoolog_segment_end_";
 
@@ -40,6 +42,24 @@ impl Log {
         if !may_have_gaps || self.flushed_offset() >= end.end_offset {
             return Ok(());
         }
+        self.record_end(end)
+    }
+
+    /// Records the ends of the unflushed segments that were closed before the log had gaps. Only the extent shows that they have
+    /// none, and it is about to be raised. The append lock is held.
+    pub(crate) fn record_contiguous_ends(&self) -> Result<(), LogError> {
+        let (contiguous, flushed) = (self.contiguous_from.load(Ordering::Acquire), self.flushed_offset());
+        for [segment, next] in self.segments_from(flushed).array_windows() {
+            let end = SegmentEnd { base_offset: segment.base_offset, end_offset: next.base_offset };
+            let is_recorded = self.segment_ends.lock().contains(&end);
+            if segment.base_offset >= contiguous && !is_recorded {
+                self.record_end(end)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn record_end(&self, end: SegmentEnd) -> Result<(), LogError> {
         let path = self.dir.join(end.file_name());
         let created = self.world.disk.open(&path, OpenMode::ReadWrite);
         created.map_err(|error| LogError::io("creating", &path, error))?;

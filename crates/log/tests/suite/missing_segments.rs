@@ -154,6 +154,26 @@ fn the_deleted_first_segment_of_a_compacted_log_does_not_move_the_log_start() {
 }
 
 #[test]
+fn the_gaps_of_compaction_survive_a_crash_after_compaction_was_turned_off() {
+    for changes in 0.. {
+        let mut bench = closed_replica();
+        // No segments are merged, so compaction leaves empty segments and no gap within one.
+        bench.config.segment_bytes = 200;
+        bench.config.cleanup.compact = true;
+        let log = bench.open_replica(true, 10);
+        bench.faults.dies_after.set(changes.into()).unwrap();
+        let is_done = log.clean(&log.cleanable(None).unwrap(), 1 << 20).is_ok();
+        bench.config.cleanup.compact = false;
+        // The checkpoint of the recovery point is older than the compaction.
+        let log = Bench { world: World::system(), ..bench }.open_replica(false, 0);
+        assert_eq!((log.log_end_offset(), log.corrupt_offset()), (10, None), "after {changes} changes");
+        if is_done {
+            break;
+        }
+    }
+}
+
+#[test]
 fn no_crash_during_a_legitimate_removal_looks_like_a_missing_segment() {
     type Removal = fn(&Log) -> Result<(), LogError>;
     let removals: [Removal; 6] = [

@@ -442,6 +442,22 @@ fn a_follower_distinguishes_a_replicated_gap_between_segments_from_a_lost_batch(
 }
 
 #[test]
+fn a_follower_detects_a_lost_batch_in_a_segment_that_it_closed_before_the_first_gap() {
+    let mut bench = Bench::new();
+    let size = batch(&["a"]).size() as u64;
+    bench.config.segment_bytes = 2 * size;
+    let log = bench.open_replica(false, 0);
+    assert_eq!([0, 1, 2, 3, 9].map(|offset| copy_at(&log, offset)), [size; 5]);
+    assert_eq!(log.segment_offsets(), [0, 2, 9]);
+    drop(log);
+    assert_eq!(bench.open_replica(false, 0).log_end_offset(), 10);
+
+    let path = bench.log_path().join("00000000000000000000.log");
+    std::fs::File::options().write(true).open(path).unwrap().set_len(size).unwrap();
+    assert_eq!(bench.open_replica(false, 0).log_end_offset(), 1);
+}
+
+#[test]
 fn a_truncated_segment_may_be_closed_at_a_lower_offset() {
     for offset in [0, 1] {
         let mut bench = Bench::new();
