@@ -65,6 +65,23 @@ impl Examined {
                 first < until && (is_wrong(first, span.epoch) || is_wrong(until - 1, span.epoch))
             })
     }
+
+    /// Extends the checkpoint's first entry to the log start offset if the first and the last batch before it have its epoch.
+    /// Either a flipped bit has raised the entry, or the log start offset is outdated. The scrub skips batches without an entry.
+    pub(crate) fn extend_first_epoch(&mut self) {
+        let start = self.start_offset();
+        let Some(&first) = self.epochs.entries().first() else { return };
+        let unlisted_end = first.start_offset.min(self.end_offset());
+        let has_epoch = |offset: i64| {
+            let base = self.segments.range(..=offset).next_back().map_or(offset, |(base, _)| *base);
+            // Compaction may have removed the batch at this offset.
+            let found = self.segments.range(base..).find_map(|(_, it)| it.locate(offset).transpose());
+            found.is_some_and(|it| it.is_ok_and(|it| it.header.partition_leader_epoch == first.epoch))
+        };
+        if start < unlisted_end && has_epoch(start) && has_epoch(unlisted_end - 1) {
+            self.epochs.extend_to_start(start);
+        }
+    }
 }
 
 impl Log {

@@ -109,6 +109,13 @@ impl LeaderEpochs {
         true
     }
 
+    /// Moves the start of the first epoch back to `offset`.
+    pub(crate) fn extend_to_start(&mut self, offset: i64) {
+        if let Some(first) = self.0.first_mut() {
+            first.start_offset = first.start_offset.min(offset);
+        }
+    }
+
     /// Removes all entries.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
@@ -132,7 +139,12 @@ impl LeaderEpochs {
                 line.split_once(' ').ok_or_else(|| format!("line {line:?} is not two numbers"))?;
             let number = |text: &str| text.parse().map_err(|_| format!("{text:?} is not a number"));
             let epoch = epoch.parse().map_err(|_| format!("{epoch:?} is not an epoch"))?;
+            let first = epochs.0.first().map(|first| first.start_offset);
             epochs.assign(epoch, number(offset)?);
+            // No check would cover the batches of the dropped entry.
+            if first.is_some_and(|first| epochs.0[0].start_offset != first) {
+                return Err(format!("line {line:?} contradicts the first entry"));
+            }
         }
         Ok(epochs)
     }

@@ -142,6 +142,7 @@ impl Log {
             }
             examined.epochs = epochs;
         }
+        examined.extend_first_epoch();
         Ok(examined)
     }
 

@@ -81,6 +81,25 @@ fn a_checkpoint_that_contradicts_both_the_batches_and_their_spans_is_rebuilt() {
 }
 
 #[test]
+fn a_first_entry_that_leaves_batches_without_an_epoch_is_corrected() {
+    let cases = [(&[1, 1, 1][..], "1 2"), (&[1, 1, 1][..], "1 8"), (&[1, 1, 2][..], "1 1")];
+    let dropped = [(&[1, 1, 2][..], "1 4"), (&[1, 1, 2][..], "3 0")];
+    for ((epochs, wrong), has_spans) in
+        cases.into_iter().chain(dropped).flat_map(|it| [(it, false), (it, true)])
+    {
+        let bench = Bench::new();
+        let log = written(&bench, epochs, has_spans);
+        log.close().unwrap();
+        let path = bench.log_path().join(CHECKPOINT);
+        let intact = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(&path, intact.replace("1 0", wrong)).unwrap();
+        let opened = bench.open_with(true, 3);
+        assert_eq!((opened.corrupt_offset(), opened.leader_epochs()), (None, log.leader_epochs()), "{wrong}");
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), intact);
+    }
+}
+
+#[test]
 fn without_spans_a_repair_includes_all_batches_of_an_epoch_that_the_checkpoint_lacks() {
     let bench = Bench::new();
     written(&bench, &[1, 2, 2, 2, 4], false).close().unwrap();
