@@ -7,8 +7,10 @@
 //! the bucket's uploads with its own log.
 //!
 //! Invariants: a leader does not upload past a gap at the uploaded end. Records count as lost only after every replica
-//! has reported a log without them or is down and being removed, and the owned bucket has no upload of them.
+//! has reported a log without them or is down and being removed, and the owned bucket has no complete upload of them.
+//! Giving up records never raises the log start offset past a `.log` without a `.meta`, because the sweep would then delete it.
 //! Tested in `compat/tiered/test_gaps.py` and `crates/kafka/tests/it/tiering.rs`.
+use super::sweep::logs_without_metadata;
 use super::{Tier, Tiering, until_applied};
 use crate::partition::Partition;
 use crate::partitions::Partitions;
@@ -17,7 +19,7 @@ use controller::ClusterLevel;
 use controller::tiering::znodes::Backfill;
 use controller::tiering::{LeaderFence, RemoteLog, TieringError};
 use log::ProducerSnapshot;
-use remote::{RemoteError, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata, newest_run};
+use remote::{ObjectInfo, RemoteError, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata, newest_run};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -144,6 +146,25 @@ fn restarts_with_records(follower: &Range<i64>, lost: &Range<i64>, local_start: 
     follower.end < local_start && follower.start.max(lost.start) < follower.end.min(lost.end)
 }
 
+/// Offsets that consumers must skip.
+#[derive(Debug, PartialEq, Eq)]
+struct Loss {
+    offsets: Range<i64>,
+    /// The upload whose `.log` still has all their records, and whose `.meta` is missing.
+    remaining_log: Option<SegmentId>,
+}
+
+impl Loss {
+    /// The first part of `lost` that one of `logs` has, or that none has. `logs` must be ordered.
+    fn first_of(lost: Range<i64>, mut logs: impl Iterator<Item = SegmentId>) -> Loss {
+        let (end, remaining_log) = match logs.find(|id| id.end_offset > lost.start) {
+            Some(id) if id.base_offset <= lost.start => (id.end_offset, Some(id)),
+            later => (later.map_or(lost.end, |id| id.base_offset), None),
+        };
+        Loss { offsets: lost.start..end.min(lost.end), remaining_log }
+    }
+}
+
 /// The uploads of an earlier history that lead from `offset` towards `first`, given its [`SegmentMetadata::previous_history`].
 /// Without that value, there are none if several histories fit, because only one of them need have the right records.
 ///
@@ -206,7 +227,8 @@ impl Tiering {
         };
         let remote = tier.log.load_full();
         let gap = partition.unlisted_offsets().ok_or(TieringError::Outdated)?;
-        let run = self.uploads_in(partition, &remote, &gap).await?;
+        let objects = self.store.list(&remote.partition.prefix()).await?;
+        let run = self.uploads_in(partition, &remote, &gap, &objects).await?;
         if let Some(last) = run.last().copied()
             && (remote.state.offsets.is_some() || self.continues_upload(partition, last).await?)
         {
@@ -317,7 +339,8 @@ impl Tiering {
         }
         let is_at_end = gap.start >= remote.end_offset();
         let waiting = if is_at_end { GapState::BlocksUploads } else { GapState::AllowsUploads };
-        let run = self.uploads_in(partition, &remote, &gap).await?;
+        let objects = self.store.list(&remote.partition.prefix()).await?;
+        let run = self.uploads_in(partition, &remote, &gap, &objects).await?;
         let first_uploaded = run.first().map_or(i64::MAX, |id| id.base_offset);
         if first_uploaded <= gap.start || (!run.is_empty() && !has_readable_offsets(&remote)) {
             self.adopt(partitions, partition, fence, remote.state.generation, run).await?;
@@ -340,7 +363,10 @@ impl Tiering {
             }
             Holder::NoneBelow(offset) => {
                 let lost = gap.start..offset.min(first_uploaded).min(local_start);
-                self.skip(partitions, partition, tier, fence, lost).await.map(|()| GapState::Reduced(0))
+                let mut logs = logs_without_metadata(remote.partition, &objects);
+                logs.retain(|id, _| id.generation() >= remote.state.generation);
+                let loss = Loss::first_of(lost, logs.into_keys());
+                self.skip(partitions, partition, tier, fence, loss).await.map(|()| GapState::Reduced(0))
             }
         }
     }
@@ -402,9 +428,9 @@ impl Tiering {
         partition: &Partition,
         remote: &RemoteLog,
         gap: &Range<i64>,
+        objects: &[ObjectInfo],
     ) -> Result<Vec<SegmentId>, TieringError> {
-        let id = remote.partition;
-        let mut uploads = id.complete_uploads(&self.store.list(&id.prefix()).await?);
+        let mut uploads = remote.partition.complete_uploads(objects);
         let (is_at_end, log_end) = (gap.start >= remote.end_offset(), partition.log().log_end_offset());
         // The local log was written after the uploads at the end, but it shows nothing about those in an earlier gap.
         let (oldest_history, limit) = match is_at_end {
@@ -452,14 +478,14 @@ impl Tiering {
         Ok(run)
     }
 
-    /// Lets consumers continue after records that no longer exist anywhere.
+    /// Lets consumers continue after records that no replica and no complete upload has.
     async fn skip(
         &self,
         partitions: &Partitions,
         partition: &Partition,
         tier: &Tier,
         fence: LeaderFence,
-        lost: Range<i64>,
+        Loss { offsets: lost, remaining_log }: Loss,
     ) -> Result<(), TieringError> {
         // This also confirms that the listing was of this cluster's bucket.
         let id = self.new_segment_id(partition, tier, fence, lost.clone()).await?;
@@ -472,12 +498,14 @@ impl Tiering {
         let is_held =
             partition.follower_offsets().iter().any(|(_, it)| restarts_with_records(it, &lost, local_start));
         match remote.segments.iter().rfind(|it| it.id.end_offset <= lost.start) {
-            None if !is_held => {
+            None if !is_held && remaining_log.is_none() => {
                 let written = self.controller.raise_remote_start(fence, lost.clone()).await?;
                 until_applied(partitions, fence, written).await?;
             }
             previous => {
-                let retention_timestamp = match previous.or(remote.segments.first()) {
+                // Retention must not reach a remaining `.log` before its records expire, so a later segment decides.
+                let next = remote.segments_after(lost.end).first();
+                let retention_timestamp = match previous.filter(|_| remaining_log.is_none()).or(next) {
                     Some(neighbour) => neighbour.retention_timestamp,
                     None => {
                         let local =
@@ -505,7 +533,18 @@ impl Tiering {
         }
         base::mark!("broker.remote_gap_is_lost");
         let (first, last) = (lost.start, lost.end - 1);
-        tracing::error!(%partition, "offsets {first} to {last} are lost: neither the bucket nor a replica has them; consumers skip them");
+        match remaining_log.map(|id| fence.partition.log_key(id)) {
+            Some(key) => {
+                tracing::error!(
+                    %partition,
+                    "consumers skip offsets {first} to {last}: no replica has them, and their .meta object is missing. The \
+                     records are still in {key}; keep that object"
+                );
+            }
+            None => {
+                tracing::error!(%partition, "offsets {first} to {last} are lost: neither the bucket nor a replica has them; consumers skip them");
+            }
+        }
         Ok(())
     }
 
@@ -613,6 +652,21 @@ mod tests {
         {
             let holder = Holder::Follower(2, includes_open).defer_if_open(&gap, uploaded_end, first_unstable);
             assert_eq!(holder, Holder::Follower(2, includes_open), "{uploaded_end} {first_unstable:?}");
+        }
+    }
+
+    #[test]
+    fn a_loss_ends_where_a_remaining_log_begins_or_ends() {
+        let id = |base_offset, end_offset| SegmentId { base_offset, end_offset, leader_epoch: 0, nonce: 0 };
+        let logs = [id(0, 10), id(20, 30)];
+        for (lost, offsets, remaining_log) in [
+            (0..40, 0..10, Some(logs[0])),
+            (10..40, 10..20, None),
+            (10..15, 10..15, None),
+            (22..25, 22..25, Some(logs[1])),
+            (30..40, 30..40, None),
+        ] {
+            assert_eq!(Loss::first_of(lost, logs.into_iter()), Loss { offsets, remaining_log });
         }
     }
 

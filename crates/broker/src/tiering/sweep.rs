@@ -133,3 +133,14 @@ pub(super) fn missing_segments(
     });
     missing.map(|segment| segment.id).collect()
 }
+
+/// The uploads of which a listing has a `.log` with records and no `.meta`, each with the size of the `.log`.
+pub(super) fn logs_without_metadata(
+    partition: PartitionId,
+    objects: &[ObjectInfo],
+) -> BTreeMap<SegmentId, u64> {
+    let complete = partition.complete_uploads(objects);
+    let logs = objects.iter().filter(|it| it.bytes > 0 && it.key.ends_with(".log"));
+    let sizes = logs.filter_map(|it| Some((partition.segment_of(&it.key)?, it.bytes)));
+    sizes.filter(|(id, _)| complete.binary_search(id).is_err()).collect()
+}

@@ -5,7 +5,7 @@
 //! their loss.
 //! Tested in `compat/tiered/test_history.py`.
 use super::Tiering;
-use super::sweep::missing_segments;
+use super::sweep::{logs_without_metadata, missing_segments};
 use controller::ClusterLevel;
 use controller::tiering::TieringError;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -14,6 +14,8 @@ use std::sync::atomic::Ordering;
 
 /// How many partitions are compared with the bucket at a time.
 const LISTINGS_MAX: usize = 16;
+/// How many `.log` objects without a `.meta` a report names for each partition.
+const NAMED_LOGS_MAX: usize = 10;
 
 /// The options of a take-over.
 #[derive(Clone, Copy, Debug, Default)]
@@ -37,7 +39,7 @@ pub struct TakeOverReport {
     pub history: u16,
     /// For each partition, the uploads that are not part of this cluster's history.
     pub set_aside: Vec<String>,
-    /// For each partition, the segments of this cluster that the bucket lacks.
+    /// For each partition, the segments of this cluster that the bucket lacks, and those of which it lacks only the `.meta`.
     pub missing: Vec<String>,
     /// For each partition, the uploads that replace missing segments.
     pub replacements: Vec<String>,
@@ -54,6 +56,8 @@ struct Difference {
     replaced: Vec<(SegmentId, Vec<RemoteSegment>)>,
     /// The missing segments, or their first parts, whose records no upload has.
     lost: Vec<SegmentId>,
+    /// The segments that would be in `lost`, but whose `.log` has its committed size and whose `.meta` is missing.
+    without_metadata: Vec<SegmentId>,
 }
 
 impl Difference {
@@ -62,6 +66,17 @@ impl Difference {
         let last = segments.iter().map(|it| it.end_offset - 1).max()?;
         let (name, count, prefix) = (&self.name, segments.len(), self.id.prefix());
         Some(format!("{name}: {count} segment(s) between offsets {start} and {last}, in {prefix}"))
+    }
+
+    fn describe_without_metadata(&self) -> Option<String> {
+        let segments = self.describe(&self.without_metadata)?;
+        let named = self.without_metadata.iter().take(NAMED_LOGS_MAX);
+        let keys = named.map(|id| self.id.log_key(*id)).collect::<Vec<_>>().join(", ");
+        let others = if self.without_metadata.len() > NAMED_LOGS_MAX { ", and others" } else { "" };
+        Some(format!(
+            "{segments}: only the .meta objects are missing. With --allow-missing, consumers skip the records that no \
+             replica has. Keep the .log objects, which still have them: {keys}{others}"
+        ))
     }
 
     fn replacements(&self) -> Vec<SegmentId> {
@@ -96,7 +111,11 @@ impl Tiering {
             had_moved: was_owner && znode.moved_ms.is_some(),
             history: znode.history(),
             set_aside: unknown.filter_map(|it| it.describe(&it.unknown)).collect(),
-            missing: differences.iter().filter_map(|it| it.describe(&it.lost)).collect(),
+            missing: differences
+                .iter()
+                .flat_map(|it| [it.describe(&it.lost), it.describe_without_metadata()])
+                .flatten()
+                .collect(),
             replacements: differences.iter().filter_map(|it| it.describe(&it.replacements())).collect(),
         };
         if options.is_dry_run || !(report.missing.is_empty() || options.allows_missing) {
@@ -176,13 +195,17 @@ impl Tiering {
         unknown.sort_unstable();
         let start = current.state.offsets.map_or(0, |offsets| offsets.start);
         let (mut missing, mut replaced, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+        let (log_sizes, mut without_metadata) = (logs_without_metadata(id, &objects), Vec::new());
         for segment_id in missing_segments(&before, &objects, &current) {
             let segment =
                 current.segments_after(segment_id.end_offset - 1).first().ok_or(TieringError::Outdated)?;
             let run = self.find_replacement(id, segment, &unknown).await?;
             let end_offset = run.first().map_or(segment_id.end_offset, |it| it.id.base_offset);
             if segment_id.base_offset.max(start) < end_offset {
-                lost.push(SegmentId { end_offset, ..segment_id });
+                match log_sizes.get(&segment_id) == Some(&segment.bytes) {
+                    true => without_metadata.push(segment_id),
+                    false => lost.push(SegmentId { end_offset, ..segment_id }),
+                }
             }
             if run.is_empty() {
                 missing.push(segment_id);
@@ -191,6 +214,6 @@ impl Tiering {
                 replaced.push((segment_id, run));
             }
         }
-        Ok(Difference { id, name, unknown, missing, replaced, lost })
+        Ok(Difference { id, name, unknown, missing, replaced, lost, without_metadata })
     }
 }

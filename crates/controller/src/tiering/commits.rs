@@ -38,8 +38,12 @@ impl Controller {
                 |gap: Range<i64>| gap.start == base.max(old.start) && gap.start < end && end <= gap.end;
             let offsets = match end > old.end {
                 false if log.gaps().any(fills) => old,
+                // Nothing has deleted the offsets below `base`, so the sweep must keep any upload of them.
+                true if old.start == old.end && base > old.end => {
+                    RemoteOffsets { first: base, start: base, end }
+                }
                 // Without readable segments nothing can overlap, even if records were deleted during the upload.
-                true if old.start == old.end => RemoteOffsets { start: old.start.max(base), end, ..old },
+                true if old.start == old.end => RemoteOffsets { end, ..old },
                 true if base == old.end => RemoteOffsets { end, ..old },
                 _ => return None,
             };

@@ -149,7 +149,8 @@ pub struct Backfill {
 /// The offsets of a tiered partition: `first <= start <= end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoteOffsets {
-    /// The log start offset before the first upload or deletion. Nothing is known about objects below it.
+    /// The log start offset before the first upload or deletion, or the base of the last commit that skipped offsets. Nothing is
+    /// known about objects below it.
     pub first: i64,
     /// The log start offset of both tiers. Segments that end at or below it are to be deleted.
     pub start: i64,

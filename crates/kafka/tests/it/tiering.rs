@@ -5,7 +5,7 @@ use crate::fetching::{base_offsets, fetch};
 use crate::live_settings::set;
 use crate::power_loss::{lose_power, state_end};
 use crate::transactions::{Writer, aborted_below, committed};
-use broker::{Cursor, CursorError, Partition, RemoteMetrics, RequiredRole};
+use broker::{Cursor, CursorError, Partition, RemoteMetrics, RequiredRole, TakeOver};
 use controller::evidence::RecordedDeletion;
 use controller::layout;
 use controller::tiering::{RemoteLog, znodes};
@@ -344,6 +344,70 @@ async fn corrupt_and_missing_objects_are_storage_errors() {
     }
     flip(log.partition.log_key(log.segments[0].id), 7);
     until(async || base_offsets(&fetch_once(&mut client, 0).await.records) == [0, 1]).await;
+    node.stop().await;
+}
+
+/// Returns after a sweep has deleted a failed upload of these offsets.
+async fn until_swept(bucket: &Bucket, log: &RemoteLog, Range { start, end }: Range<i64>) {
+    let path = bucket.path(&format!("{}/{start:020}.{end}-0-{:016x}.log", log.partition.prefix(), 1));
+    fs::write(&path, "x").unwrap();
+    wait_until(|| !path.exists()).await;
+}
+
+#[tokio::test]
+async fn a_log_object_without_metadata_is_named_and_kept_until_its_records_are_deleted() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 3).await;
+    let log = offload(&node).await;
+    let (first, second) = (log.segments[0].id, log.segments[1].id);
+    let kept = log.partition.log_key(first);
+    fs::remove_file(bucket.path(&log.partition.metadata_key(first))).unwrap();
+    fs::remove_file(bucket.path(&log.partition.log_key(second))).unwrap();
+    let prefix = log.partition.prefix();
+    let expected = [
+        format!("t-0: 1 segment(s) between offsets 2 and 3, in {prefix}"),
+        format!(
+            "t-0: 1 segment(s) between offsets 0 and 1, in {prefix}: only the .meta objects are missing. With \
+             --allow-missing, consumers skip the records that no replica has. Keep the .log objects, which still have \
+             them: {kept}"
+        ),
+    ];
+    for (is_dry_run, allows_missing) in [(true, true), (false, false), (false, true)] {
+        let options = TakeOver { is_dry_run, allows_missing };
+        let report = node.broker.tiering().unwrap().take_over(options).await.unwrap();
+        assert_eq!(report.missing, expected);
+        assert_eq!(report.applied, allows_missing && !is_dry_run);
+    }
+    wait_until(|| remote(&node).is_some_and(|it| !it.contains(first) && it.gaps().next().is_none())).await;
+    assert_eq!(base_offsets(&fetch_records(&mut node.client().await, 0).await.records), [4, 5]);
+    until_swept(&bucket, &log, 4..6).await;
+    assert!(bucket.path(&kept).exists());
+    delete_records(&node, 2).await;
+    wait_until(|| !bucket.path(&kept).exists()).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_log_object_without_metadata_is_kept_if_recovered_uploads_begin_after_it() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 2).await;
+    let log = offload(&node).await;
+    let (first, second) = (log.segments[0].id, log.segments[1].id);
+    fs::remove_file(bucket.path(&log.partition.metadata_key(first))).unwrap();
+    let offsets = Some(znodes::RemoteOffsets { first: 0, start: 0, end: 0 });
+    let rewind = Write::Set {
+        path: znodes::partition_path(log.partition),
+        data: Some(layout::encode(&znodes::PartitionZnode { offsets, ..log.state })),
+        version: -1,
+    };
+    let lost = [first, second]
+        .map(|id| Write::Delete { path: znodes::segment_path(log.partition, id), version: -1 });
+    node.tree.multi(lost.into_iter().chain([rewind]).collect()).await.unwrap();
+    wait_until(|| remote(&node).is_some_and(|it| !it.contains(first) && it.contains(second))).await;
+    until_swept(&bucket, &log, 2..4).await;
+    assert!(bucket.path(&log.partition.log_key(first)).exists());
     node.stop().await;
 }
 
