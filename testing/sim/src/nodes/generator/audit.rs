@@ -246,6 +246,7 @@ impl Simulation {
                     findings.extend(self.judge_live_sessions(cluster));
                     findings.extend(self.judge_replicas(&observation));
                     findings.extend(self.judge_retention(&observation));
+                    findings.extend(self.judge_kept_logs());
                     let open =
                         observation.iter().find(|(_, topic)| topic.partitions.iter().any(|it| !it.is_stable));
                     let open = open.map(|(name, _)| {

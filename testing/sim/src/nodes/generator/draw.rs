@@ -72,6 +72,7 @@ impl Generator {
             long_sessions: two_clusters && rng.chance(150),
             no_tree: two_clusters && rng.chance(550),
             poll_offsets: two_clusters && rng.chance(150),
+            frequent_sweeps: !two_clusters && rng.chance(200),
         };
         use TopicName::{Compacted, Expiring, Invoices, Orders, Stamped, Tiered};
         let mut topics = Vec::from_iter(setup.bucket.then_some(Tiered));
@@ -518,7 +519,7 @@ impl Generator {
                     late_writes_ms: *rng.pick(&[None, None, Some(0), Some(1_000), Some(2_000)]),
                 },
             ),
-            (Usually(3 * has_bucket), Action::LoseSegment { age: rng.index(3) }),
+            (Usually(3 * has_bucket), Action::LoseSegment { age: rng.index(3), only_meta: rng.chance(300) }),
             (
                 Always(4 * u64::from(simulation.hosts.all.iter().any(|it| it.level < ClusterLevel::LATEST))),
                 Action::Upgrade { node },

@@ -155,7 +155,7 @@ impl Simulation {
             SaveSnapshot { node } => self.save_snapshot(of_cluster(node)),
             RestoreSnapshot { node } => self.restore_snapshot(of_cluster(node)),
             RestoreSubtree { node, subtree } => self.restore_subtree(of_cluster(node), subtree),
-            LoseSegment { age } => self.lose_segment(age),
+            LoseSegment { age, only_meta } => self.lose_segment(age, only_meta),
             ReplaceDisk { node, corrupt_snapshots } => self.replace_disk(of_cluster(node), corrupt_snapshots),
 
             Upgrade { node }

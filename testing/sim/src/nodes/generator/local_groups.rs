@@ -11,7 +11,7 @@ use kafka_wire::Str;
 
 impl Model {
     /// Whether either cluster may have deleted a record, even if it has returned since.
-    fn may_have_been_deleted(&self, id: WriteId, index: usize, offset: i64, now_ms: u64) -> bool {
+    pub(super) fn may_have_been_deleted(&self, id: WriteId, index: usize, offset: i64, now_ms: u64) -> bool {
         let incarnation = self.writes[&id].topic;
         self.highest_deletions.get(&(incarnation, index)).is_some_and(|highest| offset < *highest)
             || self.history.topics.get(&incarnation).is_some_and(|topic| self.expiry_ms(topic, id) <= now_ms)

@@ -278,6 +278,8 @@ pub(super) struct Model {
     pub(super) abandoned: BTreeSet<WriteId>,
     /// The records that have lost their object, and that only some disks have.
     pub(super) endangered: BTreeSet<WriteId>,
+    /// The destroyed records that a `.log` without a `.meta` still has, each with its partition and offset. The bucket must keep them.
+    pub(super) kept_in_bucket: BTreeMap<WriteId, (usize, i64)>,
     /// When a fault last removed an object with each record.
     pub(super) object_lost_ms: BTreeMap<WriteId, u64>,
     /// The records that a failover has lost and that the old cluster must set aside, each with the time when it may expire.

@@ -2,7 +2,7 @@
 use super::client::{Entry, entries};
 use super::execute::{Outcome, done, skipped};
 use super::judge::Occasion;
-use super::model::{Check, History, NO_OFFSET, Number, WriteId};
+use super::model::{Check, Finding, History, Model, NO_OFFSET, Number, WriteId};
 use super::simulation::{Ended, Simulation};
 use super::steps::{RecoveredNodes, TopicName};
 use crate::nodes::bucket::{Objects, SEGMENTS};
@@ -46,6 +46,29 @@ pub(super) struct Backup {
 fn record_ids(history: &History) -> BTreeSet<WriteId> {
     let partitions = history.topics.values().flat_map(|topic| &topic.partitions);
     partitions.flat_map(|partition| partition.records.values().copied()).collect()
+}
+
+impl Model {
+    /// Requires the bucket to keep these records, given as offset and ID, if they were acknowledged or read at those offsets.
+    fn keep_in_bucket(&mut self, records: &BTreeSet<(i64, WriteId)>) {
+        let Some(incarnation) = self.history.current.get(&TopicName::Tiered) else { return };
+        for (index, partition) in self.history.topics[incarnation].partitions.iter().enumerate() {
+            let known = records.iter().filter(|(offset, id)| partition.records.get(offset) == Some(id));
+            self.kept_in_bucket.extend(known.map(|(offset, id)| (*id, (index, *offset))));
+        }
+    }
+
+    /// Ends that requirement for the records that a request or retention may have deleted.
+    fn release_deleted_from_bucket(&mut self, now_ms: u64) {
+        let mut kept = std::mem::take(&mut self.kept_in_bucket);
+        kept.retain(|id, (index, offset)| {
+            let incarnation = self.writes[id].topic;
+            self.history.current.get(&TopicName::Tiered) == Some(&incarnation)
+                && !self.history.topics[&incarnation].may_be_absent
+                && !self.may_have_been_deleted(*id, *index, *offset, now_ms)
+        });
+        self.kept_in_bucket = kept;
+    }
 }
 
 impl Simulation {
@@ -219,6 +242,7 @@ impl Simulation {
     fn rewind_model(&mut self, earlier: Option<History>, only_znodes: bool, recover: RecoveredNodes) {
         let (model, now_ms) = (&mut *self.model.borrow_mut(), self.hosts.now_ms);
         // The bucket is not restored, so what was deleted from it on request stays deleted.
+        model.release_deleted_from_bucket(now_ms);
         let mut deleted = Vec::new();
         for (incarnation, topic) in model.history.topics.iter().filter(|(_, it)| it.name == TopicName::Tiered)
         {
@@ -346,7 +370,7 @@ impl Simulation {
     }
 
     /// Deletes the objects of a segment, as a lifecycle rule or a person does. `age` counts from the newest.
-    pub(super) fn lose_segment(&mut self, age: usize) -> Outcome {
+    pub(super) fn lose_segment(&mut self, age: usize, only_meta: bool) -> Outcome {
         let mut segments = self.hosts.buckets[0].segment_keys();
         segments.retain(|(key, _)| key.ends_with(".log"));
         segments.sort_by_key(|(_, written_ms)| std::cmp::Reverse(*written_ms));
@@ -355,16 +379,28 @@ impl Simulation {
         }
         let (stem, mut objects) =
             (segments[age % segments.len()].0.trim_end_matches("log"), self.hosts.buckets[0].objects());
-        objects.retain(|key, _| !key.starts_with(stem));
+        objects.retain(|key, _| !key.starts_with(stem) || (only_meta && key.ends_with(".log")));
         self.replace_objects(objects)
     }
 
-    /// A record of a removed object is destroyed unless a disk still has it.
+    /// A record of a removed object is destroyed unless a disk still has it. If only its `.meta` is removed, the `.log` must stay.
     fn replace_objects(&mut self, remaining: Objects) -> Outcome {
         let before = self.hosts.buckets[0].objects();
         let removed =
             before.iter().filter(|(key, _)| key.starts_with(SEGMENTS) && !remaining.contains_key(*key));
-        let batches: Vec<Entry> = removed.flat_map(|(_, (bytes, _))| entries(bytes.clone())).collect();
+        let (mut batches, mut kept) = (Vec::<Entry>::new(), Vec::<Entry>::new());
+        for (key, (bytes, _)) in removed {
+            match key.strip_suffix(".meta").and_then(|stem| remaining.get(&format!("{stem}.log"))) {
+                Some((log, _)) => kept.extend(entries(log.clone())),
+                None => batches.extend(entries(bytes.clone())),
+            }
+        }
+        for id in batches.iter().filter_map(Entry::id) {
+            self.model.borrow_mut().kept_in_bucket.remove(&id);
+        }
+        let mut last_copies: BTreeSet<(i64, WriteId)> =
+            kept.iter().filter_map(|it| Some((it.offset, it.id()?))).collect();
+        batches.append(&mut kept);
         let mut destroyed: BTreeSet<WriteId> = batches.iter().filter_map(Entry::id).collect();
         self.model.borrow_mut().object_lost_ms.extend(destroyed.iter().map(|id| (*id, self.hosts.now_ms)));
         self.hosts.buckets[0].set_objects(remaining);
@@ -379,8 +415,24 @@ impl Simulation {
         destroyed.retain(|id| !disks.iter().any(|disk| disk.contains(id)));
         let text =
             format!("{count} records leave the bucket, and {} of them are on no disk", destroyed.len());
+        last_copies.retain(|(_, id)| destroyed.contains(id) && !model.destroyed.contains(id));
+        model.keep_in_bucket(&last_copies);
         model.destroyed.extend(destroyed);
         Ok(text)
+    }
+
+    /// The bucket keeps a `.log` without a `.meta` while that is the last copy of a record.
+    pub(super) fn judge_kept_logs(&self) -> Option<Finding> {
+        self.model.borrow_mut().release_deleted_from_bucket(self.hosts.now_ms);
+        let model = self.model.borrow();
+        if model.kept_in_bucket.is_empty() {
+            return None;
+        }
+        let stored = self.records_in_bucket(0);
+        let (_, (index, offset)) = model.kept_in_bucket.iter().find(|(id, _)| !stored.contains(id))?;
+        let text =
+            format!("the .log object with the last copy of offset {offset} of tiered-{index} was deleted");
+        Some((Check::RecordLost, text))
     }
 
     /// The records of `uploaded` that a node's disk has. A batch of an earlier leader epoch does not count: the producer has

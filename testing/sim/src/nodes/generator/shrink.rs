@@ -3,7 +3,7 @@ use super::steps::{Action, Setup, Step, StepList};
 use std::io;
 
 /// Removes one feature each.
-const SIMPLIFICATIONS: [fn(&mut Setup); 11] = [
+const SIMPLIFICATIONS: [fn(&mut Setup); 12] = [
     |setup| setup.nodes = 1,
     |setup| setup.two_clusters = false,
     |setup| setup.bucket = false,
@@ -11,6 +11,7 @@ const SIMPLIFICATIONS: [fn(&mut Setup); 11] = [
     |setup| setup.fsync = false,
     |setup| setup.two_log_dirs = false,
     |setup| setup.small_segments = false,
+    |setup| setup.frequent_sweeps = false,
     |setup| setup.poll_offsets = false,
     |setup| setup.drift = false,
     |setup| setup.skew_ms = None,

@@ -37,7 +37,7 @@ const DRIFT_MAX: u64 = 30;
 const CLOCK_ERROR_MS: u64 = 100;
 
 /// Idle nodes cost CPU time for each timer, so these are longer than in the scripted scenarios.
-const SETTINGS: [(&str, &str); 23] = [
+const SETTINGS: [(&str, &str); 22] = [
     ("zookeeper.session.timeout.ms", "3000"),
     ("replica.lag.time.max.ms", "2000"),
     ("replica.fetch.wait.max.ms", "500"),
@@ -60,8 +60,6 @@ const SETTINGS: [(&str, &str); 23] = [
     ("share.coordinator.state.topic.prune.interval.ms", "300000"),
     ("remote.log.manager.task.interval.ms", "400"),
     ("remote.backup.interval.ms", "5000"),
-    // As by default, the daily check of the bucket is too late to prevent a loss.
-    ("remote.log.sweep.interval.ms", "86400000"),
 ];
 
 /// The run cannot continue after the violation that was just reported.
@@ -176,6 +174,9 @@ fn plan_of(setup: &Setup, rng: &mut SeededRandom) -> Plan {
     let tiering = TieringSettings::of(rng, plan.scenario);
     settings.tiering = setup.bucket.then_some(tiering);
     settings.overrides = SETTINGS.to_vec();
+    // By default, the daily check of the bucket is too late to prevent a loss.
+    let sweep_interval_ms = if setup.frequent_sweeps { "500" } else { "86400000" };
+    settings.overrides.push(("remote.log.sweep.interval.ms", sweep_interval_ms));
     let session_timeout_ms = if setup.long_sessions { "60000" } else { "1000" };
     settings.overrides.push(("group.consumer.session.timeout.ms", session_timeout_ms));
     settings.wall_skew_ms[setup.nodes..].iter_mut().for_each(|ms| *ms += setup.skew_ms.unwrap_or(0));

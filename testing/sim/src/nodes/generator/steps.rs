@@ -30,6 +30,8 @@ pub(super) struct Setup {
     pub(super) fsync: bool,
     pub(super) two_log_dirs: bool,
     pub(super) small_segments: bool,
+    /// Whether the bucket is swept twice a second instead of daily.
+    pub(super) frequent_sweeps: bool,
     /// Whether each node's clock runs up to 3 % too fast or too slow.
     pub(super) drift: bool,
     /// How far the clocks of the second cluster are ahead of the first one's.
@@ -528,6 +530,9 @@ pub(super) enum Action {
     },
     LoseSegment {
         age: usize,
+        /// Whether the `.log` object remains.
+        #[serde(default)]
+        only_meta: bool,
     },
     RandomFaults {
         ms: u64,
