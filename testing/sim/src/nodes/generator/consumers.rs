@@ -70,13 +70,14 @@ impl Client {
             model.report(Check::DeletedDataReturns, format!("{name} has records of an abandoned history"));
             return Ok(None);
         }
+        let in_stray = model.topic(incarnation).reached_in_strays.get(&(index, group)).copied();
         let partition = model.partition(incarnation, index);
         let position = partition.groups.entry(group).or_default();
         position.skipped.extend(partition.records.range(offset..=last).map(|(_, id)| *id));
         for (_, id) in &read {
             position.skipped.remove(id);
         }
-        let reached = position.reached;
+        let reached = position.reached.max(in_stray.unwrap_or(0));
         if committed > reached && offset == committed {
             let text = format!(
                 "{group:?} continues {name}-{index} at {committed}, but has read only up to {reached}"

@@ -565,6 +565,13 @@ impl Model {
                 self.note_rewound_groups(incarnation, observed.partitions.len());
             }
             let topic = self.topic(incarnation);
+            if occasion.restores_only_znodes() {
+                for (index, stray) in topic.partitions.iter().enumerate() {
+                    let reached = stray.groups.iter().map(|(group, it)| ((index, *group), it.reached));
+                    topic.reached_in_strays.extend(reached);
+                }
+            }
+            topic.reached_in_strays.retain(|(index, _), _| *index >= observed.partitions.len());
             topic.partitions.resize_with(observed.partitions.len(), Partition::default);
             (topic.is_uncertain, topic.may_be_absent) = (false, false);
             topic.settings.clone_from(&observed.settings);
@@ -682,6 +689,10 @@ fn judge_groups(topic: &Topic, observed: &ObservedTopic, occasion: &Occasion, fi
             if (found, position.committed) == (0, NO_OFFSET)
                 && topic.rewound_groups.contains(&(index, *group))
             {
+                continue;
+            }
+            let in_stray = topic.reached_in_strays.get(&(index, *group));
+            if position.committed == NO_OFFSET && in_stray.is_some_and(|it| found <= observed.end.min(*it)) {
                 continue;
             }
             let (reached, is_lost) = match occasion {

@@ -174,6 +174,9 @@ pub(super) struct Topic {
     pub(super) may_be_absent: bool,
     /// The groups that had read a partition which a failover has lost. They start at offset 0 if it is added again.
     pub(super) rewound_groups: BTreeSet<(usize, Group)>,
+    /// How far the groups had read the partitions that a restore of only the znodes has removed. If such a partition is added
+    /// again, it gets its stray directories back, and the groups still have their offsets.
+    pub(super) reached_in_strays: BTreeMap<(usize, Group), i64>,
 }
 
 impl Topic {

@@ -36,6 +36,7 @@ impl Topic {
             is_uncertain: false,
             may_be_absent: false,
             rewound_groups: BTreeSet::new(),
+            reached_in_strays: BTreeMap::new(),
         }
     }
 }
