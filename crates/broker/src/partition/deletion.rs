@@ -8,6 +8,7 @@
 use super::{Leadership, Partition};
 use controller::ClusterLevel;
 use controller::evidence::RecordedDeletion;
+use std::sync::atomic::Ordering;
 
 impl Partition {
     /// Has the state record that this leader has deleted the records below `offset`, the last of which `writer_id` appended.
@@ -75,7 +76,7 @@ impl Partition {
     }
 
     /// Whether no later leader serves the records below `offset`. Without a lease, or if the state write `is_overdue`, it suffices
-    /// that every replica that can be elected has confirmed the deletion.
+    /// that every replica that can be elected has confirmed the deletion, and that the leader could store it.
     pub(crate) fn is_deletion_durable(&self, offset: i64, is_overdue: bool) -> bool {
         let leadership = self.leadership.read();
         let covering = offset..=self.log.log_start_offset();
@@ -84,6 +85,7 @@ impl Partition {
         }
         let is_candidate = |id: i32| leadership.role.elr.contains(&id) || leadership.may_be_in_sync(id);
         (is_overdue || !self.peer_brokers.lease.holds())
+            && !self.start_write_failed.load(Ordering::Acquire)
             && leadership.followers.iter().all(|(id, it)| it.log_start >= offset || !is_candidate(*id))
     }
 

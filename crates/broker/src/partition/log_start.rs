@@ -26,7 +26,8 @@ impl Partition {
         (start != self.stored_start.load(Ordering::Acquire) && !self.is_tiered()).then_some(start)
     }
 
-    pub(crate) fn note_stored_start(&self, start: i64) {
+    pub(crate) fn note_stored_start(&self, start: i64, has_failed: bool) {
+        self.start_write_failed.store(has_failed, Ordering::Release);
         self.stored_start.store(start, Ordering::Release);
         self.waiters.changed();
     }

@@ -85,8 +85,9 @@ pub struct Partition {
     written_back: AtomicI64,
     /// The offset below which a cluster link permits the compaction of a mirror.
     compactable_end: AtomicI64,
-    /// The local log start offset that survives a crash.
+    /// The local log start offset that survives a crash, unless `start_write_failed` is set.
     stored_start: AtomicI64,
+    start_write_failed: AtomicBool,
     tier: OnceLock<Arc<Tier>>,
     /// Its traffic counters.
     traffic: Traffic,
@@ -127,6 +128,7 @@ impl Partition {
             index,
             topic_id,
             stored_start: AtomicI64::new(log.log_start_offset()),
+            start_write_failed: AtomicBool::new(false),
             log,
             peer_brokers,
             leadership,

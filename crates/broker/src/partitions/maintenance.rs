@@ -173,13 +173,18 @@ impl Partitions {
         self.checkpoint(Checkpoint::RecoveryPoint, |replica| Some(replica.partition.log().flushed_offset()));
     }
 
-    /// Only start offsets that differ from the first segment's base offset need a checkpoint.
     pub(crate) fn checkpoint_log_starts(&self) {
+        self.try_checkpoint_log_starts();
+    }
+
+    /// Only start offsets that differ from the first segment's base offset need a checkpoint. Returns the log directories in which the
+    /// write failed.
+    fn try_checkpoint_log_starts(&self) -> Vec<Arc<LogDirectory>> {
         self.checkpoint(Checkpoint::LogStart, |replica| {
             let log = replica.partition.log();
             let start = log.log_start_offset();
             (log.segment_offsets().first().is_some_and(|first| start > *first)).then_some(start)
-        });
+        })
     }
 
     /// Waits until a replica has a log start offset that is not stored yet.
@@ -191,20 +196,26 @@ impl Partitions {
     pub(crate) fn store_log_starts(&self) -> Vec<Arc<Partition>> {
         let replicas = self.replicas();
         let changed: Vec<_> =
-            replicas.iter().filter_map(|it| Some((&it.partition, it.partition.unstored_start()?))).collect();
-        for (partition, _) in &changed {
+            replicas.iter().filter_map(|it| Some((it, it.partition.unstored_start()?))).collect();
+        let mut failed = Vec::new();
+        for (replica, _) in &changed {
+            let partition = &replica.partition;
             // The checkpoint omits a log that starts with its first segment.
             if partition.until_unblocked()
                 && let Err(error) = partition.log().flush_removals()
             {
                 partition.note_failure(&error);
+                failed.push(replica.dir.clone());
             }
         }
         if !changed.is_empty() {
-            self.checkpoint_log_starts();
+            failed.extend(self.try_checkpoint_log_starts());
         }
-        changed.iter().for_each(|(partition, start)| partition.note_stored_start(*start));
-        changed.into_iter().map(|(partition, _)| partition.clone()).collect()
+        for (replica, start) in &changed {
+            let has_failed = failed.iter().any(|dir| Arc::ptr_eq(dir, &replica.dir));
+            replica.partition.note_stored_start(*start, has_failed);
+        }
+        changed.into_iter().map(|(replica, _)| replica.partition.clone()).collect()
     }
 
     pub(crate) fn checkpoint_high_watermarks(&self) {

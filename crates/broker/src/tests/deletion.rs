@@ -79,6 +79,18 @@ async fn a_deletion_succeeds_if_the_state_write_is_overdue_and_is_recorded_later
     cluster.until("it is recorded", || recorded(&cluster).is_some()).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_cannot_write_its_checkpoint_waits_for_the_state_write() {
+    let cluster = with_records().await;
+    let temporary = format!("{}.tmp", log::Checkpoint::LogStart.file_name());
+    std::fs::create_dir(cluster.path(1).join(temporary)).unwrap();
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    assert_eq!(delete(&cluster, 2).await, ErrorCode::REQUEST_TIMED_OUT);
+    *cluster.shared.keeper.lock() = IsrOutcome::Kept;
+    assert_eq!(delete(&cluster, 2).await, ErrorCode::NONE);
+    assert_eq!(recorded(&cluster).map(|it| it.offset), Some(2));
+}
+
 /// Broker 3 is down, and the partition state cannot be written.
 async fn with_elr(level: ClusterLevel, isr: &[i32], elr: &[i32]) -> TestCluster {
     let cluster = with_records().await;
