@@ -293,6 +293,11 @@ impl Log {
         while let Some((position, batch)) = scan.step()? {
             let header = batch.header();
             let epoch = header.partition_leader_epoch;
+            // Recovery lists no such epoch, so the checkpoint may have no entry to compare it with.
+            if epoch < NO_LEADER_EPOCH {
+                let reason = format!("a batch has the invalid leader epoch {epoch}");
+                return Err(LogError::corrupt(segment.path(), position, reason));
+            }
             if let Some(expected) = self.epoch_at(header.base_offset)
                 && epoch != expected
                 && epoch != NO_LEADER_EPOCH

@@ -1,5 +1,6 @@
 //! Flipped bits in the leader epochs of batches and of `leader-epoch-checkpoint`, which no checksum covers.
 use crate::common::{Bench, batch};
+use crate::corruption::scrub;
 use crate::damage::{EPOCH, log_file};
 use log::{AppendOrigin, EpochStart, Log, LogOptions, WriterSpan};
 use std::os::unix::fs::FileExt;
@@ -39,6 +40,13 @@ fn recovery_finds_an_epoch_that_the_next_batch_or_a_span_contradicts() {
     }
     let log = crashed(&epochs, false, 1, 2050).open();
     assert_eq!((log.corrupt_offset(), log.leader_epochs()), (Some(1), expected));
+}
+
+#[test]
+fn the_scrub_finds_a_negative_epoch_in_the_first_batch_of_a_log_without_spans() {
+    let log = crashed(&[0, 0, 0], false, 0, i32::MIN).open();
+    assert!(scrub(&log).is_err());
+    assert_eq!(log.corrupt_offset(), Some(0));
 }
 
 #[test]
