@@ -63,5 +63,5 @@ pub use level::ClusterLevel;
 pub use log_reports::ReplicaLog;
 pub use settings as config;
 pub use shared_map::SharedMap;
-pub use topic_check::{RequestKind, TopicCheck};
+pub use topic_check::{NAME_REUSE_DELAY, RequestKind, TopicCheck};
 pub use view::ClusterView;

@@ -19,7 +19,7 @@ use uuid::Uuid;
 /// For how long after its start a sync serves new checks. It is repeated after half of this time, so that a busy node never waits.
 const SYNC_VALID_MS: u64 = 250;
 /// How long the creation of a topic waits after the deletion of its predecessor. The margin covers clock drift.
-pub(crate) const NAME_REUSE_DELAY: Duration = Duration::from_millis(SYNC_VALID_MS + 50);
+pub const NAME_REUSE_DELAY: Duration = Duration::from_millis(SYNC_VALID_MS + 50);
 /// A check waits for a sync in several steps, so that a pause of the process does not use up the whole time.
 const WAIT_STEPS: u32 = 4;
 const WAIT_STEP: Duration = Duration::from_millis(250);
@@ -154,9 +154,9 @@ impl Shared {
     }
 }
 
-/// Waits until a topic with this name may be created.
+/// Waits until a topic with this name may be created. A single broker waits too: a cluster that forwards commits to it caches its topic IDs.
 pub(crate) async fn wait_for_name_reuse(view: &ClusterView, name: &str) {
-    if let Some(deleted_at) = view.recently_deleted.get(name).filter(|_| !view.has_one_broker()) {
+    if let Some(deleted_at) = view.recently_deleted.get(name) {
         tokio::time::sleep_until(*deleted_at + NAME_REUSE_DELAY).await;
     }
 }

@@ -30,8 +30,10 @@ const UNAVAILABLE: ErrorCode = ErrorCode::COORDINATOR_NOT_AVAILABLE;
 const OFFSETS_BY_NAME_UNTIL: i16 = 9;
 /// How long a request may wait for the other members of its group, unless it has a longer rebalance timeout.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
-/// How long the commits of all clients rely on one lookup of a topic's ID at the source.
+/// How long the commits of all clients rely on one lookup of a topic's ID at the source. A Zoolog source does not reuse a name
+/// within this time.
 const TOPIC_ID_MS: u64 = 250;
+const _: () = assert!((TOPIC_ID_MS as u128) < controller::NAME_REUSE_DELAY.as_millis());
 
 impl Relay<'_> {
     /// Prepares FindCoordinator. If the coordinator's topic is copied, the source must create it, and not this cluster.
