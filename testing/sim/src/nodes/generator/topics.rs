@@ -13,7 +13,7 @@ use kafka_wire::messages::{
     IncrementalAlterConfigsRequest,
 };
 use kafka_wire::{ErrorCode, Request, Response};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const TIMEOUT_MS: i32 = 2_000;
 /// `retention.ms` of [`TopicName::Expiring`].
