@@ -114,10 +114,12 @@ impl Partition {
     /// Whether this log still has the last record that was deleted, and not another one at its offset.
     fn has_records_of(&self, deletion: RecordedDeletion) -> bool {
         let last = deletion.offset.saturating_sub(1);
+        // The epoch checkpoint omits deleted records, and may have been written although the log start offset was not.
+        let epoch = || self.log.epoch_at(last).or_else(|| self.batch_epoch_at(last));
         (self.log.log_start_offset()..self.log.log_end_offset()).contains(&last)
             // Otherwise the remote log has the log start offset.
             && self.tier().is_none_or(|tier| tier.log.load().state.offsets.is_none())
-            && self.log.epoch_at(last).is_some_and(|epoch| self.is_last_deleted_record(deletion, epoch))
+            && epoch().is_some_and(|epoch| self.is_last_deleted_record(deletion, epoch))
     }
 
     /// Whether this replica's record before the deletion's offset, which is of `epoch`, is the one that was deleted.

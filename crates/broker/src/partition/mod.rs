@@ -201,6 +201,12 @@ impl Partition {
         self.log.high_watermark()
     }
 
+    /// The leader epoch in the header of the first batch at or after `offset`. It may block on the disk.
+    pub(crate) fn batch_epoch_at(&self, offset: i64) -> Option<i32> {
+        let limits = log::ReadLimits { max_bytes: 1, at_least_one: true, until: self.log.log_end_offset() };
+        Some(self.log.read_batches(offset, limits).ok()?.first()?.header().partition_leader_epoch)
+    }
+
     pub(crate) fn is_leader(&self) -> bool {
         self.leadership.read().is_leader()
     }

@@ -3,7 +3,6 @@ use super::Partitions;
 use crate::partition::Partition;
 use controller::timeline::EpochAhead;
 use controller::view::PartitionView;
-use log::ReadLimits;
 
 impl Partitions {
     /// Whether a replica has, or has had, records of a higher leader epoch than its partition's state. If so, it is queued.
@@ -65,7 +64,5 @@ impl Partitions {
 }
 
 fn last_batch_epoch(partition: &Partition) -> Option<i32> {
-    let end = partition.log().log_end_offset();
-    let limits = ReadLimits { max_bytes: 1, at_least_one: true, until: end };
-    Some(partition.log().read_batches(end - 1, limits).ok()?.first()?.header().partition_leader_epoch)
+    partition.batch_epoch_at(partition.log().log_end_offset() - 1)
 }

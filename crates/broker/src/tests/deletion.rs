@@ -44,6 +44,25 @@ async fn a_replica_that_was_down_repeats_the_deletion_as_leader() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_replica_repeats_a_deletion_that_only_its_epoch_checkpoint_has() {
+    let mut cluster = with_records().await;
+    cluster.elect(1, &[1, 2, 3]).await;
+    assert_eq!(cluster.produce(1, Acks::All, record("d")).await.error, ErrorCode::NONE);
+    let epoch = cluster.shared.partition("t").leader_epoch;
+    cluster.stop_node(3).await;
+    cluster.deregister(3).await;
+    cluster.elect(1, &[1, 2]).await;
+    assert_eq!(delete(&cluster, 3).await, ErrorCode::NONE);
+    cluster.stop_node(1).await;
+    cluster.stop_node(2).await;
+    let checkpoint = cluster.path(3).join("t-0/leader-epoch-checkpoint");
+    std::fs::write(checkpoint, format!("0\n1\n{epoch} 3\n")).unwrap();
+    cluster.start_node(3).await;
+    cluster.elect(3, &[3]).await;
+    assert_eq!((cluster.log_start(3), cluster.log_end(3)), (3, 4));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_recorded_deletion_of_other_records_deletes_nothing_and_is_removed() {
     let cluster = with_records().await;
     let writer_id = cluster.broker(1).partition_for_test("t", 0).log().writer_at(1);
