@@ -44,7 +44,8 @@ fn recovery_finds_an_epoch_that_the_next_batch_or_a_span_contradicts() {
 
 #[test]
 fn the_scrub_finds_a_negative_epoch_in_the_first_batch_of_a_log_without_spans() {
-    let log = crashed(&[0, 0, 0], false, 0, i32::MIN).open();
+    let bench = crashed(&[0, 0, 0], false, 0, i32::MIN);
+    let log = bench.open();
     assert!(scrub(&log).is_err());
     assert_eq!(log.corrupt_offset(), Some(0));
 }
