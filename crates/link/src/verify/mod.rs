@@ -257,8 +257,8 @@ impl<'a> Scope<'a> {
 
     /// A new survey, without the differences that writes since the earlier one explain.
     async fn survey_again(&self, earlier: &Survey, goals: &mut Goals) -> Result<Survey, String> {
-        let key = |it: &Difference| (it.kind, it.resource.clone(), it.partition);
-        let known: BTreeSet<_> = earlier.differences.iter().map(key).collect();
+        // The kind of a topic's difference can change, as when a write-back deletes the topic before it creates the successor.
+        let known: BTreeSet<&str> = earlier.differences.iter().map(|it| it.resource.as_str()).collect();
         let mut survey = self.survey().await?;
         let mut reached = BTreeSet::new();
         for pair in &survey.pairs {
@@ -268,7 +268,7 @@ impl<'a> Scope<'a> {
         }
         survey.differences.retain(|it| match it.kind {
             Kind::Lag => !reached.contains(&(it.resource.clone(), it.partition)),
-            Kind::Topic | Kind::TopicId => known.contains(&key(it)),
+            Kind::Topic | Kind::TopicId => known.contains(it.resource.as_str()),
             _ => true,
         });
         Ok(survey)
