@@ -13,7 +13,7 @@ use log::Batch;
 use net::{Address, CallError, Lane, PendingCall};
 use quorum::message::{RecordRange, Request, Response};
 use quorum::{Event, Failure, Peer};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -25,7 +25,7 @@ const DISCOVERED_ADDRESSES_MAX: usize = 64;
 pub enum Reachability {
     /// It responds, or has not been contacted yet.
     Reachable,
-    /// It did not respond to the last request.
+    /// It did not respond to the last request, and has not fetched from this node since.
     Silent,
     /// Its data belongs to another cluster.
     OtherCluster,
@@ -42,6 +42,13 @@ pub struct OtherVoter {
     pub reachability: Reachability,
 }
 
+/// The outcome of a request to a peer.
+#[derive(Clone, Copy, Default)]
+struct Contact {
+    correlation: u64,
+    is_silent: bool,
+}
+
 /// The addresses and reachability of the other nodes.
 #[derive(Default)]
 pub(crate) struct Routes {
@@ -50,8 +57,8 @@ pub(crate) struct Routes {
     /// Addresses at which a request failed, and whether the connection was refused. Another known address of the node is tried
     /// next.
     silent: HashMap<(i32, Address), bool>,
-    /// The peers that did not respond to the last request.
-    unresponsive: BTreeSet<Peer>,
+    /// For each peer, the most recently sent request that has ended.
+    contacts: BTreeMap<Peer, Contact>,
     /// The peers that reported another cluster ID since this process started.
     other_cluster: BTreeSet<Peer>,
     /// Whether this process has ever had a leader, which proves that it is in the right cluster.
@@ -91,12 +98,20 @@ impl Routes {
         }
     }
 
-    /// Records whether a request to a peer got a response.
-    fn note(&mut self, peer: Peer, has_responded: bool) {
-        match has_responded {
-            true => self.unresponsive.remove(&peer),
-            false => self.unresponsive.insert(peer),
-        };
+    /// Records whether a request to a peer got a response, unless a later request has already ended. A fetch from a dead process
+    /// can time out after its successor has responded.
+    fn note(&mut self, peer: Peer, correlation: u64, has_responded: bool) {
+        let contact = self.contacts.entry(peer).or_default();
+        if contact.correlation <= correlation {
+            *contact = Contact { correlation, is_silent: !has_responded };
+        }
+    }
+
+    /// Records that a voter has fetched from this leader, which sends it no requests as long as it does.
+    pub(super) fn on_fetch(&mut self, voter: i32) {
+        if let Some(contact) = self.contacts.get_mut(&Peer::Node(voter)) {
+            contact.is_silent = false;
+        }
     }
 
     /// The reachability of another node.
@@ -105,7 +120,8 @@ impl Routes {
         if self.other_cluster.contains(&peer) {
             return Reachability::OtherCluster;
         }
-        if self.unresponsive.contains(&peer) { Reachability::Silent } else { Reachability::Reachable }
+        let is_silent = self.contacts.get(&peer).is_some_and(|contact| contact.is_silent);
+        if is_silent { Reachability::Silent } else { Reachability::Reachable }
     }
 }
 
@@ -246,7 +262,7 @@ impl Replica {
         let config = &self.cluster;
         let address = consensus.address(config, to);
         let (Some(peers), Some(address)) = (&self.peers, address) else {
-            consensus.routes.note(to, false);
+            consensus.routes.note(to, correlation, false);
             return Err(Event::RequestFailed { to, correlation, failure: Failure::Lost });
         };
         let (lane, time_limit) = match &request {
@@ -377,7 +393,7 @@ impl QuorumDriver<'_> {
         // The next response may proceed from here on, because it needs the lock that the caller holds.
         let Ended { to, at, correlation, response, sample, .. } = ended;
         let consensus = &mut *self.consensus;
-        consensus.routes.note(to, response.is_ok());
+        consensus.routes.note(to, correlation, response.is_ok());
         match (to, &response) {
             (Peer::Node(id), Err(CallError::Refused(at))) => consensus.routes.missed(id, at, true),
             (Peer::Node(id), Err(CallError::Lost { to: at, .. })) => consensus.routes.missed(id, at, false),
@@ -511,6 +527,29 @@ mod tests {
             replica.turn(&log).consensus.routes.learn([(2, at(2))]);
             assert_eq!(replica.address_of(2), Some(at(1)), "learned addresses come second");
         }
+    }
+
+    #[test]
+    fn the_most_recently_sent_request_determines_the_reachability() {
+        for (has_responded, expected) in [(true, Reachability::Reachable), (false, Reachability::Silent)] {
+            for order in [[7, 8], [8, 7]] {
+                let mut routes = Routes::default();
+                for correlation in order {
+                    routes.note(Peer::Node(2), correlation, has_responded == (correlation == 8));
+                }
+                assert_eq!(routes.reachability(2), expected, "{order:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_voter_that_fetches_is_reachable_until_a_request_fails_again() {
+        let mut routes = Routes::default();
+        routes.note(Peer::Node(2), 1, false);
+        routes.on_fetch(2);
+        assert_eq!(routes.reachability(2), Reachability::Reachable);
+        routes.note(Peer::Node(2), 2, false);
+        assert_eq!(routes.reachability(2), Reachability::Silent);
     }
 
     #[test]

@@ -162,6 +162,7 @@ impl QuorumDriver<'_> {
             && consensus.quorum.voters().contains(fetch.replica)
         {
             consensus.latencies.on_acknowledged(fetch.replica.id, fetch.fetch_offset);
+            consensus.routes.on_fetch(fetch.replica.id);
         }
         let fetcher = match &request.request {
             message::Request::Fetch(fetch) if fetch.pipelined.is_some() => {

@@ -430,12 +430,16 @@ fn copy_files(from: &Path, to: &Path) {
 }
 
 /// Waits until a condition holds, and panics after a long timeout.
-pub(crate) async fn eventually(holds: impl Fn() -> bool) {
-    for _ in 0..3_000 {
-        if holds() {
-            return;
+#[track_caller]
+pub(crate) fn eventually(holds: impl Fn() -> bool) -> impl Future<Output = ()> {
+    let caller = std::panic::Location::caller();
+    async move {
+        for _ in 0..3_000 {
+            if holds() {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        panic!("the condition at {caller} never came true");
     }
-    panic!("it never came true");
 }
