@@ -52,6 +52,36 @@ def test_a_slow_first_copy_keeps_no_deleted_key(cluster):
     standby.link("verify", "--full")
 
 
+def write_alone(source, key, value):
+    """A batch of one record without a producer ID, of which compaction leaves nothing."""
+    topics.produce(source.kafka, "state", [(key, value)], enable_idempotence=False)
+
+
+def test_a_key_is_kept_and_reported_without_evidence_of_compaction(cluster):
+    source, standby = cluster(settings={"log.cleaner.backoff.ms": 50}), cluster()
+    topics.create(source.kafka, "state", min_cleanable_dirty_ratio=0, delete_retention_ms=1, segment_ms=1)
+    for key in ("deleted", "kept"):
+        write_alone(source, key, key)
+    standby.link("start", "--from", source.kafka, "--no-tree")
+    logs.wait_equal(source.kafka, standby.kafka, "state")
+    standby.link("pause")
+    source.cli("topic", "set", "state", "cleanup.policy=compact", "--yes")
+    write_alone(source, "deleted", None)
+
+    def has_key():
+        write_alone(source, "filler", "filler")
+        return b"deleted" in stored(source)
+
+    eventually(has_key, False)
+    source.cli("topic", "set", "state", "cleanup.policy=delete", "--yes")
+    standby.link("resume")
+    standby.wait_status("a failover keeps the keys: state-0")
+    assert b"deleted" in stored(standby)
+    standby.link("release", "state", "--yes")
+    standby.link("status", "--wait")
+    assert b"deleted" not in stored(standby) and b"kept" in stored(standby)
+
+
 def restart(standby, number, binary=None):
     standby.terminate(number)
     standby.nodes[number].binary = binary

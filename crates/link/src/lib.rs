@@ -35,4 +35,4 @@ mod verify;
 
 pub use context::LinkContext;
 pub use service::LinkRuntime;
-pub use verify::{LocalLog, Pace, RecordCheck};
+pub use verify::{LocalLog, MissingKeys, Pace, RecordCheck};

@@ -8,8 +8,8 @@ use client::kafka::Kafka;
 use kafka_wire::ErrorCode;
 use link::error_code::check;
 use link::follower::{
-    Action, CopyLog, Evidence, Fetched, PartitionCopy, Release, Target, may_miss_tombstones,
-    tombstone_retention_ms,
+    Action, CopyLog, Evidence, Fetched, PartitionCopy, Release, Target, compaction_settings,
+    may_miss_tombstones,
 };
 use link::{LocalLog, Pace, RecordCheck};
 use log::checkpoint::Offsets;
@@ -258,10 +258,11 @@ impl Copy {
         if self.state.lock().is_unchecked {
             return Ok(());
         }
-        let retention_ms = match tombstone_retention_ms(source, &self.log.partition().topic).await {
+        // The current policy does not matter, because the source may have turned compaction off again.
+        let retention_ms = match compaction_settings(source, &self.log.partition().topic).await {
             // This user may not read the configuration.
             Err(error) if !error.is_retriable() => Some(0),
-            retention_ms => retention_ms?,
+            settings => settings?.map(|it| it.tombstone_retention_ms),
         };
         let (mut state, now_ms) = (self.state.lock(), world.clock.monotonic_ms().cast_signed());
         if retention_ms
@@ -282,9 +283,14 @@ impl Copy {
         };
         let Some(ends) = ends.filter(|_| is_unchecked && self.behind() == Some(0)) else { return Ok(()) };
         if self.log.last_stable_offset() < ends.last_stable_offset {
-            let what = "the source has compacted the end of a transaction before it was copied";
+            let what = "the source no longer has the end of a transaction that is open in the copy";
             return Err(refused(self.log.dir(), what, RESTART_ADVICE));
         }
+        let is_known_compacted = match compaction_settings(source, &self.log.partition().topic).await {
+            // This user may not read the configuration.
+            Err(error) if !error.is_retriable() => true,
+            settings => settings?.is_some_and(|it| it.is_enabled),
+        };
         let check = RecordCheck {
             local: LocalLog::Directory(&self.log),
             source,
@@ -296,13 +302,17 @@ impl Copy {
         // There may be more keys than one check returns.
         loop {
             let offsets = self.log.log_start_offset()..self.log.log_end_offset();
-            let keys = Box::pin(check.deleted_keys(offsets)).await?.ok_or_else(|| {
+            let keys = Box::pin(check.missing_keys(offsets, is_known_compacted)).await?.ok_or_else(|| {
                 refused(self.log.dir(), "the source has other records at the same offsets", RESTART_ADVICE)
             })?;
-            if keys.is_empty() {
+            if keys.deleted.is_empty() && keys.has_unexplained {
+                let what = "the copy has keys that the source has either deleted while it compacted the topic, or lost";
+                return Err(refused(self.log.dir(), what, RESTART_ADVICE));
+            }
+            if keys.deleted.is_empty() {
                 break;
             }
-            self.log.remove_keys(&keys)?;
+            self.log.remove_keys(&keys.deleted)?;
         }
         let mark = self.log.dir().join(UNCHECKED_MARK);
         world.disk.remove_file(&mark).map_err(failed("removing", &mark))?;

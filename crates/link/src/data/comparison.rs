@@ -156,9 +156,9 @@ impl DataLink {
         let (partition, Evidence { copy, source, .. }) = (&assigned.partition, evidence);
         let at = MirrorPosition { end_offset: copy.end, ..assigned.position() };
         let release = release(assigned, link, source.end.min(prefix.source.end));
-        let lacks_marker = assigned.progress.lock().lacks_marker && release != Release::None;
+        let restart_reason = assigned.progress.lock().restart_reason().filter(|_| release != Release::None);
         let action = match (evidence.decide(release), prefix.decide(release)) {
-            (Action::Fetch { .. }, _) if lacks_marker => Action::Restart,
+            (Action::Fetch { .. }, _) if restart_reason.is_some() => Action::Restart,
             (Action::SetAside { .. }, earlier @ Action::SetAside { .. }) => earlier,
             (Action::SetAside { .. }, _) => Action::SetAside { from: prefix.copy.end },
             (action, _) => action,
@@ -218,16 +218,12 @@ impl DataLink {
                     base::mark!("link.copied_again_from_start");
                 }
                 tracing::info!(%partition, ?copy, source.start, "the copy continues at the source's log start offset");
-                let reason = match lacks_marker {
-                    true => {
-                        "the copy had missed the marker of a transaction, so the partition is copied again"
-                    }
-                    false => {
-                        "the source of the cluster link has earlier records, so the partition is copied again"
-                    }
-                };
+                let reason = restart_reason.unwrap_or(
+                    "the source of the cluster link has earlier records, so the partition is copied again",
+                );
                 self.restart(assigned, at, source.start, reason).await?;
-                assigned.progress.lock().lacks_marker = false;
+                let mut progress = assigned.progress.lock();
+                (progress.lacks_marker, progress.unexplained_keys_ms) = (false, None);
                 Ok(())
             }
             Action::Fetch { save } => {

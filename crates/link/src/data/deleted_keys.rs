@@ -4,16 +4,19 @@
 //! caught up, its latest values are compared with the source's. The keys that the source has deleted are stored in the tree, and each
 //! replica removes them (see `key_removals`).
 //!
+//! The source can turn compaction on and off again unnoticed, so a gap in any topic that is not tiered causes this check. It can also
+//! be a lost segment. Keys are therefore removed only with evidence of compaction, and are otherwise kept and reported.
+//!
 //! Invariants: the tree lists a partition before its copy passes such a gap, and until no ISR member has a deleted key. No removal is
 //! pending when diverging records are set aside, because the source may then have its keys again. Removals need cluster level 5: an
 //! older leader would not cancel them, and an older controller would delete them in a finalization.
 //! Tested in `compat/links/test_deleted_keys.py`.
 use super::DataLink;
-use super::replica::{Assigned, Problem, Replica};
+use super::replica::{Assigned, Problem, Progress, Replica};
 use super::worker::{THROTTLE_BURST_MS, throttle_rate};
 use crate::check::optional;
-use crate::follower::{REQUEST_TIMEOUT, may_miss_tombstones, tombstone_retention_ms};
-use crate::verify::{LocalLog, Pace, RecordCheck};
+use crate::follower::{CompactionSettings, REQUEST_TIMEOUT, compaction_settings, may_miss_tombstones};
+use crate::verify::{LocalLog, MissingKeys, Pace, RecordCheck};
 use broker::Partition;
 use client::kafka::{Isolation, Kafka, OffsetSpec};
 use controller::admin::AdminError;
@@ -30,6 +33,10 @@ pub(crate) const UNCHECKED_WARNING: &str = "these copies were behind for longer 
      source has deleted until they have caught up and their in-sync replicas have removed those";
 const UPGRADE_WARNING: &str = "these copies have keys that the source has deleted, which Zoolog 0.3.0 cannot remove; upgrade all nodes \
      before a promotion";
+const UNEXPLAINED_WARNING: &str = "these copies have keys that the source has either deleted while it compacted the topic, or lost; \
+     `zoolog link release TOPIC` sets a copy aside and copies it again, and a failover keeps the keys";
+/// How often a copy with such keys is compared again. Retention or new records of the keys can end the difference.
+const UNEXPLAINED_RETRY_MS: i64 = 3_600_000;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a failed check, which has read the source's log.
 const RETRY_BACKOFF: Duration = Duration::from_secs(10);
@@ -45,17 +52,23 @@ fn transient(error: impl ToString) -> Problem {
     Problem::Transient(error.to_string())
 }
 
+/// The warning that applies to a partition.
+fn warning_of(progress: &Progress) -> Option<&'static str> {
+    progress.unchecked_gap_ms.map(|_| match (progress.awaits_upgrade, progress.unexplained_keys_ms) {
+        (true, _) => UPGRADE_WARNING,
+        (false, Some(_)) => UNEXPLAINED_WARNING,
+        (false, None) => UNCHECKED_WARNING,
+    })
+}
+
 /// The warnings of a node that leads partitions with unchecked gaps.
 pub(super) fn warnings(link: &LinkView, replicas: &[Arc<Replica>]) -> Vec<String> {
-    let warning = |(text, awaits_upgrade): (&str, bool)| {
-        let affected = replicas.iter().filter(|it| {
-            let progress = it.progress.lock();
-            progress.unchecked_gap_ms.is_some() && progress.awaits_upgrade == awaits_upgrade
-        });
+    let warning = |text: &'static str| {
+        let affected = replicas.iter().filter(|it| warning_of(&it.progress.lock()) == Some(text));
         let names = takeover::examples(affected.map(|it| &it.partition));
         (link.state.is_mirror() && !names.is_empty()).then(|| format!("{text}: {names}"))
     };
-    [(UNCHECKED_WARNING, false), (UPGRADE_WARNING, true)].into_iter().filter_map(warning).collect()
+    [UNCHECKED_WARNING, UPGRADE_WARNING, UNEXPLAINED_WARNING].into_iter().filter_map(warning).collect()
 }
 
 /// The partitions with an unchecked gap, by topic. It reads the tree, because a leader that has not reached the source does not know
@@ -120,10 +133,31 @@ impl DataLink {
         if self.view().may_be_compacted(partition.topic()) {
             return Ok(true);
         }
-        // The records can arrive before the policy that has compacted them.
+        // The source's current policy does not show whether it has compacted the topic.
+        Ok(self.source_compaction(partition).await?.is_some())
+    }
+
+    /// `None` if the source tiers the topic or refuses the request.
+    async fn source_compaction(&self, partition: &Partition) -> Result<Option<CompactionSettings>, Problem> {
         let source = self.source.kafka().with_timeout(REQUEST_TIMEOUT);
-        let retention_ms = optional(tombstone_retention_ms(&source, partition.topic()).await);
-        Ok(retention_ms.map_err(transient)?.flatten().is_some())
+        let settings = optional(compaction_settings(&source, partition.topic()).await);
+        Ok(settings.map_err(transient)?.flatten())
+    }
+
+    /// Whether a policy shows that the topic is or was compacted.
+    async fn is_known_compacted(&self, partition: &Partition) -> Result<bool, Problem> {
+        if self.view().may_be_compacted(partition.topic()) {
+            return Ok(true);
+        }
+        // The records can arrive before the policy that has compacted them.
+        Ok(self.source_compaction(partition).await?.is_some_and(|it| it.is_enabled))
+    }
+
+    /// Whether the last check has found unexplained keys, and it is too early for another one.
+    fn has_recent_unexplained_keys(&self, assigned: &Assigned) -> bool {
+        let found_ms = assigned.progress.lock().unexplained_keys_ms;
+        found_ms.is_some_and(|at_ms| self.now_ms() - at_ms < UNEXPLAINED_RETRY_MS)
+            && !self.view().may_be_compacted(assigned.partition.topic())
     }
 
     /// Must complete before the batches after the gap are appended.
@@ -271,7 +305,11 @@ impl DataLink {
             assigned.progress.lock().awaits_upgrade = false;
         }
         let awaits_upgrade = assigned.progress.lock().awaits_upgrade;
-        if awaits_upgrade || !self.may_check(assigned) || !self.has_removed_keys(assigned).await? {
+        if awaits_upgrade
+            || self.has_recent_unexplained_keys(assigned)
+            || !self.may_check(assigned)
+            || !self.has_removed_keys(assigned).await?
+        {
             return Ok(());
         }
         let source = self.source.kafka().with_timeout(READ_TIMEOUT);
@@ -281,12 +319,13 @@ impl DataLink {
         if lacks_marker {
             base::mark!("link.marker_missed");
             return Err(transient(format!(
-                "the source has compacted the marker of a transaction that is open in the copy, so read_committed consumers stop \
+                "the source no longer has the marker of a transaction that is open in the copy, so read_committed consumers stop \
                  at offset {}; `zoolog link release {}` copies the partition again",
                 partition.log().last_stable_offset(),
                 partition.topic()
             )));
         }
+        let is_known_compacted = Box::pin(self.is_known_compacted(partition)).await?;
         let local = self.local.clone().with_timeout(READ_TIMEOUT);
         let check = RecordCheck {
             local: LocalLog::Cluster(&local),
@@ -297,10 +336,18 @@ impl DataLink {
             was_written_back: self.link().is_some_and(|link| link.demotions > 0),
             pace: self,
         };
-        let keys = check.deleted_keys(partition.log_start_offset()..end).await.map_err(transient)?;
-        let keys = keys.ok_or_else(|| {
+        let found = check.missing_keys(partition.log_start_offset()..end, is_known_compacted).await;
+        let MissingKeys { deleted: keys, has_unexplained } = found.map_err(transient)?.ok_or_else(|| {
             transient("the two logs have different records; run `zoolog link verify --full`")
         })?;
+        if keys.is_empty() && has_unexplained {
+            // The result is outdated if a release has replaced the log meanwhile.
+            if self.may_check(assigned) {
+                assigned.progress.lock().unexplained_keys_ms = Some(self.now_ms());
+            }
+            return Ok(());
+        }
+        assigned.progress.lock().unexplained_keys_ms = None;
         if !keys.is_empty() && !may_remove() {
             assigned.progress.lock().awaits_upgrade = true;
             return Ok(());

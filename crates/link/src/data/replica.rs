@@ -183,6 +183,8 @@ pub(super) struct Progress {
     pub(super) lacks_marker: bool,
     /// Whether that check has found deleted keys, and the cluster level does not permit their removal yet.
     pub(super) awaits_upgrade: bool,
+    /// When that check last ended with keys that the source may have either deleted or lost, unless a later one has found none.
+    pub(super) unexplained_keys_ms: Option<i64>,
     /// A fail-back has saved the records below this offset.
     pub(super) saved_end: i64,
     /// The uploaded offsets that are already in `.set-aside` files, while their truncation is retried.
@@ -249,6 +251,15 @@ impl Progress {
     /// Cancels the deletions, because the source's offsets no longer refer to the same records.
     pub(super) fn cancel_deletions(&mut self) {
         self.deletions.clear();
+    }
+
+    /// Why a release must copy the partition again although the logs do not diverge.
+    pub(super) fn restart_reason(&self) -> Option<&'static str> {
+        if self.lacks_marker {
+            return Some("the copy had missed the marker of a transaction, so the partition is copied again");
+        }
+        self.unexplained_keys_ms
+            .map(|_| "the copy had keys that the source lacks, so the partition is copied again")
     }
 
     pub(super) fn clear_problem(&mut self) {

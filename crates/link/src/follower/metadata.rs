@@ -110,12 +110,23 @@ fn value_of<'a>(entries: &'a [ConfigEntry], key: &str) -> Option<&'a str> {
     entries.iter().find(|it| it.key == key).and_then(|it| it.value.as_deref())
 }
 
-/// A topic's current `delete.retention.ms`, or 0 if the source does not return it. `None` if the topic is not compacted or is tiered.
-pub async fn tombstone_retention_ms(source: &Kafka, topic: &str) -> Result<Option<i64>, Error> {
+/// A topic's current compaction settings at the source.
+#[derive(Clone, Copy, Debug)]
+pub struct CompactionSettings {
+    /// Whether `cleanup.policy` includes `compact`. If it does not, the topic can still have been compacted earlier.
+    pub is_enabled: bool,
+    /// `delete.retention.ms`, or 0 if the source does not return it.
+    pub tombstone_retention_ms: i64,
+}
+
+/// `None` if the topic is tiered, because its gaps are then lost objects.
+pub async fn compaction_settings(source: &Kafka, topic: &str) -> Result<Option<CompactionSettings>, Error> {
     let entries = untiered_config(source, topic).await?;
-    let is_compacted = value_of(&entries, "cleanup.policy").is_some_and(|it| it.contains("compact"));
     let retention_ms = value_of(&entries, "delete.retention.ms").and_then(|it| it.parse().ok());
-    Ok(is_compacted.then(|| retention_ms.unwrap_or(0)))
+    Ok(value_of(&entries, "cleanup.policy").map(|policy| CompactionSettings {
+        is_enabled: policy.contains("compact"),
+        tombstone_retention_ms: retention_ms.unwrap_or(0),
+    }))
 }
 
 /// Whether an empty fetch below the high watermark shows a compaction gap. In a tiered topic, it does not.

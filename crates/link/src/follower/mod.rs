@@ -19,7 +19,8 @@ pub use fetcher::{
     Copies, FetchFault, FetchOutcome, Fetched, Fetcher, PartitionCopy, Sink, may_miss_tombstones,
 };
 pub use metadata::{
-    ConfigEntry, ConfigOrigin, OF_TOPIC, source_acls, source_configs, source_quotas, tombstone_retention_ms,
+    CompactionSettings, ConfigEntry, ConfigOrigin, OF_TOPIC, compaction_settings, source_acls,
+    source_configs, source_quotas,
 };
 pub(crate) use metadata::{PROBE_TOPIC, TOPICS_PER_REQUEST};
 pub use requests::{Connection, FETCH_BYTES_MAX, FETCH_WAIT_MS, Results, Target};

@@ -69,6 +69,26 @@ pub(crate) struct Mismatches {
     only_in: [Tally; 2],
     /// Keys that have a value only in this cluster.
     deleted: DeletedKeys,
+    /// The highest [`compacted_end`] of the source's batches.
+    pub(super) compacted_end: i64,
+}
+
+/// The keys that have a value in the copy and none at the source.
+#[derive(Debug)]
+pub struct MissingKeys {
+    /// Some or all of those that the source has deleted.
+    pub deleted: DeletedKeys,
+    /// Whether there are others, for which nothing shows that the source has compacted their offsets. It may have lost their records
+    /// instead, so they must not be removed.
+    pub has_unexplained: bool,
+}
+
+/// The offset below which this batch proves that its log has been compacted, or 0.
+///
+/// Only compaction leaves a batch with fewer records than offsets, and it processes a log from its start. A gap between batches
+/// proves nothing, because a lost segment leaves one too.
+pub(super) fn compacted_end(batch: &BatchHeader) -> i64 {
+    if batch.record_count <= batch.last_offset_delta { batch.next_offset() } else { 0 }
 }
 
 impl Mismatches {
@@ -81,9 +101,11 @@ impl Mismatches {
         all.into_iter().filter(|(_, tally)| tally.count > 0)
     }
 
-    /// Some or all of the keys that the source has deleted; `None` if the logs are of different histories.
-    pub(crate) fn deleted_keys(self) -> Option<DeletedKeys> {
-        (self.different.count == 0).then_some(self.deleted)
+    /// `None` if the logs are of different histories.
+    pub(super) fn missing_keys(self, is_known_compacted: bool) -> Option<MissingKeys> {
+        let (count, mut deleted) = (self.deleted.len(), self.deleted);
+        deleted.retain(|_, offset| is_known_compacted || *offset < self.compacted_end);
+        (self.different.count == 0).then_some(MissingKeys { has_unexplained: deleted.len() < count, deleted })
     }
 }
 
@@ -229,7 +251,30 @@ mod tests {
     fn further_passes_find_the_keys_that_do_not_fit() {
         let found = compare("hgfedcbaz", "........z", true, 2);
         assert_eq!(found.only_in, [Tally { count: 8, first: 0 }, Tally::default()]);
-        assert_eq!(found.deleted_keys().unwrap().len(), 2);
+        assert_eq!(found.missing_keys(true).unwrap().deleted.len(), 2);
+    }
+
+    #[test]
+    fn only_a_batch_with_fewer_records_than_offsets_proves_compaction() {
+        for (records, last_offset, expected) in [(1, 10, 0), (3, 12, 0), (2, 12, 13), (0, 10, 11)] {
+            let mut builder = log::BatchBuilder::new(10).last_offset(last_offset);
+            for _ in 0..records {
+                builder.append(0, Some(b"key"), Some(b"value"), &[]).unwrap();
+            }
+            assert_eq!(compacted_end(builder.build().unwrap().header()), expected, "{records} records");
+        }
+    }
+
+    #[test]
+    fn without_a_known_policy_only_keys_below_a_compacted_batch_count_as_deleted() {
+        for (is_known_compacted, compacted_end, deleted, has_unexplained) in
+            [(true, 0, "ac", false), (false, 0, "", true), (false, 2, "a", true), (false, 3, "ac", false)]
+        {
+            let found = Mismatches { compacted_end, ..compare("abcd", ".b.d", true, 100) };
+            let keys = found.missing_keys(is_known_compacted).unwrap();
+            assert_eq!(keys.has_unexplained, has_unexplained, "{compacted_end}");
+            assert!(keys.deleted.into_keys().eq(deleted.chars().map(|key| key as u128)), "{compacted_end}");
+        }
     }
 
     /// The log after a cleaning of its first `end` records, which may also remove their tombstones.
@@ -267,7 +312,7 @@ mod tests {
                     let expected = ['a', 'b']
                         .into_iter()
                         .filter(|key| has_value(&local, *key) && !has_value(&history, *key));
-                    let found = compare(&local, source, true, 2).deleted_keys().unwrap();
+                    let found = compare(&local, source, true, 2).missing_keys(true).unwrap().deleted;
                     assert!(found.into_keys().eq(expected.map(|key| key as u128)), "{local} and {source}");
                 }
             }

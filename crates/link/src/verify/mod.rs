@@ -19,6 +19,7 @@ mod starts;
 
 pub(crate) use common_ends::{CommonEnd, Ends, common_ends};
 pub(crate) use jobs::Verifications;
+pub use matching::MissingKeys;
 pub use records::{LocalLog, Pace, RecordCheck};
 pub(crate) use rules::{Step, is_expired};
 pub(crate) use side::Side;
@@ -293,7 +294,7 @@ impl<'a> Scope<'a> {
         loop {
             let unchecked = crate::data::unchecked_partitions(&self.context.controller, self.link).await;
             let mut differences = Vec::new();
-            for target in pairs.iter().map(|it| &it.target).filter(|it| it.is_compacted) {
+            for target in pairs.iter().map(|it| &it.target) {
                 match unchecked.as_ref().map(|topics| topics.get(&*target.topic)) {
                     Ok(Some(indexes)) if indexes.contains(&target.index) => {
                         let text = "the copy may still have keys that the source has deleted; see `zoolog link status`";

@@ -1,13 +1,13 @@
 //! Reads one partition from both clusters and compares its records, while both are written, compacted and deleted from.
 //!
 //! A compacted topic is read as a `read_committed` consumer reads it, because compaction also removes aborted records and markers.
-use super::matching::{Digest, LOCAL, Matcher, Mismatches, SOURCE};
+use super::matching::{Digest, LOCAL, Matcher, Mismatches, MissingKeys, SOURCE, compacted_end};
 use crate::follower::{Connection, Target};
 use base::Workers;
 use client::Error;
 use client::kafka::{Isolation, Kafka, OffsetSpec, Reader, Span, check};
 use kafka_wire::ErrorCode;
-use log::{Batch, DeletedKeys, Log, LogError, ReadLimits, RecordFault, Scratch};
+use log::{Batch, Log, LogError, ReadLimits, RecordFault, Scratch};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
@@ -63,6 +63,8 @@ struct Stream {
     /// A reader would wait for the records of a final compaction gap.
     ends_in_gap: bool,
     is_counted: bool,
+    /// The highest [`compacted_end`] of the batches so far.
+    compacted_end: i64,
 }
 
 fn invalid(target: &Target, reason: impl ToString) -> Error {
@@ -71,13 +73,17 @@ fn invalid(target: &Target, reason: impl ToString) -> Error {
 }
 
 impl RecordCheck<'_> {
-    /// Some or all of the keys that have a value among these offsets of the copy, although the source has deleted them. `None` if
-    /// the logs have different records at the same offset.
+    /// Some or all of the keys that have a value among these offsets of the copy, and none at the source. `None` if the logs have
+    /// different records at the same offset. With `is_known_compacted`, all count as deleted, without evidence in the source's log.
     ///
     /// While the source is written, this can include keys whose later values compaction has replaced again before they were read.
     /// The copy may be used without the keys only after it has caught up again.
-    pub async fn deleted_keys(&self, offsets: Range<i64>) -> Result<Option<DeletedKeys>, Error> {
-        Ok(self.run(offsets).await?.deleted_keys())
+    pub async fn missing_keys(
+        &self,
+        offsets: Range<i64>,
+        is_known_compacted: bool,
+    ) -> Result<Option<MissingKeys>, Error> {
+        Ok(self.run(offsets).await?.missing_keys(is_known_compacted))
     }
 
     /// Compares these offsets, as far as both logs have them. In a compacted topic, it stops at the first open transaction.
@@ -120,6 +126,7 @@ impl RecordCheck<'_> {
             for stream in &mut streams {
                 self.fill(stream).await?;
             }
+            matcher.found.compacted_end = matcher.found.compacted_end.max(streams[SOURCE].compacted_end);
             let Some(offset) = streams.iter().filter_map(|it| Some(it.records.front()?.offset)).min() else {
                 return Ok(());
             };
@@ -193,7 +200,15 @@ impl RecordCheck<'_> {
             }
             LocalLog::Directory(log) => Input::Directory(log.clone()),
         };
-        Ok(Stream { log, input, rest: offsets, records: VecDeque::new(), ends_in_gap, is_counted: false })
+        Ok(Stream {
+            log,
+            input,
+            rest: offsets,
+            records: VecDeque::new(),
+            ends_in_gap,
+            is_counted: false,
+            compacted_end: 0,
+        })
     }
 
     /// Returns whether the stream has a record.
@@ -220,6 +235,8 @@ impl RecordCheck<'_> {
                 self.pace.record(counted, batches.iter().map(Batch::size).sum());
             }
             stream.rest.start = offsets.end;
+            stream.compacted_end =
+                batches.iter().map(|it| compacted_end(it.header())).fold(stream.compacted_end, i64::max);
             let was_written_back = self.was_written_back;
             let records = self.workers.blocking(move || digests(&batches, offsets, was_written_back)).await;
             stream.records =
