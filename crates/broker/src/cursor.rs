@@ -181,7 +181,7 @@ fn read_log(log: &Log, offsets: Range<i64>, max_bytes: usize) -> Result<Committe
 }
 
 /// The batches of `bytes` that end at or before `end`.
-fn verified_before(bytes: Bytes, end: i64) -> Result<CommittedBatches, CorruptBatch> {
+pub(crate) fn verified_before(bytes: Bytes, end: i64) -> Result<CommittedBatches, CorruptBatch> {
     let mut batches = CheckedBatches::new(bytes.clone()).collect::<Result<Vec<_>, _>>()?;
     batches.retain(|batch| batch.header().next_offset() <= end);
     Ok(CommittedBatches { bytes: bytes.slice(..batches.iter().map(Batch::size).sum::<usize>()), batches })

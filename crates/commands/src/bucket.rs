@@ -53,8 +53,13 @@ impl Bucket {
         if allow_missing || items(&report, "missing").is_empty() {
             return Ok(());
         }
-        let advice = "objects are missing, and nothing was changed. Check that the bucket is mounted, restore the \
-                      objects, or accept the loss with --allow-missing";
+        let advice = if report["applied"] == true {
+            "some .meta objects cannot be rebuilt, and their segments stay unreadable. Restore the objects, or accept the \
+             loss with --allow-missing"
+        } else {
+            "objects are missing, and nothing was changed. Check that the bucket is mounted, restore the objects, or accept \
+             the loss with --allow-missing"
+        };
         Err(Failure::Failed(advice.to_owned()))
     }
 }
@@ -74,9 +79,15 @@ fn key_row(key: &Value) -> Value {
 }
 
 fn print(out: &mut Output, report: &Value) -> Result<(), Failure> {
+    let rebuilt = if report["applied"] == true {
+        "segments whose .meta object was rebuilt"
+    } else {
+        "segments without a .meta object, which a take-over tries to rebuild"
+    };
     for (field, heading) in [
         ("set_aside", "uploads of the abandoned history, which stay in the bucket"),
         ("replacements", "uploads that replace missing segments"),
+        ("rebuilt", rebuilt),
         ("missing", "missing from the bucket"),
     ] {
         let lines = items(report, field).iter().filter_map(Value::as_str).map(|line| format!("  {line}"));

@@ -134,8 +134,9 @@ impl Tiering {
         let message = others.first().map(|first| {
             format!(
                 "{} segment(s) of {partition} are missing from the bucket or have the wrong size, the first being {}. This \
-                 node keeps the records that it has of them. Restore the objects if you have a copy. Otherwise run `zoolog \
-                 bucket take-over --allow-missing`",
+                 node keeps the records that it has of them. Restore the objects if you have a copy. `zoolog bucket \
+                 take-over` rebuilds a missing .meta object from its .log. If that is not enough, run `zoolog bucket \
+                 take-over --allow-missing`",
                 others.len(),
                 id.log_key(*first)
             )

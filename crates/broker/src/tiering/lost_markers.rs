@@ -1,6 +1,7 @@
 //! Determines the outcomes of the transactions that are open in a follower's log when it uploads its last copy of a gap.
 //!
 //! A consumer learns an outcome from the index of the record's own segment, so the follower completes that index.
+//! `rebuild` uses the same evidence for the transactions that are open at the end of a segment.
 //!
 //! Invariants: a transaction without a local marker counts as committed only if an uploaded segment proves that. An unknown outcome
 //! is reported before the upload is complete.
@@ -8,7 +9,7 @@
 use super::Tiering;
 use crate::partition::Partition;
 use controller::tiering::{LeaderFence, TieringError};
-use log::{CheckedBatches, MarkerOutcome, Notice};
+use log::{Batch, CheckedBatches, MarkerOutcome, Notice, ProducerSnapshot};
 use remote::{RemoteError, SegmentId, SegmentMetadata};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -34,6 +35,55 @@ pub(super) struct OpenTransactions {
 }
 
 impl OpenTransactions {
+    /// The open transactions of `producers`, which is the snapshot at `end`.
+    pub(super) fn undecided(producers: &ProducerSnapshot, end: i64) -> OpenTransactions {
+        let by_producer = producers
+            .0
+            .iter()
+            .filter_map(|(id, it)| Some((*id, (it.transaction_first_offset?, Outcome::Unknown))))
+            .collect();
+        OpenTransactions { by_producer, end }
+    }
+
+    /// The producer ID and the first offset of one whose outcome is unknown.
+    pub(super) fn first_unknown(&self) -> Option<(i64, i64)> {
+        self.unknown().next()
+    }
+
+    /// Takes unknown outcomes from the metadata of another segment. The index of an empty segment shows none.
+    pub(super) fn take_listed(&mut self, segment: &SegmentMetadata) {
+        for (producer_id, (first_offset, outcome)) in &mut self.by_producer {
+            if *outcome == Outcome::Unknown && segment.segment.bytes > 0 {
+                *outcome =
+                    listed_outcome(std::slice::from_ref(segment), *producer_id, &(*first_offset..self.end));
+            }
+        }
+    }
+
+    /// Takes unknown outcomes from the markers in `batches`, and advances `offset` over them. It stops and returns false where
+    /// offsets are missing, because a producer's next marker may then be that of a later transaction.
+    pub(super) fn take_markers(&mut self, batches: &[Batch], offset: &mut i64) -> bool {
+        for batch in batches {
+            if batch.header().base_offset != *offset {
+                return false;
+            }
+            self.take_marker(batch);
+            *offset = batch.header().next_offset();
+        }
+        true
+    }
+
+    fn take_marker(&mut self, batch: &Batch) {
+        let offset = batch.header().base_offset;
+        if offset >= self.end
+            && let Some((_, outcome)) = self.by_producer.get_mut(&batch.header().producer_id)
+            && *outcome == Outcome::Unknown
+            && let Some(marker) = MarkerOutcome::of(batch)
+        {
+            *outcome = if marker.commits { Outcome::Committed } else { Outcome::Aborted(offset) };
+        }
+    }
+
     fn unknown(&self) -> impl Iterator<Item = (i64, i64)> {
         let unknown = self.by_producer.iter().filter(|(_, (_, outcome))| *outcome == Outcome::Unknown);
         unknown.map(|(producer_id, (first_offset, _))| (*producer_id, *first_offset))
@@ -73,7 +123,7 @@ pub(super) fn listed_outcome(segments: &[SegmentMetadata], producer_id: i64, ope
 }
 
 /// None if the object is missing or corrupt.
-fn if_readable<T>(result: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
+pub(super) fn if_readable<T>(result: Result<T, RemoteError>) -> Result<Option<T>, RemoteError> {
     match result {
         Err(RemoteError::NotFound(_) | RemoteError::Corrupt { .. }) => Ok(None),
         result => result.map(Some),
@@ -128,21 +178,14 @@ impl Tiering {
     ) -> Result<(), TieringError> {
         let chunks = &segment.index.chunks;
         for &chunk in &chunks[chunks.partition_point(|it| it.end_offset <= open.end)..] {
-            if open.unknown().next().is_none() {
+            if open.first_unknown().is_none() {
                 break;
             }
             let read = self.store.chunk(partition.id(), segment.segment.id, chunk).await;
             let Some(bytes) = if_readable(read)? else { break };
             for batch in CheckedBatches::without_crc(bytes) {
                 let Ok(batch) = batch else { return Ok(()) };
-                let offset = batch.header().base_offset;
-                if offset >= open.end
-                    && let Some((_, outcome)) = open.by_producer.get_mut(&batch.header().producer_id)
-                    && *outcome == Outcome::Unknown
-                    && let Some(marker) = MarkerOutcome::of(&batch)
-                {
-                    *outcome = if marker.commits { Outcome::Committed } else { Outcome::Aborted(offset) };
-                }
+                open.take_marker(&batch);
             }
         }
         Ok(())
@@ -183,7 +226,7 @@ impl Tiering {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use log::{ProducerEntry, ProducerSnapshot};
+    use log::ProducerEntry;
     use remote::{RemoteSegment, SegmentIndex};
     use std::collections::VecDeque;
 

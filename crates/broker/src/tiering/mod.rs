@@ -6,7 +6,7 @@
 //! of a transaction whose marker a leader has lost.
 //! The controller's node runs `deletion` and `sweep`. `partition/tiered.rs` joins the two tiers. The crate `backup` writes
 //! to the same bucket and reports to `backup_monitor`. Every write needs the permission of `ownership`, which `take_over` regains.
-//! `health` reports the failures of all of them.
+//! A take-over also has `rebuild` write missing `.meta` objects again. `health` reports the failures of all of them.
 //!
 //! Invariants: a segment leaves the disk only after the view shows that its offsets are deleted, or that they are uploaded and the
 //! bucket has returned their objects. No lock is held while waiting for the bucket. A failing bucket never causes OFFSET_OUT_OF_RANGE.
@@ -26,6 +26,7 @@ mod metrics;
 mod ownership;
 mod producers;
 mod reading;
+mod rebuild;
 mod replacements;
 mod retention;
 mod sweep;

@@ -31,6 +31,9 @@ const MARK_AGE_MS_MAX: u64 = 3_600_000;
 /// The longest pause before the next check while this node waits for a mark, and while it may not write.
 const RETRY_MS: i64 = 1_000;
 const FENCED_RETRY_MS: i64 = 5_000;
+/// How long a take-over waits for the next mark, and how often it checks.
+const PERMIT_WAIT_MS: u64 = 30_000;
+const PERMIT_RETRY_MS: i64 = 200;
 /// For how many task intervals, and at least how long, a controller must be inactive before another broker advances the mark.
 const SILENT_INTERVALS: u64 = 3;
 const SILENCE_MS_MIN: u64 = 1_000;
@@ -90,6 +93,18 @@ impl Tiering {
         let valid_ms = Owner::VALID_MS.min(self.setting(|it| it.task_interval_ms).unsigned_abs());
         *checked = Some((self.now_ms() + valid_ms, ownership.clone()));
         Ok(ownership)
+    }
+
+    /// Waits until this node may write. After a take-over, that needs the next mark.
+    pub(super) async fn wait_for_permit(&self) -> Result<(), TieringError> {
+        let deadline_ms = self.now_ms() + PERMIT_WAIT_MS;
+        loop {
+            match self.permit().await {
+                Err(TieringError::Outdated | TieringError::NotOwner(_)) if self.now_ms() < deadline_ms => {}
+                result => return result.map(drop),
+            }
+            tokio::time::sleep(millis(PERMIT_RETRY_MS)).await;
+        }
     }
 
     /// Makes the next write check the ownership again.

@@ -66,8 +66,9 @@ impl Tiering {
                 let name = format!("{}-{}", topic.name, partition.index);
                 let message = format!(
                     "{} segment(s) of {name} are missing from the bucket or have the wrong size, the first being {}. \
-                     Restore the objects if you have a copy. Otherwise `zoolog bucket take-over --allow-missing` uploads \
-                     the records that a replica still has, and lets consumers skip the others",
+                     Restore the objects if you have a copy. `zoolog bucket take-over` rebuilds a missing .meta object \
+                     from its .log. If that is not enough, `zoolog bucket take-over --allow-missing` uploads the records \
+                     that a replica still has, and lets consumers skip the others",
                     missing.len(),
                     partition.log_key(*first)
                 );

@@ -2,12 +2,15 @@
 //!
 //! Invariants: no object is deleted. Uploads that the tree does not list stay in the bucket under their old history. A
 //! segment's znode is removed only if its objects are missing, and other uploads have its records or the operator has accepted
-//! their loss.
+//! their loss. A segment that lacks only its `.meta` is given up only after its rebuild has failed.
 //! Tested in `compat/tiered/test_history.py`.
 use super::Tiering;
+use super::rebuild::Rebuild;
 use super::sweep::{logs_without_metadata, missing_segments};
+use crate::partitions::Partitions;
 use controller::ClusterLevel;
 use controller::tiering::TieringError;
+use ensemble::CoordinatorError;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use remote::{PartitionId, RemoteSegment, SegmentId};
 use std::sync::atomic::Ordering;
@@ -16,6 +19,8 @@ use std::sync::atomic::Ordering;
 const LISTINGS_MAX: usize = 16;
 /// How many `.log` objects without a `.meta` a report names for each partition.
 const NAMED_LOGS_MAX: usize = 10;
+/// How often the removal of a znode is tried if it conflicts with a write of the leader.
+const ATTEMPTS_MAX: usize = 8;
 
 /// The options of a take-over.
 #[derive(Clone, Copy, Debug, Default)]
@@ -29,7 +34,8 @@ pub struct TakeOver {
 /// The outcome of a take-over.
 #[derive(Clone, Debug, Default, serde::Serialize)]
 pub struct TakeOverReport {
-    /// False after a dry run, and if objects are missing and that is not allowed.
+    /// False after a dry run, and if a listing shows a loss that is not allowed. A failed rebuild is found later, and only
+    /// appears in `missing`.
     pub applied: bool,
     /// Whether the cluster was the owner already. Its history then continues.
     pub was_owner: bool,
@@ -39,10 +45,12 @@ pub struct TakeOverReport {
     pub history: u16,
     /// For each partition, the uploads that are not part of this cluster's history.
     pub set_aside: Vec<String>,
-    /// For each partition, the segments of this cluster that the bucket lacks, and those of which it lacks only the `.meta`.
+    /// For each partition, the segments of this cluster that the bucket lacks, and those whose `.meta` cannot be rebuilt.
     pub missing: Vec<String>,
     /// For each partition, the uploads that replace missing segments.
     pub replacements: Vec<String>,
+    /// For each partition, the segments whose `.meta` was rebuilt. Unless `applied`, those for which that would be tried.
+    pub rebuilt: Vec<String>,
 }
 
 /// How one partition differs from the bucket.
@@ -56,8 +64,9 @@ struct Difference {
     replaced: Vec<(SegmentId, Vec<RemoteSegment>)>,
     /// The missing segments, or their first parts, whose records no upload has.
     lost: Vec<SegmentId>,
-    /// The segments that would be in `lost`, but whose `.log` has its committed size and whose `.meta` is missing.
-    without_metadata: Vec<SegmentId>,
+    /// The segments that would be in `lost`, but whose `.log` has its committed size and whose `.meta` is missing. Each has the
+    /// uploads of its last records, which replace it if it is given up.
+    without_metadata: Vec<(SegmentId, Vec<RemoteSegment>)>,
 }
 
 impl Difference {
@@ -69,13 +78,22 @@ impl Difference {
     }
 
     fn describe_without_metadata(&self) -> Option<String> {
-        let segments = self.describe(&self.without_metadata)?;
-        let named = self.without_metadata.iter().take(NAMED_LOGS_MAX);
-        let keys = named.map(|id| self.id.log_key(*id)).collect::<Vec<_>>().join(", ");
-        let others = if self.without_metadata.len() > NAMED_LOGS_MAX { ", and others" } else { "" };
+        let segments: Vec<SegmentId> = self.without_metadata.iter().map(|(id, _)| *id).collect();
+        self.describe(&segments)
+    }
+
+    /// `failed` has each segment with the reason.
+    fn describe_failed_rebuilds(&self, failed: &[(SegmentId, String)]) -> Option<String> {
+        let segments: Vec<SegmentId> = failed.iter().map(|(id, _)| *id).collect();
+        let segments = self.describe(&segments)?;
+        let named = failed.iter().take(NAMED_LOGS_MAX);
+        let keys: Vec<String> =
+            named.map(|(id, reason)| format!("{} ({reason})", self.id.log_key(*id))).collect();
+        let others = if failed.len() > NAMED_LOGS_MAX { ", and others" } else { "" };
         Some(format!(
-            "{segments}: only the .meta objects are missing. With --allow-missing, consumers skip the records that no \
-             replica has. Keep the .log objects, which still have them: {keys}{others}"
+            "{segments}: the .meta objects are missing and cannot be rebuilt. With --allow-missing, consumers skip the \
+             records that no replica has. Keep the .log objects, which may be their only copy: {}{others}",
+            keys.join(", ")
         ))
     }
 
@@ -86,14 +104,18 @@ impl Difference {
 
 impl Tiering {
     /// Compares the tree with the bucket, and makes this cluster the owner. It can be repeated after a failure.
-    pub async fn take_over(&self, options: TakeOver) -> Result<TakeOverReport, TieringError> {
+    pub async fn take_over(
+        &self,
+        partitions: &Partitions,
+        options: TakeOver,
+    ) -> Result<TakeOverReport, TieringError> {
         let level = self.controller.view().level.require(ClusterLevel::TIMELINES, "Take-overs of a bucket");
         level.map_err(TieringError::NotOwner)?;
         self.require_writable()?;
         if !self.store.is_configured() {
             return Err(TieringError::NotOwner("remote.log.storage.url is not set on this node".to_owned()));
         }
-        let _advancing = self.ownership.advancing.lock().await;
+        let advancing = self.ownership.advancing.lock().await;
         let was_owner = match self.verify().await {
             Ok(_) => true,
             Err(TieringError::Bucket(error @ remote::RemoteError::Unavailable(_))) => {
@@ -111,14 +133,12 @@ impl Tiering {
             had_moved: was_owner && znode.moved_ms.is_some(),
             history: znode.history(),
             set_aside: unknown.filter_map(|it| it.describe(&it.unknown)).collect(),
-            missing: differences
-                .iter()
-                .flat_map(|it| [it.describe(&it.lost), it.describe_without_metadata()])
-                .flatten()
-                .collect(),
+            missing: differences.iter().filter_map(|it| it.describe(&it.lost)).collect(),
             replacements: differences.iter().filter_map(|it| it.describe(&it.replacements())).collect(),
+            rebuilt: Vec::new(),
         };
         if options.is_dry_run || !(report.missing.is_empty() || options.allows_missing) {
+            report.rebuilt = differences.iter().filter_map(Difference::describe_without_metadata).collect();
             return Ok(report);
         }
         // First, because the gaps make the replicas keep their copies of these records.
@@ -166,7 +186,68 @@ impl Tiering {
             self.set_refusal(None);
         }
         self.ownership.recheck.notify_one();
+        // A rebuild needs the next mark, and can take long.
+        drop(advancing);
+        for difference in &differences {
+            self.rebuild_partition(partitions, difference, options.allows_missing, &mut report).await?;
+        }
         Ok(TakeOverReport { applied: true, ..report })
+    }
+
+    /// Rebuilds the missing `.meta` objects of a partition. It goes from the oldest on, because each needs the previous one.
+    async fn rebuild_partition(
+        &self,
+        partitions: &Partitions,
+        difference: &Difference,
+        allows_missing: bool,
+        report: &mut TakeOverReport,
+    ) -> Result<(), TieringError> {
+        let (mut rebuilt, mut failed) = (Vec::new(), Vec::new());
+        for (segment, run) in &difference.without_metadata {
+            match self.rebuild_metadata(partitions, difference.id, *segment).await? {
+                Rebuild::Done => rebuilt.push(*segment),
+                Rebuild::Unnecessary => {}
+                Rebuild::Impossible(reason) => {
+                    tracing::error!(
+                        partition = difference.name,
+                        %segment,
+                        is_given_up = allows_missing,
+                        "cannot rebuild a missing .meta object: {reason}"
+                    );
+                    if allows_missing {
+                        self.give_up(difference.id, *segment, run).await?;
+                    }
+                    failed.push((*segment, reason));
+                }
+            }
+        }
+        report.rebuilt.extend(difference.describe(&rebuilt));
+        report.missing.extend(difference.describe_failed_rebuilds(&failed));
+        Ok(())
+    }
+
+    /// Replaces a segment's znode by those of `run`, which may be empty. The leader may be closing other gaps meanwhile.
+    async fn give_up(
+        &self,
+        id: PartitionId,
+        segment: SegmentId,
+        run: &[RemoteSegment],
+    ) -> Result<(), TieringError> {
+        let mut attempts = 0;
+        while self.controller.current_remote_log(id).await?.contains(segment) {
+            attempts += 1;
+            let result = if run.is_empty() {
+                self.controller.drop_remote_segments(id, &[segment]).await
+            } else {
+                self.controller.replace_remote_segment(id, segment, run).await
+            };
+            match result {
+                Err(TieringError::Coordination(CoordinatorError::Refused { .. }))
+                    if attempts < ATTEMPTS_MAX => {}
+                result => return result,
+            }
+        }
+        Ok(())
     }
 
     async fn differences(&self) -> Result<Vec<Difference>, TieringError> {
@@ -202,10 +283,11 @@ impl Tiering {
             let run = self.find_replacement(id, segment, &unknown).await?;
             let end_offset = run.first().map_or(segment_id.end_offset, |it| it.id.base_offset);
             if segment_id.base_offset.max(start) < end_offset {
-                match log_sizes.get(&segment_id) == Some(&segment.bytes) {
-                    true => without_metadata.push(segment_id),
-                    false => lost.push(SegmentId { end_offset, ..segment_id }),
+                if log_sizes.get(&segment_id) == Some(&segment.bytes) {
+                    without_metadata.push((segment_id, run));
+                    continue;
                 }
+                lost.push(SegmentId { end_offset, ..segment_id });
             }
             if run.is_empty() {
                 missing.push(segment_id);

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 /// What the batches of a `.log` object show.
 #[derive(Default)]
-struct Uploaded {
+pub(super) struct Uploaded {
     chunks: Vec<Chunk>,
     /// Not taken from the checkpoint: one wrong offset in it would make every other replica seem to diverge.
     epochs: Vec<(i32, i64)>,
@@ -30,7 +30,7 @@ struct Uploaded {
 }
 
 impl Uploaded {
-    fn add(&mut self, chunk: Chunk, batches: &[Batch], mut offset: i64) {
+    pub(super) fn add(&mut self, chunk: Chunk, batches: &[Batch], mut offset: i64) {
         self.chunks.push(chunk);
         for batch in batches {
             let epoch = batch.header().partition_leader_epoch;
@@ -41,6 +41,20 @@ impl Uploaded {
             self.records += count.min(next_offset - offset).max(0).unsigned_abs();
             offset = next_offset;
         }
+    }
+
+    /// The content of the segment's znode, and its chunks.
+    pub(super) fn finish(self, id: SegmentId, retention_timestamp: i64) -> (RemoteSegment, Vec<Chunk>) {
+        let Uploaded { chunks, epochs, records } = self;
+        let segment = RemoteSegment {
+            id,
+            bytes: chunks.iter().map(|chunk| u64::from(chunk.bytes)).sum(),
+            max_timestamp: chunks.iter().map(|chunk| chunk.max_timestamp).max().unwrap_or(-1),
+            retention_timestamp,
+            epochs,
+            compacted: id.end_offset.abs_diff(id.base_offset).saturating_sub(records),
+        };
+        (segment, chunks)
     }
 }
 
@@ -257,16 +271,9 @@ fn describe(
     log: &Log,
     id: SegmentId,
     retention_timestamp: i64,
-    Uploaded { chunks, epochs, records }: Uploaded,
+    uploaded: Uploaded,
 ) -> Result<SegmentMetadata, log::LogError> {
-    let segment = RemoteSegment {
-        id,
-        bytes: chunks.iter().map(|chunk| u64::from(chunk.bytes)).sum(),
-        max_timestamp: chunks.iter().map(|chunk| chunk.max_timestamp).max().unwrap_or(-1),
-        retention_timestamp,
-        epochs,
-        compacted: id.end_offset.abs_diff(id.base_offset).saturating_sub(records),
-    };
+    let (segment, chunks) = uploaded.finish(id, retention_timestamp);
     let producers = log.producers_at(id.end_offset)?;
     if producers.0.values().any(|producer| producer.transaction_first_offset.is_some()) {
         // The index states the outcome of these transactions, so a power loss must not take their markers.

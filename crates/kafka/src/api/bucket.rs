@@ -34,6 +34,6 @@ pub(super) async fn take_over(
     }
     let options = TakeOver { is_dry_run: flags & DRY_RUN != 0, allows_missing: flags & ALLOW_MISSING != 0 };
     tracing::info!(principal = %call.peer.subject.principal(), ?options, "a take-over of the bucket was requested");
-    let report = Box::pin(tiering.take_over(options)).await;
+    let report = Box::pin(tiering.take_over(call.frontend.node.broker.partitions(), options)).await;
     Ok(layout::encode(&report.map_err(|error| invalid(format!("cannot take the bucket over: {error}")))?))
 }

@@ -5,7 +5,7 @@ use crate::fetching::{base_offsets, fetch};
 use crate::live_settings::set;
 use crate::power_loss::{lose_power, state_end};
 use crate::transactions::{Writer, aborted_below, committed};
-use broker::{Cursor, CursorError, Partition, RemoteMetrics, RequiredRole, TakeOver};
+use broker::{Cursor, CursorError, Partition, RemoteMetrics, RequiredRole, TakeOver, TakeOverReport};
 use controller::evidence::RecordedDeletion;
 use controller::layout;
 use controller::tiering::{RemoteLog, znodes};
@@ -16,7 +16,7 @@ use kafka_wire::messages::fetch::PartitionData;
 use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_wire::messages::*;
 use kafka_wire::{Bytes, ErrorCode};
-use log::BatchBuilder;
+use log::{BatchBuilder, ProducerSnapshot};
 use std::fs;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -354,30 +354,102 @@ async fn until_swept(bucket: &Bucket, log: &RemoteLog, Range { start, end }: Ran
     wait_until(|| !path.exists()).await;
 }
 
+async fn take_over(node: &Node, is_dry_run: bool, allows_missing: bool) -> TakeOverReport {
+    let (tiering, options) = (node.broker.tiering().unwrap(), TakeOver { is_dry_run, allows_missing });
+    Box::pin(tiering.take_over(node.broker.partitions(), options)).await.unwrap()
+}
+
+/// The chunks, as text, and the producers in the `.meta` of each segment.
+async fn stored_metadata(node: &Node, log: &RemoteLog) -> Vec<(String, ProducerSnapshot)> {
+    let (store, mut found) = (node.broker.tiering().unwrap().store(), Vec::new());
+    for segment in &log.segments {
+        let metadata = store.metadata(log.partition, segment.id).await.unwrap();
+        found.push((format!("{:?}", metadata.index.chunks), metadata.producers));
+    }
+    found
+}
+
 #[tokio::test]
-async fn a_log_object_without_metadata_is_named_and_kept_until_its_records_are_deleted() {
+async fn a_take_over_rebuilds_missing_metadata_with_the_outcomes_of_transactions() {
+    for (commits, missing) in [(true, 0..3_usize), (false, 0..3), (true, 0..1), (false, 0..1), (false, 1..2)]
+    {
+        let bucket = Bucket::new();
+        let node = bucket.node().await;
+        let mut client = node.client().await;
+        // The transaction has a record in each of the first two segments, and its marker in the third.
+        let mut writer = Writer::new(node.client().await, "tx", false, 600_000).await;
+        for _ in 0..2 {
+            writer.write(&mut client, "t").await;
+            segment(&node, [record_at(1)]).await;
+        }
+        assert_eq!(writer.end(commits).await, ErrorCode::NONE);
+        wait_until(|| partition(&node).log().log_end_offset() == 5).await;
+        segment(&node, [record_at(1)]).await;
+        let log = offload(&node).await;
+        let original = stored_metadata(&node, &log).await;
+        for segment in &log.segments[missing.clone()] {
+            fs::remove_file(bucket.path(&log.partition.metadata_key(segment.id))).unwrap();
+        }
+        assert_eq!(take_over(&node, true, false).await.rebuilt.len(), 1);
+        assert!(!bucket.path(&log.partition.metadata_key(log.segments[missing.start].id)).exists());
+        let report = take_over(&node, false, false).await;
+        assert!(report.applied && report.missing.is_empty() && report.rebuilt.len() == 1, "{report:?}");
+        assert_eq!(stored_metadata(&node, &log).await, original);
+        assert_reads(&node, 0..6).await;
+        for offset in [0, 2] {
+            let aborted = fetch_records(&mut client, offset).await.aborted_transactions;
+            let first_offsets: Vec<i64> = aborted.into_iter().flatten().map(|it| it.first_offset).collect();
+            assert_eq!(first_offsets, Vec::from_iter((!commits).then_some(0_i64)), "{missing:?}");
+        }
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn rebuilt_metadata_takes_an_outcome_from_the_local_log() {
+    for commits in [true, false] {
+        let bucket = Bucket::new();
+        let (node, _writer, _) = after_uploaded_transaction(&bucket, commits).await;
+        let log = remote(&node).unwrap();
+        fs::remove_file(bucket.path(&log.partition.metadata_key(log.segments[0].id))).unwrap();
+        assert!(take_over(&node, false, false).await.missing.is_empty());
+        let store = node.broker.tiering().unwrap().store();
+        let index = store.metadata(log.partition, log.segments[0].id).await.unwrap().index;
+        assert_eq!(index.aborted_between(0, 1).len(), usize::from(!commits));
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_log_object_with_an_unknown_outcome_is_named_and_kept_until_its_records_are_deleted() {
     let bucket = Bucket::new();
     let node = bucket.node().await;
-    segments(&node, 3).await;
+    // The first segment ends in a transaction, and the second has its marker.
+    let mut writer = Writer::new(node.client().await, "tx", false, 600_000).await;
+    writer.write(&mut node.client().await, "t").await;
+    segment(&node, [record_at(1)]).await;
+    assert_eq!(writer.end(true).await, ErrorCode::NONE);
+    wait_until(|| partition(&node).log().log_end_offset() == 3).await;
+    segment(&node, [record_at(1)]).await;
+    segments(&node, 1).await;
     let log = offload(&node).await;
     let (first, second) = (log.segments[0].id, log.segments[1].id);
     let kept = log.partition.log_key(first);
     fs::remove_file(bucket.path(&log.partition.metadata_key(first))).unwrap();
     fs::remove_file(bucket.path(&log.partition.log_key(second))).unwrap();
     let prefix = log.partition.prefix();
-    let expected = [
-        format!("t-0: 1 segment(s) between offsets 2 and 3, in {prefix}"),
-        format!(
-            "t-0: 1 segment(s) between offsets 0 and 1, in {prefix}: only the .meta objects are missing. With \
-             --allow-missing, consumers skip the records that no replica has. Keep the .log objects, which still have \
-             them: {kept}"
-        ),
-    ];
-    for (is_dry_run, allows_missing) in [(true, true), (false, false), (false, true)] {
-        let options = TakeOver { is_dry_run, allows_missing };
-        let report = node.broker.tiering().unwrap().take_over(options).await.unwrap();
-        assert_eq!(report.missing, expected);
-        assert_eq!(report.applied, allows_missing && !is_dry_run);
+    let lost = format!("t-0: 1 segment(s) between offsets 2 and 3, in {prefix}");
+    let without_metadata = format!("t-0: 1 segment(s) between offsets 0 and 1, in {prefix}");
+    for (is_dry_run, allows_missing) in [(true, true), (false, false)] {
+        let report = take_over(&node, is_dry_run, allows_missing).await;
+        assert!(!report.applied);
+        assert_eq!((report.missing, report.rebuilt), (vec![lost.clone()], vec![without_metadata.clone()]));
+    }
+    let report = take_over(&node, false, true).await;
+    assert!(report.applied && report.rebuilt.is_empty());
+    assert_eq!(report.missing[0], lost);
+    for part in [without_metadata.as_str(), kept.as_str(), "the outcome of the transaction"] {
+        assert!(report.missing[1].contains(part), "{report:?}");
     }
     wait_until(|| remote(&node).is_some_and(|it| !it.contains(first) && it.gaps().next().is_none())).await;
     assert_eq!(base_offsets(&fetch_records(&mut node.client().await, 0).await.records), [4, 5]);
@@ -385,6 +457,32 @@ async fn a_log_object_without_metadata_is_named_and_kept_until_its_records_are_d
     assert!(bucket.path(&kept).exists());
     delete_records(&node, 2).await;
     wait_until(|| !bucket.path(&kept).exists()).await;
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn the_metadata_of_a_corrupt_log_object_is_not_rebuilt() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 1).await;
+    let log = offload(&node).await;
+    let id = log.segments[0].id;
+    let (object, metadata) =
+        (bucket.path(&log.partition.log_key(id)), bucket.path(&log.partition.metadata_key(id)));
+    let intact = fs::read(&object).unwrap();
+    fs::remove_file(&metadata).unwrap();
+    // The base offset, the length, the leader epoch and a record.
+    for position in [7, 8, 15, intact.len() - 2] {
+        let mut bytes = intact.clone();
+        bytes[position] ^= 1;
+        fs::write(&object, bytes).unwrap();
+        let report = take_over(&node, false, false).await;
+        assert!(report.missing[0].contains("is corrupt") && report.rebuilt.is_empty(), "{report:?}");
+        assert!(!metadata.exists());
+    }
+    fs::write(&object, intact).unwrap();
+    assert!(take_over(&node, false, false).await.missing.is_empty());
+    assert_reads(&node, 0..2).await;
     node.stop().await;
 }
 

@@ -235,7 +235,7 @@ impl Run {
     }
 
     /// The owner must upload each missing segment again from its disk, or report the loss and need consent. Afterwards only
-    /// the records of the reported segments may be absent.
+    /// the records of the reported segments may be absent. A segment that lacks only its `.meta` loses no record.
     fn lose(&mut self, remaining: Objects) -> Result<(), String> {
         let id = self.sites[0].partition_id().ok_or("the topic is missing")?;
         let controller = self.sites[0].controller()?;
@@ -243,13 +243,14 @@ impl Run {
         lost.retain(|it| {
             [id.log_key(it.id), id.metadata_key(it.id)].iter().any(|key| !remaining.contains_key(key))
         });
-        self.bucket.set_objects(remaining);
+        self.bucket.set_objects(remaining.clone());
         // A segment that is uploaded again gets a new ID.
         let is_listed =
             |segment: SegmentId| controller.view().remote.log(id).segments.iter().any(|it| it.id == segment);
         self.until("the loss is reported or repaired", |it| {
             it.sites[0].has_bucket_problem() || !lost.iter().any(|segment| is_listed(segment.id))
         })?;
+        lost.retain(|it| !remaining.contains_key(&id.log_key(it.id)));
         let refused = self.take_over(false)?;
         if refused.applied && !refused.replacements.is_empty() {
             // A failed upload had the same records, and the view may lag behind the take-over.
@@ -419,9 +420,9 @@ impl Run {
     }
 
     fn take_over(&mut self, allows_missing: bool) -> Result<TakeOverReport, String> {
-        let tiering =
-            self.sites[0].broker()?.partitions().tiering.clone().ok_or("there is no tiered storage")?;
-        self.call(0, tiering.take_over(TakeOver { is_dry_run: false, allows_missing }))?
+        let broker = self.sites[0].broker()?;
+        let tiering = broker.tiering().ok_or("there is no tiered storage")?;
+        self.call(0, tiering.take_over(broker.partitions(), TakeOver { is_dry_run: false, allows_missing }))?
             .map_err(|it| it.to_string())
     }
 

@@ -281,7 +281,7 @@ pub(super) struct Model {
     pub(super) abandoned: BTreeSet<WriteId>,
     /// The records that have lost their object, and that only some disks have.
     pub(super) endangered: BTreeSet<WriteId>,
-    /// The destroyed records that a `.log` without a `.meta` still has, each with its partition and offset. The bucket must keep them.
+    /// The records whose last copy was in a `.log` when its `.meta` was lost, each with its partition and offset. The bucket must keep them.
     pub(super) kept_in_bucket: BTreeMap<WriteId, (usize, i64)>,
     /// When a fault last removed an object with each record.
     pub(super) object_lost_ms: BTreeMap<WriteId, u64>,

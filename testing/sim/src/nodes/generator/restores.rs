@@ -1,5 +1,5 @@
 //! The steps that take a cluster or its bucket back in time, or copy it.
-use super::client::{Entry, entries};
+use super::client::{Content, Entry, entries};
 use super::execute::{Outcome, done, skipped};
 use super::judge::Occasion;
 use super::model::{Check, Finding, History, Model, NO_OFFSET, Number, WriteId};
@@ -46,6 +46,19 @@ pub(super) struct Backup {
 fn record_ids(history: &History) -> BTreeSet<WriteId> {
     let partitions = history.topics.values().flat_map(|topic| &topic.partitions);
     partitions.flat_map(|partition| partition.records.values().copied()).collect()
+}
+
+/// Whether a transaction has a record among these batches, and no marker after it.
+fn ends_in_a_transaction(batches: &[Entry]) -> bool {
+    let mut open = BTreeSet::new();
+    for batch in batches {
+        match batch.content {
+            Content::Record { is_transactional: true, .. } => _ = open.insert(batch.producer_id),
+            Content::Marker { .. } => _ = open.remove(&batch.producer_id),
+            _ => {}
+        }
+    }
+    !open.is_empty()
 }
 
 impl Model {
@@ -383,20 +396,29 @@ impl Simulation {
         self.replace_objects(objects)
     }
 
-    /// A record of a removed object is destroyed unless a disk still has it. If only its `.meta` is removed, the `.log` must stay.
+    /// A record of a removed object is destroyed unless a disk still has it. If only its `.meta` is removed, the `.log` must stay,
+    /// and the record must be served again unless that `.log` ends in a transaction, whose outcome may be lost.
     fn replace_objects(&mut self, remaining: Objects) -> Outcome {
         let before = self.hosts.buckets[0].objects();
         let removed =
             before.iter().filter(|(key, _)| key.starts_with(SEGMENTS) && !remaining.contains_key(*key));
         let (mut batches, mut kept) = (Vec::<Entry>::new(), Vec::<Entry>::new());
+        let mut rebuildable = BTreeSet::<WriteId>::new();
         for (key, (bytes, _)) in removed {
             match key.strip_suffix(".meta").and_then(|stem| remaining.get(&format!("{stem}.log"))) {
-                Some((log, _)) => kept.extend(entries(log.clone())),
+                Some((log, _)) => {
+                    let stored = entries(log.clone());
+                    if !ends_in_a_transaction(&stored) {
+                        rebuildable.extend(stored.iter().filter_map(Entry::id));
+                    }
+                    kept.extend(stored);
+                }
                 None => batches.extend(entries(bytes.clone())),
             }
         }
         for id in batches.iter().filter_map(Entry::id) {
             self.model.borrow_mut().kept_in_bucket.remove(&id);
+            rebuildable.remove(&id);
         }
         let mut last_copies: BTreeSet<(i64, WriteId)> =
             kept.iter().filter_map(|it| Some((it.offset, it.id()?))).collect();
@@ -411,13 +433,16 @@ impl Simulation {
         self.backup.take_if(|_| !destroyed.is_empty());
         let disks: Vec<_> = self.hosts.nodes_of(0).map(|node| self.copies_on_disk(node, &batches)).collect();
         let (count, mut model) = (destroyed.len(), self.model.borrow_mut());
-        model.endangered.extend(destroyed.iter().filter(|id| !disks.iter().all(|disk| disk.contains(id))));
+        // A replica with a copy can remove the segment's znode to upload it again, and the `.meta` is then not rebuilt.
+        rebuildable.retain(|id| !disks.iter().any(|disk| disk.contains(id)));
+        let on_few_disks = destroyed.iter().filter(|id| !disks.iter().all(|disk| disk.contains(id)));
+        model.endangered.extend(on_few_disks.filter(|id| !rebuildable.contains(*id)));
         destroyed.retain(|id| !disks.iter().any(|disk| disk.contains(id)));
         let text =
             format!("{count} records leave the bucket, and {} of them are on no disk", destroyed.len());
         last_copies.retain(|(_, id)| destroyed.contains(id) && !model.destroyed.contains(id));
         model.keep_in_bucket(&last_copies);
-        model.destroyed.extend(destroyed);
+        model.destroyed.extend(destroyed.difference(&rebuildable));
         Ok(text)
     }
 

@@ -206,7 +206,7 @@ impl Simulation {
                 && tiering.permit().await.is_ok()
             {
                 // A later check repeats a failed request.
-                let _report = Box::pin(tiering.take_over(TakeOver::default())).await;
+                let _report = Box::pin(tiering.take_over(broker.partitions(), TakeOver::default())).await;
             }
         };
         let machine = &self.machines[controller.node_id() as usize];
