@@ -381,6 +381,8 @@ def test_missing_and_corrupt_objects_are_reported_and_need_consent(bucket: Bucke
             (groups, b"", "it is truncated"),
             (segments[0], b"short", "it has 5 bytes"),
             (segments[1], None, "10 records (offsets 10 to 19), not in the bucket"),
+            (metadata[1], None, "has its records, but no .meta object"),
+            (metadata[1], None, "30 records (offsets 0 to 29) in 3 segments"),
             (metadata[2], b"garbage", "20 records (offsets 0 to 19) in 2 segments"),
         ):
             if data is None:

@@ -2,6 +2,7 @@
 //!
 //! Uploads of the same history that are newer than the tree are adopted, and all others are listed as omitted. Absent segments at the start count as deleted, and later ones as
 //! missing. The size of every `.log` object is checked here; its CRCs are checked when a consumer reads it.
+//! A segment of the tree that lacks only its `.meta` is restored if a complete one follows, so that a take-over can rebuild that object.
 use super::metadata::StoredPartition;
 use super::report::unless_damaged;
 use crate::error::Result;
@@ -84,6 +85,20 @@ impl Uploaded {
                     .push(format!("the segment before {} is missing from the bucket", partition.log_key(id)));
             }
             previous_end = Some(id.end_offset);
+            if let Some(segment) = known
+                && segment.bytes > 0
+                && size(partition.log_key(id)) == Ok(segment.bytes)
+                && matches!(size(partition.metadata_key(id)), Err(RemoteError::NotFound(_)))
+            {
+                damage.push(format!(
+                    "{}: {} has its records, but no .meta object. If a later segment is restored, run `zoolog bucket \
+                     take-over` after the start to rebuild that object. Otherwise keep the .log, which is not restored",
+                    stored.name,
+                    partition.log_key(id)
+                ));
+                segments.push(segment.clone());
+                continue;
+            }
             let checked = async {
                 size(partition.metadata_key(id))?;
                 let segment = match known {
@@ -155,7 +170,8 @@ fn newer_uploads(
     let (end, mut uploads) = (stored.remote_offsets().end, stored.id.complete_uploads(objects));
     uploads.retain(|id| stored.may_have_segments && id.history() == history && Some(*id) != last);
     let written_ms = |id: SegmentId| {
-        let key = stored.id.metadata_key(id);
+        // A `.meta` may have been rebuilt later.
+        let key = stored.id.log_key(id);
         objects.binary_search_by(|object| object.key.cmp(&key)).ok().map(|index| objects[index].modified_ms)
     };
     let forked = last.map(|last| forked_uploads(&uploads, last, written_ms)).unwrap_or_default();

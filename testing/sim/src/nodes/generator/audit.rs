@@ -191,7 +191,7 @@ impl Simulation {
     }
 
     /// `zoolog bucket take-over --allow-missing`. The judge knows which records were really destroyed.
-    fn take_over_bucket(&mut self, cluster: usize) -> Result<(), Ended> {
+    pub(super) fn take_over_bucket(&mut self, cluster: usize) -> Result<(), Ended> {
         self.clone = None;
         self.clusters[cluster].may_report_losses = true;
         let request = AlterPartitionReassignmentsRequest {

@@ -72,6 +72,10 @@ impl Simulation {
         self.start_nodes(&nodes)?;
         self.restore_replication_factors(&report)?;
         self.settle(0)?;
+        if report.damage.iter().any(|it| it.contains("`zoolog bucket take-over`")) {
+            self.take_over_bucket(0)?;
+            self.settle(0)?;
+        }
         let mut client = self.client(0, PROGRESS_MS);
         let observation = self.complete(client.observe(&[]))?;
         let observation =
@@ -205,7 +209,11 @@ impl Model {
                 let mut missing = self.missing(topic, &topic.partitions[index], observed, now_ms);
                 kept += observed.map_or(0, |it| it.records.len());
                 lost += missing.len();
-                let is_named = report.lost.iter().any(|it| it.starts_with(&format!("{name}-{index}: ")));
+                let is_named = report
+                    .lost
+                    .iter()
+                    .chain(&report.damage)
+                    .any(|it| it.starts_with(&format!("{name}-{index}: ")));
                 if !is_named && missing.iter().any(|(_, id)| self.writes[id].sent_ms < late_ms) {
                     let text = format!("the import does not name {name}-{index}: {report}");
                     self.report(Check::LossNotReported, text);
