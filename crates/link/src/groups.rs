@@ -28,6 +28,14 @@ pub(crate) async fn serve(
             let served = context.coordinators.groups().delete_states_of_topics(&topic_ids).await;
             encode(&served.map_err(|error| error.to_string())?)
         }
+        GroupsRequest::ShareStates {} => {
+            let states = context.coordinators.groups().started_share_states();
+            encode(&states.map_err(|error| error.to_string())?)
+        }
+        GroupsRequest::AddSharePartitions { groups } => {
+            let served = context.coordinators.groups().add_share_partitions(groups).await;
+            encode(&served.map_err(|error| error.to_string())?)
+        }
     })
 }
 

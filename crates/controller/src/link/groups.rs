@@ -111,6 +111,25 @@ pub enum GroupsRequest {
         /// The IDs of the topics, base64 without padding.
         topic_ids: Vec<String>,
     },
+    /// The response is the [`StartedShareStates`] that the node coordinates.
+    ShareStates {},
+    /// Adds partitions to those share groups that the node coordinates. The response has their names.
+    AddSharePartitions {
+        /// The partitions in which the groups have a start offset.
+        groups: SharePartitions,
+    },
+}
+
+/// The partitions of each share group: the topic ID, base64 without padding, and the index.
+pub type SharePartitions = BTreeMap<String, Vec<(String, i32)>>;
+
+/// The share states that have a start offset.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartedShareStates {
+    /// The partitions of `__share_group_state` that were read.
+    pub partitions: Vec<i32>,
+    /// The partitions to which the states belong.
+    pub groups: SharePartitions,
 }
 
 /// What the copies of the source's partitions contain.

@@ -183,7 +183,7 @@ impl Persister {
     }
 
     /// The partitions of the state topic that this node serves.
-    fn served_partitions(&self) -> Vec<i32> {
+    pub(crate) fn served_partitions(&self) -> Vec<i32> {
         let count = self.partitions.view().topic(STATE_TOPIC).map_or(0, |it| it.partitions.len());
         (0..).take(count).filter(|index| self.shards.shard(*index).is_ok()).collect()
     }

@@ -5,7 +5,7 @@ use crate::linked_offsets::fail_over;
 use crate::power_loss::lose_power;
 use crate::stalling_disk::{Stall, Stalls};
 use controller::admin::{ConfigChanges, ConfigResource};
-use controller::link::{LinkRequest, LinkStatus, OffsetReason, StartOptions, UpdateOptions};
+use controller::link::{LinkRequest, LinkStatus, OffsetReason, PromoteOptions, StartOptions, UpdateOptions};
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, FetchTopic};
 use kafka_wire::messages::*;
@@ -693,6 +693,25 @@ async fn a_failover_reports_the_groups_that_may_have_skipped_a_key_of_a_compacte
     let expected = vec![("readers".to_owned(), Some(6), 0), (GROUP.to_owned(), Some(4), 0)];
     let (copied, polled) = tokio::join!(compaction_entries(false), compaction_entries(true));
     assert_eq!((&copied, &polled), (&expected, &expected));
+}
+
+#[tokio::test]
+async fn a_group_lists_its_polled_start_offset_after_a_promotion() {
+    let ((source, topic_id), target) =
+        (prepared_node(SMALL).await, Node::with(&[SETTINGS, SMALL].concat()).await);
+    let mut session = Session::new(&source, "a", topic_id).await;
+    session.take(4).await;
+    assert_eq!(session.acknowledge(&[(0, 3, &[ACCEPT])]).await, ErrorCode::NONE);
+    beat(&source, -1).await;
+    let start = StartOptions { poll_offsets: true, ..options(&source) };
+    alter(&target, LinkRequest::Start(start)).await.unwrap();
+    wait_until(|| end_offset(&target, "t") == 10).await;
+    alter(&target, LinkRequest::Promote(PromoteOptions { quiet_ms: 0, ..Default::default() })).await.unwrap();
+    assert_eq!(offsets(&target).await, Ok(vec![(4, 6)]));
+    join(&target).await;
+    assert_eq!(Session::new(&target, "a", topic_id).await.take(100).await, [(4, 9, 1)]);
+    target.stop().await;
+    source.stop().await;
 }
 
 /// The group's start offset in partition 0 of `t`, whether or not the group lists that partition.

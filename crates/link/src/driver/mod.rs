@@ -4,7 +4,7 @@
 //! `verification` compares the clusters, `cut` their offsets, `fence` stops the source's clients, `transaction_checks` prepares it
 //! for the write-back, and `hand_back` and `share_write_back` return the groups to it. `start` creates the record, and `update`
 //! changes its settings. `topic_check` relates committed offsets to topic IDs, and `share_groups` prepares a fail-back below
-//! cluster level 5.
+//! cluster level 5. `share_listing` adds the polled start offsets to the share groups after a switch.
 //!
 //! Invariants: the driver can be cancelled at any point. Only a transition changes the state, the fallback state or the fence.
 mod cut;
@@ -16,6 +16,7 @@ mod hand_back;
 mod promote;
 mod run;
 mod share_groups;
+mod share_listing;
 mod share_write_back;
 mod start;
 mod topic_check;
@@ -73,6 +74,8 @@ pub(super) struct Driver {
     source: Option<(LinkView, Kafka)>,
     /// When the time of the last complete copy was last updated.
     checkpointed_at: Option<Instant>,
+    /// The generation of the link in which the share groups were last found to list all their start offsets.
+    share_listing_generation: Option<i64>,
 }
 
 impl Driver {
@@ -82,6 +85,7 @@ impl Driver {
             sync: MetadataSync::new(context.clone()),
             source: None,
             checkpointed_at: None,
+            share_listing_generation: None,
             context,
             runtime,
         }
@@ -139,6 +143,8 @@ impl Driver {
     async fn maintain_once(&mut self) -> Result<()> {
         let Some(link) = self.context.controller.synced_link().await? else { return Ok(()) };
         let link = self.recover(link).await?;
+        // Its failure must not stop the write-back.
+        let share_listing = self.try_to_list_share_offsets(&link).await;
         if link.state.copies() && !link.is_paused {
             self.end_releases(&link).await?;
             // One topic that cannot be copied must not keep the link from learning the source's brokers.
@@ -155,7 +161,7 @@ impl Driver {
             self.runtime.driver_status.lock().warnings = warnings?;
             self.remember_source(&link, false).await?;
         }
-        Ok(())
+        share_listing.map_err(DriverError::Failed)
     }
 
     async fn execute(&mut self, request: LinkRequest) -> Result<Outcome> {
@@ -183,13 +189,20 @@ impl Driver {
                 if event == Event::Finalize && !options.accept_data_loss {
                     super::key_removals::require_completed(&self.context, &link).await?;
                 }
+                if event == Event::Finalize {
+                    warnings.extend(self.list_share_offsets(&link).await);
+                }
                 let mut run = Run::new(link, options);
                 run.passwords_updated = passwords_updated;
                 self.command(&mut run, event).await?;
+                if matches!(event, Event::Promote | Event::Failover) {
+                    warnings.extend(self.list_share_offsets(&run.link).await);
+                }
                 if event == Event::Failover {
+                    run.report.warnings.extend(warnings);
                     return Ok(Outcome::FailedOver(Box::new(run.report)));
                 }
-                warnings = run.warnings;
+                warnings.extend(run.warnings);
             }
         }
         self.runtime.driver_status.lock().errors.clear();

@@ -15,8 +15,10 @@ use tokio::time::Instant;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
-/// Repeats a comparison that has failed, because a leader election in either cluster must not fail the command.
-async fn with_retries<T, E, F: Future<Output = Result<T, E>>>(attempt: impl Fn() -> F) -> Result<T, E> {
+/// Repeats an attempt that has failed, because a leader election in either cluster must not fail the command.
+pub(super) async fn with_retries<T, E, F: Future<Output = Result<T, E>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, E> {
     let deadline = Instant::now() + SOURCE_TIMEOUT;
     loop {
         match attempt().await {

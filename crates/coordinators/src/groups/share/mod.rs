@@ -2,7 +2,7 @@
 //!
 //! `group` has the state, `records` its log format, `heartbeat` the member protocol and `assignor` the
 //! assignment. A partition is assigned once its share state is initialized: `topics` tracks that, and
-//! `requests` initializes, alters and deletes the state. `history` serves cluster links.
+//! `requests` initializes, alters and deletes the state. `history` and `unlisted` serve cluster links.
 mod assignor;
 mod group;
 mod heartbeat;
@@ -12,6 +12,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod unlisted;
 
 pub use assignor::Assignment;
 pub use group::{DescribedShareGroup, ShareMember};

@@ -130,6 +130,16 @@ impl Topics {
         }
     }
 
+    /// Whether a partition is neither initialized nor being deleted.
+    pub(super) fn is_unlisted(&self, partition: PartitionId) -> bool {
+        !has(&self.initialized, partition) && !self.deleting.contains_key(&partition.0)
+    }
+
+    /// Lists an existing state as initialized. An initialization or a reset that is in progress continues.
+    pub(super) fn add_initialized(&mut self, topic: &TopicView, index: i32) {
+        add(&mut self.initialized, (topic.id, index), &topic.name);
+    }
+
     /// Marks a topic's state, if any, as being deleted.
     pub(super) fn mark_deleting(&mut self, topic: Uuid) {
         let had = self.initializing.remove(&topic).into_iter().chain(self.initialized.remove(&topic));
