@@ -362,7 +362,8 @@ impl Simulation {
         let KnownLink { is_of_one_history, offsets_copied_ms, .. } = self.link;
         let has_failed_over = record.state == LinkState::FailedOver;
         self.has_abandoned_transactions &= !has_failed_over;
-        self.model.borrow_mut().share_group.has_unlisted_offsets |= has_failed_over;
+        self.model.borrow_mut().share_group.has_unlisted_offsets |=
+            has_failed_over && self.setup.level.is_some();
         // With polled offsets, a former source keeps its coordinators. In a topic that the fail-back has left out, the transactions
         // from before its failure stay open until their timeout.
         self.has_abandoned_transactions |=

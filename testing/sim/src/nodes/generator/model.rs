@@ -236,7 +236,7 @@ pub(super) struct ShareGroup {
     pub(super) exists: bool,
     /// Whether the active cluster is known to start it at the first record.
     pub(super) is_configured: bool,
-    /// Whether a link can copy start offsets without the group, so that only a request that names the partitions returns them.
+    /// Whether a switch below cluster level 5 can have left start offsets that only a request that names the partitions returns.
     pub(super) has_unlisted_offsets: bool,
     /// The records for which an accept was sent.
     pub(super) accepted: BTreeSet<WriteId>,

@@ -210,7 +210,7 @@ impl Simulation {
         let level = setup.level.map_or(ClusterLevel::LATEST, ClusterLevel);
         hosts.all.iter_mut().for_each(|host| host.level = level);
         let mut model = Model::new(CLOCK_ERROR_MS + setup.skew_ms.unwrap_or(0).unsigned_abs());
-        model.share_group.has_unlisted_offsets = setup.poll_offsets;
+        model.share_group.has_unlisted_offsets = setup.poll_offsets && level < ClusterLevel::VERIFIED_LINKS;
         Simulation {
             producer: None,
             applications: None,
