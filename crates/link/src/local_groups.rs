@@ -61,8 +61,8 @@ pub(crate) async fn settle(context: &LinkContext, link: &LinkView) -> Result<(),
 }
 
 /// The groups that have offsets at the source and whose IDs match the expression, but which do not exist in this cluster. A switch
-/// leaves them those offsets. That is right for consumers that move here from the source, and wrong for those of a local group that has
-/// expired or was deleted. Nothing distinguishes the two cases.
+/// leaves them those offsets. That is right for consumers that move here from the source, and wrong for those of a local group that
+/// was deleted or has been without offsets for too long. Nothing distinguishes the two cases.
 pub(crate) async fn only_at_source(context: &LinkContext, link: &LinkView) -> Result<Vec<String>, String> {
     if !link.copies_coordinators || link.local_groups.is_none() {
         return Ok(Vec::new());

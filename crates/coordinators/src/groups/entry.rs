@@ -84,7 +84,7 @@ impl Machine for Entry {
                 self.kind = Kind::Classic(Classic::new(group));
                 self.is_created = true;
             }
-            GroupRecord::Group { value: None, .. } => {
+            GroupRecord::Group { value: None, .. } | GroupRecord::Expired(_) => {
                 if matches!(self.kind, Kind::Classic(_)) {
                     self.end(origin.now);
                 }
@@ -276,7 +276,7 @@ impl Entry {
         if all && self.kind.is_vacant() {
             match self.is_created && self.is_local(context.view) {
                 true => self.expire_local(context.now, retention_ms, effects),
-                false => self.record_end(effects),
+                false => self.record_expiration(effects),
             }
         }
     }

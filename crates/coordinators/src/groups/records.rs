@@ -13,6 +13,9 @@ use kafka_wire::{EncodeError, OffsetsTopicKey, Str, decode_prefixed};
 use log::{RecordHeader, RecordView};
 use std::sync::Arc;
 
+/// The header that distinguishes the tombstone of an expired group from that of a deleted one. It has no value.
+const EXPIRED_HEADER_KEY: &[u8] = b"zoolog.expired";
+
 /// A group as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupValue {
@@ -59,6 +62,8 @@ pub(crate) struct OffsetValue {
 pub(crate) enum GroupRecord {
     /// A group's state, or its end.
     Group { group_id: Arc<str>, value: Option<GroupValue> },
+    /// The end of a group that the expiration has removed. It is stored as the tombstone of a classic group, with a header.
+    Expired(Arc<str>),
     /// A part of a share group.
     Share(Arc<str>, ShareRecord),
     /// A committed offset, or its removal.
@@ -72,7 +77,7 @@ pub(crate) enum GroupRecord {
 impl Record for GroupRecord {
     fn entity(&self) -> Arc<str> {
         match self {
-            GroupRecord::Share(group_id, _) => group_id.clone(),
+            GroupRecord::Share(group_id, _) | GroupRecord::Expired(group_id) => group_id.clone(),
             GroupRecord::Group { group_id, .. } | GroupRecord::Offset { group_id, .. } => group_id.clone(),
             GroupRecord::Consumer(group_id, _) | GroupRecord::Streams(group_id, _) => group_id.clone(),
         }
@@ -83,6 +88,9 @@ impl Record for GroupRecord {
             GroupRecord::Share(group_id, record) => record.encode(group_id),
             GroupRecord::Consumer(group_id, record) => record.encode(group_id),
             GroupRecord::Streams(group_id, record) => record.encode(group_id),
+            GroupRecord::Expired(group_id) => {
+                GroupRecord::Group { group_id: group_id.clone(), value: None }.encode()
+            }
             GroupRecord::Group { group_id, value } => {
                 let key = GroupMetadataKey { group: text(group_id) };
                 let value = value.as_ref().map(|value| value.to_wire().to_record_value());
@@ -132,15 +140,25 @@ impl Record for GroupRecord {
     }
 
     fn header(&self) -> Option<RecordHeader<'_>> {
-        let GroupRecord::Offset { value: Some(value), .. } = self else { return None };
-        value.identity.as_ref().map(TopicIdentity::header)
+        match self {
+            GroupRecord::Offset { value: Some(value), .. } => {
+                value.identity.as_ref().map(TopicIdentity::header)
+            }
+            GroupRecord::Expired(_) => Some(RecordHeader { key: EXPIRED_HEADER_KEY, value: None }),
+            _ => None,
+        }
     }
 
     fn with_header(mut self, stored: &RecordView<'_>) -> GroupRecord {
         if let GroupRecord::Offset { value: Some(value), .. } = &mut self {
             value.identity = TopicIdentity::from_record(stored);
         }
-        self
+        match self {
+            GroupRecord::Group { group_id, value: None } if stored.header(EXPIRED_HEADER_KEY).is_some() => {
+                GroupRecord::Expired(group_id)
+            }
+            record => record,
+        }
     }
 }
 
