@@ -149,8 +149,14 @@ impl Simulation {
         for ((id, schema), node) in schemas.into_iter().zip(nodes.cycle()) {
             let Schema { number, sent_ms, .. } = schema;
             let is_deleted = self.check_subject(node, (id, &schema), occasion)?;
-            let request = Request::new("GET", &format!("/schemas/ids/{id}"), Default::default());
             let may_be_lost = occasion.may_lose_schema(sent_ms);
+            if may_be_lost {
+                // A lookup by ID does not read the log first, so it can still find a schema that the log has lost. The model would
+                // then require that schema from now on. This request makes the node read the log.
+                let request = Request::new("GET", "/subjects", Default::default());
+                let _subjects = self.call_registry(node, request, 2 * PROGRESS_MS)?;
+            }
+            let request = Request::new("GET", &format!("/schemas/ids/{id}"), Default::default());
             match self.call_registry(node, request, 2 * PROGRESS_MS)? {
                 Ok(found) if found.to_string().contains(&format!("schema_{number}_")) => {
                     if is_deleted {
