@@ -180,8 +180,8 @@ impl Partition {
     /// OffsetForLeaderEpoch in a mirror. A consumer that comes from the source can be ahead of the copy and must not conclude
     /// that the log was truncated, so an epoch that may continue at the source has no end yet.
     pub(super) fn mirror_epoch_end(&self, epoch: i32, leader_epoch: i32) -> (i32, i64) {
-        // After a demotion, the same records have other epochs at the source.
-        let has_ended = self.last_record_epoch().is_some_and(|last| epoch < last) && !self.was_demoted();
+        let has_ended =
+            self.last_record_epoch().is_some_and(|last| epoch < last) && !self.may_have_raised(epoch);
         if epoch == leader_epoch {
             (epoch, self.log.log_end_offset())
         } else if has_ended || epoch < 0 {
@@ -209,8 +209,12 @@ impl Partition {
             && self.view().link.as_ref().is_some_and(|link| link.is_failing_back(&self.topic))
     }
 
-    fn was_demoted(&self) -> bool {
-        self.view().link.as_ref().is_some_and(|link| link.demotions > 0)
+    /// See [`LinkView::may_have_raised_epoch`].
+    fn may_have_raised(&self, epoch: i32) -> bool {
+        self.view()
+            .link
+            .as_ref()
+            .is_some_and(|link| link.may_have_raised_epoch(&self.topic, self.index(), epoch))
     }
 
     /// Whether a truncation is an expected step of a demotion, which has already given the group offsets to the source.

@@ -184,6 +184,12 @@ impl LinkRecord {
         if self.failover.is_some() { self.leader_epoch_floor } else { 0 }
     }
 
+    /// Whether a mirror can have records that one cluster has written back to the other, under this link or an earlier one. Their
+    /// markers, append times and compression can differ between the clusters.
+    pub fn may_mirror_written_back_records(&self) -> bool {
+        self.demotions > 0 || self.is_failback
+    }
+
     /// Whether both records reach the source with the same addresses and credentials.
     pub fn has_same_connection(&self, other: &LinkRecord) -> bool {
         self.source == other.source && self.command_config == other.command_config
@@ -280,6 +286,9 @@ pub struct LinkedTopic {
     /// applies the approved deletions. Empty if a fail-back, a demotion or Zoolog 0.3.0 released the topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub released_logs: Vec<ReleasedLog>,
+    /// By partition, what the last release has kept although the leader epochs diverge. It requires cluster level 5.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub equal_prefixes: BTreeMap<i32, EqualPrefix>,
     /// The end offset of each partition at the last promotion or demotion.
     pub cut: Vec<i64>,
 }
@@ -305,6 +314,39 @@ impl LinkedTopic {
 
     fn released_log(&self, partition: i32) -> Option<&ReleasedLog> {
         self.released_logs.get(usize::try_from(partition).ok()?)
+    }
+}
+
+/// The beginning of a copy whose records equal the source's, although they have other leader epochs there, as after a write-back.
+/// It is stored as an array, because a topic can have thousands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "(i64, i32, i32)", into = "(i64, i32, i32)")]
+pub struct EqualPrefix {
+    /// The offset after its last batch.
+    pub end_offset: i64,
+    /// The leader epoch of that batch in the copy.
+    pub local_epoch: i32,
+    /// The leader epoch of that batch at the source.
+    pub source_epoch: i32,
+}
+
+impl EqualPrefix {
+    /// Whether this is an epoch under which the source can have records that have a higher one in the copy. That includes the
+    /// records after the prefix, because the epochs in a log never decrease.
+    pub fn raises(&self, epoch: i32) -> bool {
+        self.source_epoch < self.local_epoch && (0..self.local_epoch).contains(&epoch)
+    }
+}
+
+impl From<(i64, i32, i32)> for EqualPrefix {
+    fn from((end_offset, local_epoch, source_epoch): (i64, i32, i32)) -> EqualPrefix {
+        EqualPrefix { end_offset, local_epoch, source_epoch }
+    }
+}
+
+impl From<EqualPrefix> for (i64, i32, i32) {
+    fn from(prefix: EqualPrefix) -> (i64, i32, i32) {
+        (prefix.end_offset, prefix.local_epoch, prefix.source_epoch)
     }
 }
 
@@ -351,6 +393,15 @@ mod tests {
         {
             assert_eq!(released.is_release_outdated(partition, leader_epoch, end_offset), is_outdated);
         }
+    }
+
+    #[test]
+    fn an_equal_prefix_raises_epochs_only_if_the_copy_has_the_higher_one() {
+        let entry = topic(r#"{"equal_prefixes":{"0":[10,2,7],"3":[10,7,2]}}"#);
+        assert_eq!(topic(&serde_json::to_string(&entry).unwrap()), entry);
+        let raised =
+            |partition: i32| [-1, 1, 2, 7].map(|epoch| entry.equal_prefixes[&partition].raises(epoch));
+        assert_eq!((raised(0), raised(3)), ([false; 4], [false, true, true, false]));
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! The reports about a cluster link. Their JSON is the output of `zoolog link ... -o json`.
-use super::{LinkRecord, MissingTopics};
+use super::{EqualPrefix, LinkRecord, MissingTopics};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -124,6 +124,9 @@ pub struct PartitionStatus {
     pub set_aside: Option<String>,
     /// Whether the topic is released, and the ISR no longer has records that the source lacks.
     pub is_release_done: bool,
+    /// While the topic is released, the records that the leader has found equal although the leader epochs diverge.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub equal_prefix: Option<EqualPrefix>,
 }
 
 impl PartitionStatus {

@@ -3,7 +3,7 @@
 //! Invariants: a view that shows a topic or a state of the link also shows the linked topics that were written before it. An
 //! invalid znode never makes a copy writable.
 //! Tested in `crates/controller/tests/brokers/single.rs`.
-use super::{LinkRecord, LinkedTopic};
+use super::{EqualPrefix, LinkRecord, LinkedTopic};
 use crate::layout::{self, LINK, LINK_TOPICS};
 use crate::shared_map::SharedMap;
 use crate::view::ClusterView;
@@ -87,6 +87,16 @@ impl LinkView {
     pub fn is_failing_back(&self, topic: &str) -> bool {
         let is_pending = self.topics.get(topic).is_some_and(|it| it.is_failback && it.hold.is_none());
         is_pending && self.state.is_mirror() && !crate::view::is_internal_topic(topic) && topic != "_schemas"
+    }
+
+    /// The records of a partition that its last release has kept although they have other leader epochs at the source.
+    pub fn equal_prefix(&self, topic: &str, partition: i32) -> Option<EqualPrefix> {
+        self.topics.get(topic)?.equal_prefixes.get(&partition).copied()
+    }
+
+    /// Whether records that have this leader epoch at the source can have a higher one in this cluster.
+    pub fn may_have_raised_epoch(&self, topic: &str, partition: i32, epoch: i32) -> bool {
+        self.demotions > 0 || self.equal_prefix(topic, partition).is_some_and(|it| it.raises(epoch))
     }
 
     /// Whether the topic's leaders fetch from the source now.

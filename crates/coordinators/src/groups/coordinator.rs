@@ -82,8 +82,9 @@ impl Groups {
         });
         shard.sweep(&forget);
         shard.sweep(&(Arc::new(Entry::check_topic_identities) as Sweep<Entry>));
-        let was_demoted = shard.partition().view().link.as_ref().is_some_and(|link| link.demotions > 0);
-        if was_demoted && self.shards.topic() == OFFSETS_TOPIC {
+        let may_have_other_epochs =
+            shard.partition().view().link.as_ref().is_some_and(|link| link.may_mirror_written_back_records());
+        if may_have_other_epochs && self.shards.topic() == OFFSETS_TOPIC {
             shard.sweep(&(Arc::new(Entry::forget_source_epochs) as Sweep<Entry>));
         }
         if let Some(ids) = SourceIds::of(&shard.partition().view()) {

@@ -322,12 +322,14 @@ impl Groups {
 }
 
 impl Entry {
-    /// Removes the leader epochs of offsets that were committed at the source of a link that was demoted before. The same
-    /// records have other epochs here, so a consumer would detect a truncation and read them again.
+    /// Removes the leader epochs of offsets that were committed at the source of a link, if the same records can have higher
+    /// epochs here. A consumer would detect a truncation and read them again.
     pub(super) fn forget_source_epochs(&mut self, context: &Context<'_>, effects: &mut Effects<Entry>) {
+        let Some(link) = &context.view.link else { return };
         for (topic, partition, value) in self.offsets.iter() {
             // A new record would take precedence over the offset of an open transaction.
             if (0..context.view.leader_epoch_floor(topic)).contains(&value.leader_epoch)
+                && link.may_have_raised_epoch(topic, partition, value.leader_epoch)
                 && !self.offsets.is_undecided(topic, partition)
             {
                 let value = Some(OffsetValue { leader_epoch: -1, ..value.clone() });

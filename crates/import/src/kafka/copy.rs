@@ -182,6 +182,7 @@ impl Copy {
             last_epoch: self.last_epoch(),
             last_batch: last.and_then(|it| BatchHeader::parse(it.chunks.first()?).ok()),
             is_written_back: false,
+            source_epoch: None,
             offsets,
         })
     }

@@ -4,6 +4,7 @@
 //! Invariants: diverging records are removed only from a released topic, and are set aside. A release does not cover what the
 //! source does later, however long it takes to apply.
 use super::DataLink;
+use super::equal_prefix::{Divergence, source_epoch_at};
 use super::replica::{Assigned, Problem};
 use crate::follower::{Action, Connection, CopyLog, Evidence, Release};
 use broker::{Cursor, MirrorPosition, RequiredRole};
@@ -43,6 +44,16 @@ impl DataLink {
         let whole: Vec<_> = all.iter().map(|it| (it, it.position().end_offset)).collect();
         let results = self.examine(connection, link, &whole).await?;
         let prefixes = self.examine_prefixes(connection, link, all, results.clone()).await?;
+        let mut divergences = Vec::new();
+        for ((assigned, evidence), prefix) in all.iter().zip(&results).zip(&prefixes) {
+            if let (Ok(evidence), Ok(prefix)) = (evidence, prefix)
+                && let (Action::SetAside { from }, _) = decide(assigned, link, evidence, prefix)
+                && self.may_have_equal_records(assigned, link)
+            {
+                divergences.push(Divergence { assigned, evidence, from });
+            }
+        }
+        let postponed = self.extend_equal_prefixes(connection, link, &divergences).await;
         let mut names = BTreeSet::new();
         for (assigned, evidence) in all.iter().zip(&results) {
             if evidence.as_ref().is_ok_and(|it| needs_topic_id(assigned, it)) {
@@ -57,6 +68,9 @@ impl DataLink {
                 base::mark!("link.compared_with_another_topic");
                 let reason = "the source has deleted or recreated the topic";
                 self.back_off(assigned, Problem::Transient(reason.to_owned()));
+                continue;
+            }
+            if postponed.contains(&assigned.key()) {
                 continue;
             }
             let outcome = async { self.execute(assigned, link, &evidence?, &prefix?).await };
@@ -95,7 +109,7 @@ impl DataLink {
             let (mut indexes, mut prefixes) = (Vec::new(), Vec::new());
             for (index, (assigned, result)) in all.iter().zip(&results).enumerate() {
                 if let Ok(evidence) = result
-                    && let Some(end) = evidence.unconfirmed_end(release(assigned, link, evidence.source.end))
+                    && let Some(end) = next_prefix_end(assigned, link, evidence)
                 {
                     indexes.push(index);
                     prefixes.push((assigned, end));
@@ -134,6 +148,7 @@ impl DataLink {
             last_epoch,
             last_batch,
             is_written_back: is_written_back(assigned, link, last_epoch),
+            source_epoch: source_epoch_at(assigned, link, end, last_epoch),
         })
     }
 
@@ -155,13 +170,11 @@ impl DataLink {
     ) -> Result<(), Problem> {
         let (partition, Evidence { copy, source, .. }) = (&assigned.partition, evidence);
         let at = MirrorPosition { end_offset: copy.end, ..assigned.position() };
-        let release = release(assigned, link, source.end.min(prefix.source.end));
+        let (action, release) = decide(assigned, link, evidence, prefix);
         let restart_reason = assigned.progress.lock().restart_reason().filter(|_| release != Release::None);
-        let action = match (evidence.decide(release), prefix.decide(release)) {
-            (Action::Fetch { .. }, _) if restart_reason.is_some() => Action::Restart,
-            (Action::SetAside { .. }, earlier @ Action::SetAside { .. }) => earlier,
-            (Action::SetAside { .. }, _) => Action::SetAside { from: prefix.copy.end },
-            (action, _) => action,
+        let action = match action {
+            Action::Fetch { .. } if restart_reason.is_some() => Action::Restart,
+            action => action,
         };
         self.note_source(assigned, link, evidence, &action)?;
         if !matches!(action, Action::SetAside { .. }) {
@@ -232,6 +245,9 @@ impl DataLink {
                 partition.set_matches_source();
                 let mut progress = assigned.progress.lock();
                 (progress.compared, progress.is_truncated) = (Some(assigned.conditions), false);
+                if progress.equal_prefix.is_some_and(|it| it.end_offset == copy.end) {
+                    base::mark!("link.equal_records_kept");
+                }
                 if evidence.high_watermark <= copy.end {
                     progress.clear_problem();
                 }
@@ -323,6 +339,7 @@ impl DataLink {
         {
             let mut progress = assigned.progress.lock();
             (progress.compared, progress.is_truncated, progress.has_reached_end) = (None, true, false);
+            progress.equal_prefix = None;
         }
         self.broker.partitions().restart_mirror(&assigned.partition, at, offset, reason).await?;
         note_set_aside(assigned, start..at.end_offset, reason);
@@ -347,6 +364,26 @@ impl DataLink {
         }
         Ok(())
     }
+}
+
+/// The next step for a copy, and the release that permits it. `prefix` is the result of [`DataLink::examine_prefixes`].
+fn decide(assigned: &Assigned, link: &LinkView, evidence: &Evidence, prefix: &Evidence) -> (Action, Release) {
+    let release = release(assigned, link, evidence.source.end.min(prefix.source.end));
+    let action = match (evidence.decide(release), prefix.decide(release)) {
+        (Action::SetAside { .. }, earlier @ Action::SetAside { .. }) => earlier,
+        (Action::SetAside { .. }, _) => Action::SetAside { from: prefix.copy.end },
+        (action, _) => action,
+    };
+    (action, release)
+}
+
+/// The end of the records that are compared next, if this evidence would set records aside. It is below the end of the evidence.
+fn next_prefix_end(assigned: &Assigned, link: &LinkView, evidence: &Evidence) -> Option<i64> {
+    let release = release(assigned, link, evidence.source.end);
+    let Action::SetAside { from } = evidence.decide(release) else { return None };
+    let equal_end = assigned.progress.lock().equal_prefix.map(|it| it.end_offset);
+    let equal_end = equal_end.filter(|end| from.max(evidence.copy.start) < *end && *end < evidence.copy.end);
+    equal_end.or(evidence.unconfirmed_end(release))
 }
 
 /// Whether the evidence can remove records although no batch shows that it is about the copied topic. The requests of a comparison

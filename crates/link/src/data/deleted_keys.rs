@@ -333,7 +333,7 @@ impl DataLink {
             workers: self.broker.world().workers,
             // The source may have turned compaction off since the copy passed the gap.
             target: &assigned.target(),
-            was_written_back: self.link().is_some_and(|link| link.demotions > 0),
+            was_written_back: self.link().is_some_and(|link| link.may_mirror_written_back_records()),
             pace: self,
         };
         let found = check.missing_keys(partition.log_start_offset()..end, is_known_compacted).await;

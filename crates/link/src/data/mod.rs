@@ -4,13 +4,15 @@
 //! that each log is a prefix of the source's, and `follower::Fetcher` to extend it. After a promotion it is `write_back`, and
 //! `producer_epochs` prepares the source's coordinators for a demotion. `pipeline` orders its requests. `deleted_keys`
 //! finds the keys whose tombstones a copy has missed, and `lost_markers` the transactions whose markers the source has lost.
-//! `replica` has each partition's progress, and `leader` a worker's broker. `truncation` sets diverging records aside.
+//! `replica` has each partition's progress, and `leader` a worker's broker. `truncation` sets diverging records aside, except
+//! those that `equal_prefix` finds at the source under other leader epochs.
 //!
-//! Invariant: no offset is stored. A new leader derives its progress from the two logs.
+//! Invariant: no fetch offset is stored. A new leader derives its progress from the two logs.
 //! Tested in `compat/links/test_following.py` and `compat/links/test_moving_clients.py`.
 mod assignment;
 mod comparison;
 mod deleted_keys;
+mod equal_prefix;
 mod leader;
 mod lost_markers;
 mod pipeline;

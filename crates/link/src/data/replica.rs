@@ -5,7 +5,7 @@ use crate::follower::Target;
 use base::Mutex;
 use broker::{Cursor, CursorError, MirrorPosition, Partition, RequiredRole};
 use controller::ClusterView;
-use controller::link::{LinkState, LinkView, PartitionStatus};
+use controller::link::{EqualPrefix, LinkState, LinkView, PartitionStatus};
 use controller::view::is_coordinator_topic;
 use kafka_wire::ErrorCode;
 use log::BatchHeader;
@@ -185,6 +185,8 @@ pub(super) struct Progress {
     pub(super) awaits_upgrade: bool,
     /// When that check last ended with keys that the source may have either deleted or lost, unless a later one has found none.
     pub(super) unexplained_keys_ms: Option<i64>,
+    /// The records that a release has found equal so far, although the leader epochs diverge.
+    pub(super) equal_prefix: Option<EqualPrefix>,
     /// A fail-back has saved the records below this offset.
     pub(super) saved_end: i64,
     /// The uploaded offsets that are already in `.set-aside` files, while their truncation is retried.
@@ -293,6 +295,7 @@ impl Replica {
     pub(super) fn status(&self, link: &LinkView, now_ms: i64) -> PartitionStatus {
         let (topic, log) = (self.partition.topic(), self.partition.log());
         let (high_watermark, end_offset) = (log.high_watermark(), log.log_end_offset());
+        let is_released = link.topics.get(topic).is_some_and(|it| it.is_released);
         let progress = self.progress.lock();
         let problem = progress.problem.as_ref().and_then(|(problem, since_ms)| match problem {
             Problem::Transient(_) if now_ms - since_ms < STOPPED_BACKOFF_MS => None,
@@ -310,6 +313,7 @@ impl Replica {
             has_stray_write: progress.stray_write.is_some(),
             set_aside: progress.set_aside.clone(),
             is_release_done: progress.compared.is_some_and(|it| it.is_released),
+            equal_prefix: progress.equal_prefix.filter(|_| is_released),
             ..PartitionStatus::default()
         };
         match link.state {

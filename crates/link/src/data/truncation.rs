@@ -105,7 +105,11 @@ async fn lower_and_truncate(
     }
     let removed = from.max(partition.log_start_offset())..at.end_offset;
     partitions.truncate_mirror(partition, at, from, REASON).await?;
-    assigned.progress.lock().downloaded = 0..0;
+    {
+        let (end, mut progress) = (partition.log().log_end_offset(), assigned.progress.lock());
+        progress.downloaded = 0..0;
+        progress.equal_prefix.take_if(|it| it.end_offset > end);
+    }
     note_set_aside(assigned, removed, REASON);
     Ok(())
 }

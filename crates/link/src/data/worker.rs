@@ -132,7 +132,7 @@ impl CopyWorker {
             tokio::time::sleep(THROTTLE_PAUSE_MAX.min(Duration::from_millis(wait_ms))).await;
             return None;
         }
-        Some((rate / 1_000 * THROTTLE_BURST_MS as i64).clamp(1, FETCH_BYTES_MAX.into()) as i32)
+        Some(burst_bytes(rate))
     }
 }
 
@@ -239,6 +239,11 @@ impl DataLink {
         progress.clear_problem();
         Ok(bytes)
     }
+}
+
+/// The size limit of one fetch at this rate.
+pub(super) fn burst_bytes(rate: i64) -> i32 {
+    (rate / 1_000 * THROTTLE_BURST_MS as i64).clamp(1, FETCH_BYTES_MAX.into()) as i32
 }
 
 /// The limit in bytes per second. A promotion is not throttled, because clients wait for it.

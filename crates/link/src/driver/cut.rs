@@ -5,7 +5,7 @@
 //! with the IDs that the link has stored.
 use super::run::Run;
 use super::verification::warn_of_tolerated;
-use super::{Driver, DriverError, Result, listed};
+use super::{Driver, DriverError, Result, listed, without_release};
 use crate::follower::Target;
 use crate::transition::can_keep_transactions;
 use crate::verify::EarlierOffsets;
@@ -122,16 +122,19 @@ impl Driver {
 
     pub(super) async fn store_cut(&self, link: &LinkView, cut: Cut) -> Result<()> {
         debug_assert!(link.state.holds_writes(), "a cut is valid only while writes are paused");
+        let mut partitions = Vec::new();
+        if link.is_failback && link.topics.values().any(|it| it.is_released) {
+            partitions = status::collect(&self.context, link).await.partitions;
+            partitions.retain(|it| it.equal_prefix.is_some());
+        }
         let view = self.context.controller.view();
         let entry = |(name, cut): (Arc<str>, Vec<i64>)| {
             let local_id = view.topic(&name).map(|it| log::id::format_id(it.id));
             let topic = LinkedTopic {
                 cut,
                 local_id,
-                is_released: false,
-                is_failback: false,
                 released_logs: Vec::new(),
-                ..LinkedTopic::clone(link.topics.get(&name)?)
+                ..without_release(&name, link.topics.get(&name)?, &partitions)
             };
             Some((name, Some(topic)))
         };

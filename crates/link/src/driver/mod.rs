@@ -33,7 +33,8 @@ use super::transition::{Event, require_ready};
 use super::{LinkContext, LinkRuntime, check};
 use client::kafka::Kafka;
 use controller::link::{
-    FailoverReport, LinkRecord, LinkRequest, LinkState, LinkView, LinkedTopic, NodeRequest, PromoteOptions,
+    FailoverReport, LinkRecord, LinkRequest, LinkState, LinkView, LinkedTopic, NodeRequest, PartitionStatus,
+    PromoteOptions,
 };
 use run::Run;
 use std::sync::Arc;
@@ -261,10 +262,7 @@ impl Driver {
                 && topic.is_released
                 && partitions.iter().all(|partition| partition.is_release_done)
             {
-                ended.push((
-                    name.clone(),
-                    Some(LinkedTopic { is_released: false, is_failback: false, ..LinkedTopic::clone(topic) }),
-                ));
+                ended.push((name.clone(), Some(without_release(name, topic, partitions))));
             }
         }
         Ok(self.context.controller.update_linked_topics(link, &ended).await?)
@@ -381,4 +379,14 @@ fn listed(items: &[String]) -> String {
         0 => first.join(", "),
         count => format!("{} and {count} more", first.join(", ")),
     }
+}
+
+/// A topic's entry after its release, if it has one, with what the leaders have kept. `partitions` can include those of other topics.
+fn without_release(name: &str, topic: &LinkedTopic, partitions: &[PartitionStatus]) -> LinkedTopic {
+    let mut entry = LinkedTopic { is_released: false, is_failback: false, ..topic.clone() };
+    if topic.is_released {
+        let own = partitions.iter().filter(|it| it.topic == name);
+        entry.equal_prefixes = own.filter_map(|it| Some((it.partition, it.equal_prefix?))).collect();
+    }
+    entry
 }

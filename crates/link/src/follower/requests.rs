@@ -1,5 +1,6 @@
 //! Requests to one broker of another cluster about the partitions that it leads. Each names the leader epoch from the metadata, so
 //! that a result never comes from another leader. Results are in the order of the queries.
+use super::batches::new_batches;
 use client::Error;
 use client::kafka::list_offsets::LATEST;
 use client::kafka::{Call, Isolation, Kafka, SourceCluster, SourceConnection, check};
@@ -9,7 +10,7 @@ use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic}
 use kafka_wire::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_wire::messages::{FetchRequest, FetchResponse, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use kafka_wire::{ErrorCode, Str};
-use log::BatchHeader;
+use log::{Batch, BatchHeader};
 use net::Address;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -235,6 +236,32 @@ impl Connection {
             Some(data) if data.error_code.is_error() => Err(data.error_code),
             Some(data) if first_header(&data).is_some() => Ok(data.aborted_transactions.unwrap_or_default()),
             _ => Err(ErrorCode::OFFSET_NOT_AVAILABLE),
+        })
+    }
+
+    /// About `max_bytes` of the batches that end after `offset`, and at least one, unless compaction has removed everything from there
+    /// to the high watermark. Their CRCs are not verified.
+    pub(crate) async fn batches(
+        &self,
+        target: &Target,
+        offset: i64,
+        max_bytes: usize,
+    ) -> Result<Result<Vec<Batch>, ErrorCode>, Error> {
+        let sent = tokio::time::Instant::now();
+        let response = self.fetch(&[(target.clone(), offset, max_bytes)], Isolation::Uncommitted).await?;
+        let may_be_gap =
+            target.is_compacted && is_exhausted(&response) && sent.elapsed() < EMPTY_RESPONSE_MAX;
+        let Some(data) = response.responses.first().and_then(|it| it.partitions.first()) else {
+            return Ok(Err(ErrorCode::OFFSET_NOT_AVAILABLE));
+        };
+        if data.error_code.is_error() {
+            return Ok(Err(data.error_code));
+        }
+        let is_gap = may_be_gap && offset < data.high_watermark;
+        Ok(match new_batches(data, offset) {
+            Ok((batches, _)) if batches.is_empty() && !is_gap => Err(ErrorCode::OFFSET_NOT_AVAILABLE),
+            Ok((batches, _)) => Ok(batches),
+            Err(_) => Err(ErrorCode::CORRUPT_MESSAGE),
         })
     }
 

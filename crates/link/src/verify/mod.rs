@@ -20,6 +20,7 @@ mod starts;
 pub(crate) use common_ends::{CommonEnd, Ends, common_ends};
 pub(crate) use jobs::Verifications;
 pub use matching::MissingKeys;
+pub(crate) use records::have_equal_records;
 pub use records::{LocalLog, Pace, RecordCheck};
 pub(crate) use rules::{Step, is_expired};
 pub(crate) use side::Side;
@@ -170,7 +171,7 @@ impl<'a> Scope<'a> {
     }
 
     fn was_written_back(&self) -> bool {
-        self.link.writes_back || self.link.demotions > 0
+        self.link.writes_back || self.link.may_mirror_written_back_records()
     }
 
     async fn verify(&self, job: &Job) -> Result<(), String> {

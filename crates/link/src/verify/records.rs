@@ -264,6 +264,20 @@ fn read_committed(log: &Log, offsets: Range<i64>) -> Result<(Range<i64>, Vec<Bat
     Ok((offsets.start..end, batches))
 }
 
+/// Whether two batches have equal records at the offsets that both have, apart from what a write-back changes. `None` if compaction
+/// has left no such offset.
+pub(crate) fn have_equal_records(one: &Batch, other: &Batch) -> Result<Option<bool>, RecordFault> {
+    let digests_of = |batch: &Batch| digests(std::slice::from_ref(batch), 0..i64::MAX, true);
+    let (ours, theirs) = (digests_of(one)?, digests_of(other)?);
+    let mut are_equal = None;
+    for record in &ours {
+        if let Ok(index) = theirs.binary_search_by_key(&record.offset, |it| it.offset) {
+            are_equal = Some(are_equal != Some(false) && theirs[index] == *record);
+        }
+    }
+    Ok(are_equal)
+}
+
 fn digests(
     batches: &[Batch],
     offsets: Range<i64>,
