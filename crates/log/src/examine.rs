@@ -640,7 +640,8 @@ impl Examined {
         let Some(damaged) = self.segments.values().find(is_damaged).cloned() else { return Ok(()) };
         if is_kept && damaged.length()? > damaged.size() {
             let aside = self.free_name(damaged.path())?;
-            set_aside::copy_range(&*self.options.world.disk, &damaged, 0..damaged.length()?, &aside)?;
+            let whole = std::iter::once(0..damaged.length()?);
+            set_aside::copy_ranges(&*self.options.world.disk, &damaged, whole, &aside)?;
             self.sync_dir()?;
         }
         let behind = self.segments.split_off(&damaged.base_offset.saturating_add(1));

@@ -5,9 +5,13 @@
 use crate::error::LogError;
 use crate::notice::Notice;
 use crate::partition_log::Log;
+use crate::scan::{Located, Step};
 use crate::segment::{FileKind, Segment, with_suffix};
 use base::reserve::Priority;
 use base::{Disk, OpenMode};
+use std::collections::BTreeMap;
+use std::iter::once;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 
@@ -57,7 +61,8 @@ impl Log {
     }
 
     /// Truncates records that were acknowledged or belong to another history. They are set aside, logged, counted and reported
-    /// with [`Notice::RecordsSetAside`]. Returns the new log end offset.
+    /// with [`Notice::RecordsSetAside`]. The earlier records of a transaction that loses its commit marker are copied too.
+    /// Returns the new log end offset.
     ///
     /// # Errors
     /// There is no space for the copy. The log is unchanged.
@@ -65,7 +70,14 @@ impl Log {
         base::mark!("log.diverging_records_are_set_aside");
         let (end, high_watermark) = (self.log_end_offset(), self.high_watermark());
         self.report_set_aside(offset, reason);
-        let to = self.truncate(offset, Some(self.world.clock.wall_ms()))?;
+        let (time_ms, mut copies) = (self.world.clock.wall_ms(), Vec::new());
+        let copied = self.copy_committed_transactions(offset, time_ms, &mut copies);
+        let truncated = copied.and_then(|()| self.truncate(offset, Some(time_ms)));
+        if truncated.is_err() && self.check_open().is_ok() && self.log_end_offset() == end {
+            // The log is unchanged, and the next attempt makes its own copies.
+            copies.iter().try_for_each(|path| self.remove_file(path))?;
+        }
+        let to = truncated?;
         self.integrity.committed_truncations.add(1);
         tracing::error!(
             partition = %self.partition, end, to, high_watermark, directory = %self.dir.display(),
@@ -122,13 +134,67 @@ impl Log {
             return true;
         }
         // If the log cannot be read, any transaction may be affected.
-        let Ok(producers) = self.producers_at(offset) else { return true };
-        producers.0.iter().any(|(id, entry)| {
-            let first = entry.transaction_first_offset;
-            // Compaction has not passed a transaction that is still open.
-            first.is_some_and(|it| it < active)
-                && self.producer(*id).and_then(|it| it.transaction_first_offset) != first
-        })
+        let Ok(reopened) = self.reopened_transactions(offset) else { return true };
+        reopened.values().any(|first| *first < active)
+    }
+
+    /// The first offset of each transaction that begins below `offset` and has its marker at or after it, by producer ID.
+    fn reopened_transactions(&self, offset: i64) -> Result<BTreeMap<i64, i64>, LogError> {
+        let mut reopened = BTreeMap::new();
+        for (id, entry) in &self.producers_at(offset)?.0 {
+            if let Some(first) = entry.transaction_first_offset
+                && self.producer(*id).and_then(|it| it.transaction_first_offset) != Some(first)
+            {
+                reopened.insert(*id, first);
+            }
+        }
+        Ok(reopened)
+    }
+
+    /// Durably copies the local batches below `offset` of the transactions whose commit markers are at or after it, and adds the
+    /// files to `copies`. The other history can abort these transactions, and compaction then removes their records. This does not
+    /// depend on `cleanup.policy`, which the other history may have changed.
+    fn copy_committed_transactions(
+        &self,
+        offset: i64,
+        time_ms: i64,
+        copies: &mut Vec<PathBuf>,
+    ) -> Result<(), LogError> {
+        let start = self.log_start_offset();
+        if offset <= start || offset >= self.log_end_offset() {
+            return Ok(());
+        }
+        let mut copy = || -> Result<(), LogError> {
+            let mut committed = self.reopened_transactions(offset)?;
+            for aborted in self.collect_aborted(offset, offset, false)? {
+                committed.remove(&aborted.producer_id);
+            }
+            let Some(from) = committed.values().min().map(|first| start.max(*first)) else { return Ok(()) };
+            for segment in self.segments_from(from).iter().filter(|it| it.base_offset < offset) {
+                let batches = transaction_batches(segment, from..offset, &committed)?;
+                let Some(first) = batches.first() else { continue };
+                base::mark!("log.committed_transaction_is_set_aside");
+                let size: u64 = batches.iter().map(|it| it.end() - it.position).sum();
+                let _admission = self.admit(Priority::High, size)?;
+                let aside = self.set_aside_path(first.header.base_offset, time_ms);
+                let ranges = batches.iter().map(|it| it.position..it.end());
+                copy_ranges(&*self.world.disk, segment, ranges, &aside)?;
+                copies.push(aside);
+                self.sync_dir()?;
+            }
+            Ok(())
+        };
+        match copy() {
+            // A retry would fail again, and the replica could never follow its leader.
+            Err(error @ LogError::Corrupt { .. }) => {
+                tracing::warn!(
+                    partition = %self.partition, offset, %error,
+                    "cannot set aside the earlier records of the transactions that lose their markers"
+                );
+                Ok(())
+            }
+            result => result.map_err(|error| self.fail_unless_out_of_space(error)),
+        }
     }
 
     /// Sets aside everything from `offset` on, which is a [`Log::refetch_offset`].
@@ -195,25 +261,50 @@ impl Log {
         let Some(first) = segment.locate(offset)? else { return Ok(()) };
         let _admission = self.admit(Priority::High, segment.size() - first.position)?;
         let aside = self.set_aside_path(first.header.base_offset, time_ms);
-        copy_range(&*self.world.disk, segment, first.position..segment.size(), &aside)?;
+        copy_ranges(&*self.world.disk, segment, once(first.position..segment.size()), &aside)?;
         self.sync_dir()
     }
 }
 
-/// Copies a range of a segment's file to a new file, which gets its name only when it is complete.
-pub(crate) fn copy_range(
+/// A segment's batches that end within `offsets` and belong to `transactions`, which has the first offset for each producer ID.
+fn transaction_batches(
+    segment: &Segment,
+    offsets: Range<i64>,
+    transactions: &BTreeMap<i64, i64>,
+) -> Result<Vec<Located>, LogError> {
+    let mut scan = segment.headers_from(offsets.start.max(segment.base_offset))?;
+    let mut batches = Vec::new();
+    loop {
+        let found = match scan.step().map_err(|error| segment.read_error(scan.position(), error))? {
+            Step::Found(found) if found.header.last_offset() < offsets.end => found,
+            Step::Found(_) | Step::End => return Ok(batches),
+            Step::Broken(reason) => return Err(LogError::corrupt(segment.path(), scan.position(), reason)),
+        };
+        let first = transactions.get(&found.header.producer_id);
+        if first.is_some_and(|first| found.header.last_offset() >= offsets.start.max(*first)) {
+            batches.push(found);
+        }
+    }
+}
+
+/// Copies ranges of a segment's file to a new file, which gets its name only when it is complete.
+pub(crate) fn copy_ranges(
     disk: &dyn Disk,
     segment: &Segment,
-    range: std::ops::Range<u64>,
+    ranges: impl Iterator<Item = Range<u64>>,
     to: &Path,
 ) -> Result<(), LogError> {
     let part = with_suffix(to, PART_SUFFIX);
     let copy = || {
         let (file, mut piece) = (disk.open(&part, OpenMode::Truncate)?, Vec::new());
-        for position in range.clone().step_by(COPY_BYTES as usize) {
-            piece.resize((range.end - position).min(COPY_BYTES) as usize, 0);
-            segment.file().read_exact_at(&mut piece, position)?;
-            file.write_all_at(&piece, position - range.start)?;
+        let mut written = 0;
+        for range in ranges {
+            for position in range.clone().step_by(COPY_BYTES as usize) {
+                piece.resize((range.end - position).min(COPY_BYTES) as usize, 0);
+                segment.file().read_exact_at(&mut piece, position)?;
+                file.write_all_at(&piece, written)?;
+                written += piece.len() as u64;
+            }
         }
         file.sync_data()?;
         disk.rename(&part, to)

@@ -403,6 +403,40 @@ fn records_from_before_a_crash_are_truncated_only_once_they_are_set_aside() {
 }
 
 #[test]
+fn a_transaction_that_loses_its_commit_marker_is_set_aside_completely() {
+    for rolls in [false, true] {
+        let bench = Bench::new();
+        let log = bench.open();
+        write(&log, 1, 0);
+        end(&log, 1, true, false);
+        // Producer 2 aborts, 3 stays open, and 4 commits a transaction that began before the current one of producer 1.
+        write(&log, 2, 0);
+        write(&log, 3, 0);
+        let mut expected = vec![write(&log, 4, 0)];
+        write(&log, 1, 0);
+        end(&log, 1, true, false);
+        expected.push(write(&log, 1, 0));
+        if rolls {
+            log.roll().unwrap();
+        }
+        write_plain(&log, 0);
+        expected.push(write(&log, 1, 0));
+        let cut = end(&log, 1, true, false);
+        expected.extend([cut, end(&log, 2, false, false), end(&log, 4, true, false)]);
+
+        bench.faults.is_full.store(true, Ordering::Relaxed);
+        assert!(log.set_aside_diverging(cut, "a test").unwrap_err().is_out_of_space());
+        assert_eq!((log.log_end_offset(), set_aside(&log).len()), (cut + 3, 0));
+        bench.faults.is_full.store(false, Ordering::Relaxed);
+
+        assert_eq!(log.set_aside_diverging(cut, "a test").unwrap(), cut);
+        let mut kept: Vec<_> = set_aside(&log).iter().map(|batch| batch.header().base_offset).collect();
+        kept.sort_unstable();
+        assert_eq!(kept, expected, "rolls: {rolls}");
+    }
+}
+
+#[test]
 fn a_crash_while_segments_are_set_aside_leaves_a_prefix_and_loses_nothing() {
     for segment in [0, 2] {
         for changes in (0..).step_by(3) {
