@@ -364,10 +364,12 @@ impl Simulation {
         self.has_abandoned_transactions &= !has_failed_over;
         self.model.borrow_mut().share_group.has_unlisted_offsets |=
             has_failed_over && self.setup.level.is_some();
-        // With polled offsets, a former source keeps its coordinators. In a topic that the fail-back has left out, the transactions
-        // from before its failure stay open until their timeout.
-        self.has_abandoned_transactions |=
-            was_active && self.setup.poll_offsets && self.model.borrow().unlinked.is_some();
+        // With polled offsets, a former source keeps its coordinators. In a topic that the fail-back has left out or that the new
+        // source lacks, the transactions from before its failure stay open until their timeout.
+        let abandoned = &self.clusters[self.active].abandoned_topics;
+        let may_keep_transactions = self.model.borrow().unlinked.is_some()
+            || self.link.own_topics.iter().any(|name| abandoned.contains(name));
+        self.has_abandoned_transactions |= was_active && self.setup.poll_offsets && may_keep_transactions;
         let occasion = match (record.failover.filter(|_| has_failed_over), accepted_loss) {
             (Some(report), _) => Occasion::Failover(Box::new(Failover {
                 report,

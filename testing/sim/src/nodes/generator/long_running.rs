@@ -435,7 +435,7 @@ impl Simulation {
     /// Does what the manual requires before a link command at this cluster.
     pub(super) fn prepare_applications(&mut self, action: Action, cluster: usize) -> Result<(), Ended> {
         use Action::*;
-        let Some(Applications { control, placement, .. }) = &self.applications else { return Ok(()) };
+        let Some(Applications { control, placement, topic, .. }) = &self.applications else { return Ok(()) };
         let is_at_standby = cluster != self.active && self.standby().is_some();
         match action {
             LinkFollow {} if is_at_standby => drop(self.move_applications(Placement::Source)?),
@@ -449,6 +449,7 @@ impl Simulation {
             LinkDemote { .. } => control.may_restart.set(true),
             // They may be in the middle of a transaction.
             LinkFailover { dry_run } if is_at_standby && dry_run != Some(true) => {
+                self.clusters[self.active].abandoned_topics.insert(*topic);
                 (self.applications, self.has_abandoned_transactions) = (None, true);
                 self.changed_ms = self.hosts.now_ms;
             }

@@ -73,6 +73,8 @@ pub(super) struct Cluster {
     pub(super) link: Option<LinkState>,
     /// Whether it has ever ordered the writes.
     pub(super) was_active: bool,
+    /// The topics in which the long-running applications may have left a transaction open here at a failover.
+    pub(super) abandoned_topics: BTreeSet<TopicName>,
     /// When it last became the active cluster. A link may have copied old records to it until then.
     pub(super) activated_ms: u64,
     /// Whether a step has given it a reason to report lost or set-aside records.
