@@ -172,7 +172,7 @@ fn linked_clusters_get_through_every_change_of_state() {
     }
 }
 
-/// Replays every fourth file of `regressions/`, so that no test comes close to the timeout. `part` is 1 to 4.
+/// Replays every eighth file of `regressions/`, so that no test comes close to the timeout. `part` is 1 to 8.
 fn replay_regressions(part: usize) {
     let entries =
         std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/regressions")).expect("the directory exists");
@@ -180,7 +180,7 @@ fn replay_regressions(part: usize) {
         entries.map(|it| it.expect("a readable entry").path().display().to_string()).collect();
     files.retain(|file| file.ends_with(".steps"));
     files.sort();
-    let files: Vec<&str> = files.iter().skip(part - 1).step_by(4).map(String::as_str).collect();
+    let files: Vec<&str> = files.iter().skip(part - 1).step_by(8).map(String::as_str).collect();
     assert!(!files.is_empty(), "part {part} has no step lists");
     let output = nodes(&[vec!["--replay"], files].concat());
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
@@ -204,6 +204,26 @@ fn the_step_lists_of_fixed_faults_pass_part_3() {
 #[test]
 fn the_step_lists_of_fixed_faults_pass_part_4() {
     replay_regressions(4);
+}
+
+#[test]
+fn the_step_lists_of_fixed_faults_pass_part_5() {
+    replay_regressions(5);
+}
+
+#[test]
+fn the_step_lists_of_fixed_faults_pass_part_6() {
+    replay_regressions(6);
+}
+
+#[test]
+fn the_step_lists_of_fixed_faults_pass_part_7() {
+    replay_regressions(7);
+}
+
+#[test]
+fn the_step_lists_of_fixed_faults_pass_part_8() {
+    replay_regressions(8);
 }
 
 #[test]
