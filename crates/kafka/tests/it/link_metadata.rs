@@ -2,7 +2,7 @@
 use crate::forwarding::{SMALL, alter, end_offset, errors, following, options};
 use crate::requests::TOPIC;
 use bytes::Bytes;
-use controller::admin::{ConfigChanges, ConfigResource};
+use controller::admin::{ConfigChanges, ConfigResource, NewTopic};
 use controller::link::{LinkRequest, LinkStatus, PromoteOptions, StartOptions};
 use controller::{ClusterLevel, layout};
 use ensemble::link::{Promotion, StoredState, TreeRequest};
@@ -104,6 +104,30 @@ async fn the_lag_of_the_metadata_covers_more_topics_than_one_request_has() {
     }
     wait_for_metadata(&target).await;
     assert_eq!(changed.map(|name| retention_ms(&source, name)), [Some(2 * YEAR_MS); 2]);
+    tokio::join!(target.stop(), source.stop());
+}
+
+#[tokio::test]
+async fn a_demotion_accepts_a_topic_whose_creation_at_the_source_was_already_in_progress() {
+    let (source, target) = following(&[], None).await;
+    alter(&target, LinkRequest::Promote(PromoteOptions { quiet_ms: 0, ..Default::default() })).await.unwrap();
+    let new = NewTopic { name: "new".to_owned(), partitions: 1, replication_factor: 1, ..Default::default() };
+    // A recent deletion delays the next creation, which stands for the request of an interrupted round.
+    source.controller.create_topic(&new, false, 30_000).await.unwrap();
+    source.controller.delete_topic("new", None, 30_000).await.unwrap();
+    let demote = async {
+        target.controller.create_topic(&new, false, 30_000).await.unwrap();
+        let request = LinkRequest::Demote {
+            pause_timeout_ms: 30_000,
+            accept_data_loss: false,
+            passwords_updated: false,
+        };
+        alter(&target, request).await
+    };
+    let (_first_or_second, demoted) =
+        tokio::join!(source.controller.create_topic(&new, false, 30_000), demote);
+    demoted.unwrap();
+    assert!(topic_id(&source, "new").is_some());
     tokio::join!(target.stop(), source.stop());
 }
 

@@ -13,12 +13,17 @@ use client::kafka::{Cluster, NewTopic, Resource, Topic};
 use controller::config::ConfigMap;
 use controller::link::LinkedTopic;
 use controller::view::{OFFSETS_TOPIC, TopicView, is_coordinator_topic, is_internal_topic};
+use kafka_wire::ErrorCode;
 use log::id::format_id;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The key of the FindCoordinator request that makes the source create a coordinator's topic.
 const COORDINATOR_KEY: &str = "zoolog-link";
+/// How often and at what interval the source's metadata is read after it has reported that a topic or its partitions exist.
+const LISTING_ATTEMPTS: usize = 10;
+const LISTING_BACKOFF: Duration = Duration::from_millis(100);
 const UNREADABLE_CONFIG: &str =
     "the link cannot read the configuration of these topics at the source, so it is not written back";
 
@@ -84,7 +89,12 @@ impl Round<'_> {
         for (topic, theirs) in writable {
             existing.extend(theirs.filter(|_| !is_coordinator_topic(&topic.name)).map(|it| (topic, it)));
             let created = self.create_at_source(topic, theirs, cluster.brokers.len(), &defaults).await;
-            outcome = outcome.and(created.map_err(Into::into));
+            match created {
+                Err(error) if !Box::pin(self.was_created_earlier(topic, &error)).await => {
+                    outcome = outcome.and(Err(error.into()));
+                }
+                _ => {}
+            }
         }
         written.topics.retain(|name, _| view.topic(name).is_some());
         written.rounds += 1;
@@ -180,6 +190,23 @@ impl Round<'_> {
                 }
             }
         }
+    }
+
+    /// Whether a creation has failed only because an earlier request has made the change. A command interrupts the periodic round,
+    /// whose request can take effect after the command has read the source's metadata. A response can also be lost.
+    async fn was_created_earlier(&self, topic: &TopicView, error: &Error) -> bool {
+        if !error.is_present() && !matches!(error, Error::Kafka { code: ErrorCode::INVALID_PARTITIONS, .. }) {
+            return false;
+        }
+        let has_all_partitions = |it: &Topic| it.partitions.len() >= topic.partitions.len();
+        for _ in 0..LISTING_ATTEMPTS {
+            match self.source.cluster_with(&[&*topic.name]).await {
+                Ok(cluster) if cluster.topics.iter().any(has_all_partitions) => return true,
+                Ok(_) | Err(Error::Missing(_)) => tokio::time::sleep(LISTING_BACKOFF).await,
+                Err(_) => break,
+            }
+        }
+        false
     }
 
     /// What the link cannot read at the source is not copied after a demotion either, so it is only a warning.
