@@ -113,8 +113,10 @@ async fn a_demotion_accepts_a_topic_whose_creation_at_the_source_was_already_in_
     alter(&target, LinkRequest::Promote(PromoteOptions { quiet_ms: 0, ..Default::default() })).await.unwrap();
     let new = NewTopic { name: "new".to_owned(), partitions: 1, replication_factor: 1, ..Default::default() };
     // A recent deletion delays the next creation, which stands for the request of an interrupted round.
-    source.controller.create_topic(&new, false, 30_000).await.unwrap();
+    source.client().await.create_topic("new", 1).await;
     source.controller.delete_topic("new", None, 30_000).await.unwrap();
+    // Metadata responses show the view that the broker has applied, which follows the controller's.
+    wait_until(|| source.broker.applied().borrow().topic("new").is_none()).await;
     let request = || LinkRequest::Demote {
         pause_timeout_ms: 30_000,
         accept_data_loss: false,
@@ -126,11 +128,7 @@ async fn a_demotion_accepts_a_topic_whose_creation_at_the_source_was_already_in_
     };
     let (_first_or_second, demoted) =
         tokio::join!(source.controller.create_topic(&new, false, 30_000), demote);
-    if let Err(error) = demoted {
-        // This refusal is an open fault, which `testing/sim/README.md` lists.
-        assert!(error.ends_with("there is no topic new"), "{error}");
-        until(|| async { alter(&target, request()).await.is_ok() }).await;
-    }
+    demoted.unwrap();
     assert!(topic_id(&source, "new").is_some());
     tokio::join!(target.stop(), source.stop());
 }
