@@ -7,7 +7,8 @@
 use crate::LinkContext;
 use controller::ClusterLevel;
 use controller::link::{
-    ExportedGroups, GroupsRequest, LinkRecord, LinkState, LinkView, MovedOffset, NodeRequest,
+    ExportedGroups, FailoverReport, GroupsRequest, LinkRecord, LinkState, LinkView, LoweredOffset,
+    MovedOffset, NodeRequest,
 };
 use controller::view::{LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, is_internal_topic};
 use coordinators::groups::Groups;
@@ -22,6 +23,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The partitions that a node serves: those of the topic with the committed offsets, and those of `__share_group_state`.
 type Served = [Vec<i32>; 2];
+/// The committed offsets by group ID.
+pub(crate) type GroupOffsets = BTreeMap<String, Vec<MovedOffset>>;
 
 /// Checks the expression for local groups in a new or changed record.
 pub(crate) fn check(context: &LinkContext, record: &LinkRecord) -> Result<(), String> {
@@ -76,17 +79,38 @@ pub(crate) async fn only_at_source(context: &LinkContext, link: &LinkView) -> Re
     Ok(copied.into_keys().filter(|id| !local.contains_key(id)).collect())
 }
 
+/// The offsets that a switch would move back to `__consumer_offsets`.
+pub(crate) async fn own_offsets(context: &LinkContext, link: &LinkView) -> Result<GroupOffsets, String> {
+    if !link.copies_coordinators || context.controller.view().topic(LOCAL_GROUPS_TOPIC).is_none() {
+        return Ok(GroupOffsets::new());
+    }
+    read_groups(context, link, false).await
+}
+
+/// Lowers the offsets that are beyond the end of the copy, and lists them. A failover can interrupt a partition that is being
+/// copied again. Its groups would then skip the new records up to their offsets.
+pub(crate) fn lower_to_copy(groups: &mut GroupOffsets, report: &FailoverReport) -> Vec<LoweredOffset> {
+    let mut lowered = Vec::new();
+    for (group, offsets) in groups {
+        for moved in offsets {
+            let (ends, index) = (report.end_offsets.get(&moved.topic), usize::try_from(moved.partition).ok());
+            let end = ends.zip(index).and_then(|(ends, index)| *ends.get(index)?);
+            let Some(to) = end.filter(|end| *end < moved.offset) else { continue };
+            let (group, topic) = (group.clone(), moved.topic.clone());
+            lowered.push(LoweredOffset { group, topic, partition: moved.partition, from: moved.offset, to });
+            (moved.offset, moved.leader_epoch) = (to, -1);
+        }
+    }
+    lowered
+}
+
 /// The topic from which a move reads.
 fn origin_topic(to_local: bool) -> &'static str {
     if to_local { OFFSETS_TOPIC } else { LOCAL_GROUPS_TOPIC }
 }
 
 /// The offsets of the matching groups in the [`origin_topic`], from all nodes.
-async fn read_groups(
-    context: &LinkContext,
-    link: &LinkView,
-    to_local: bool,
-) -> Result<BTreeMap<String, Vec<MovedOffset>>, String> {
+async fn read_groups(context: &LinkContext, link: &LinkView, to_local: bool) -> Result<GroupOffsets, String> {
     let partitions =
         context.controller.view().topic(origin_topic(to_local)).map_or(0, |it| it.partitions.len());
     let request = NodeRequest::Groups(GroupsRequest::Export { to_local });
@@ -104,7 +128,13 @@ async fn read_groups(
 }
 
 async fn move_offsets(context: &LinkContext, link: &LinkView, to_local: bool) -> Result<(), String> {
-    let groups = read_groups(context, link, to_local).await?;
+    let mut groups = read_groups(context, link, to_local).await?;
+    if let Some(report) = link.failover.as_ref().filter(|_| !to_local) {
+        for LoweredOffset { group, topic, partition, from, to } in lower_to_copy(&mut groups, report) {
+            base::mark!("link.local_offset_beyond_copy");
+            tracing::warn!(group, topic, partition, from, to, "the failover changes a committed offset");
+        }
+    }
     let Some(first) = groups.keys().next() else { return Ok(()) };
     // This creates the topic.
     coordinator(context, to_local).find(first).await.map_err(|error| error.to_string())?;
@@ -129,7 +159,7 @@ pub(crate) async fn export(
 pub(crate) async fn import(
     context: &LinkContext,
     to_local: bool,
-    groups: BTreeMap<String, Vec<MovedOffset>>,
+    groups: GroupOffsets,
 ) -> Result<Vec<String>, String> {
     let view = context.broker.partitions().view();
     let is_moving = view.link.as_ref().is_some_and(|link| match to_local {

@@ -7,6 +7,7 @@ use super::run::Run;
 use super::verification::warn_of_absent_local_groups;
 use super::{Driver, DriverError, Result, SYNC_INTERVAL};
 use crate::follower::TOPICS_PER_REQUEST;
+use crate::local_groups::{self, GroupOffsets};
 use crate::transition::require;
 use crate::{LinkRuntime, data, missing_topics, status};
 use controller::ClusterView;
@@ -50,10 +51,12 @@ impl LinkRuntime {
         if !link.state.copies() {
             require(&link, "failover", &[LinkState::Following, LinkState::Forwarding])?;
         }
+        // These are read before the end offsets, because the groups and the copy continue.
+        let local_offsets = local_groups::own_offsets(&self.context, &link).await;
         let missing = self.missing_data(&link).await;
         let mut resolved = self.resolve_on_nodes(&link, true, &missing).await?;
         resolved.warnings.extend(warn_of_absent_local_groups(&self.context, &link).await);
-        Ok(merged(missing, resolved))
+        Ok(with_local_offsets(merged(missing, resolved), local_offsets))
     }
 
     /// Lets every leader resolve its transactions and group offsets. A leader change can make them miss a partition.
@@ -166,6 +169,7 @@ impl Driver {
             run.link.topics.iter().filter_map(|(name, it)| Some(held_warning(name, it.hold.as_ref()?)));
         planned.warnings.extend(holds);
         planned.warnings.extend(warn_of_absent_local_groups(&self.context, &run.link).await);
+        let local_offsets = local_groups::own_offsets(&self.context, &run.link).await;
         let deadline = Instant::now() + REPLICATION_TIMEOUT;
         let partitions = loop {
             let partitions = status::collect(&self.context, &run.link).await.partitions;
@@ -177,7 +181,8 @@ impl Driver {
             tokio::time::sleep(RETRY_BACKOFF).await;
         };
         let report = merged(std::mem::take(&mut run.report), planned);
-        run.set_report(FailoverReport { end_offsets: end_offsets(&partitions), ..report });
+        let report = FailoverReport { end_offsets: end_offsets(&partitions), ..report };
+        run.set_report(with_local_offsets(report, local_offsets));
         Ok(())
     }
 
@@ -222,6 +227,18 @@ impl Driver {
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
+}
+
+/// Adds the offsets of the local groups that are beyond the report's end offsets. They are lowered even if they are unknown now.
+fn with_local_offsets(report: FailoverReport, offsets: Result<GroupOffsets, String>) -> FailoverReport {
+    let mut local = FailoverReport::default();
+    match offsets {
+        Ok(mut offsets) => local.lowered_offsets = local_groups::lower_to_copy(&mut offsets, &report),
+        Err(reason) => local.warnings.push(format!(
+            "cannot list the offsets of local groups that are lowered to the end of the copy: {reason}"
+        )),
+    }
+    merged(report, local)
 }
 
 /// The time until which all selected topics are known to be complete, including held ones, or 0. The timestamps of records are no
