@@ -74,6 +74,12 @@ impl Failover {
         *self.report.end_offsets.get(name.as_str())?.get(index)?
     }
 
+    /// Whether the report says that the link was not copying a topic.
+    pub(super) fn was_held(&self, topic: &str) -> bool {
+        let text = format!("the topic {topic} was held");
+        self.report.warnings.iter().any(|warning| warning.starts_with(&text))
+    }
+
     fn warns_of(&self, name: TopicName) -> bool {
         self.report.warnings.iter().any(|warning| warning.contains(name.as_str()))
     }

@@ -22,7 +22,9 @@ impl Occasion {
     pub(super) fn may_lose_schema(&self, sent_ms: u64) -> bool {
         match self {
             Occasion::Failover(failover) => {
-                failover.names_partition(registry::TOPIC, 0) || failover.covers(sent_ms)
+                failover.names_partition(registry::TOPIC, 0)
+                    || failover.was_held(registry::TOPIC)
+                    || failover.covers(sent_ms)
             }
             _ => self.reports(registry::TOPIC),
         }
