@@ -195,6 +195,10 @@ impl Kafka {
                 "that transaction is committed, and only its marker is missing; the leader writes it if \
                  transaction.hanging.check.enable is true"
             }
+            ErrorCode::POLICY_VIOLATION => {
+                "a cluster link writes to this partition, so abort the transaction in the cluster that orders the writes. If a link \
+                 that wrote back to this cluster has ended, delete the cluster-wide setting link.previous.transaction.hanging.check.enable"
+            }
             ErrorCode::OFFSET_OUT_OF_RANGE => "that transaction has already ended",
             _ => "",
         };

@@ -8,8 +8,12 @@ use crate::transactions::api::{PartitionName, Producer};
 use crate::transactions::coordinator::Transactions;
 use crate::transactions::transaction::COMMIT_TIMEOUT;
 use broker::{Source, TopicKey};
+use controller::layout::DEFAULT_ENTITY;
 use kafka_wire::ErrorCode;
 use std::collections::BTreeSet;
+
+/// A cluster link sets this key at its source while it writes back.
+const WRITE_BACK_KEY: &str = "link.previous.transaction.hanging.check.enable";
 
 impl Transactions {
     /// Aborts the transaction of a producer that starts at `first_offset` of a partition that this node leads, if it hangs.
@@ -18,6 +22,7 @@ impl Transactions {
     /// - `OFFSET_OUT_OF_RANGE`: no such transaction is open.
     /// - `CONCURRENT_TRANSACTIONS`: it does not hang.
     /// - `INVALID_TXN_STATE`: its coordinator has committed it, and only the marker is missing.
+    /// - `POLICY_VIOLATION`: a cluster link writes back to this cluster, so the coordinators are in the other one.
     /// - Those of the partition, of its bucket, and of the coordinators that cannot be queried.
     pub async fn abort_if_hanging(
         &self,
@@ -26,6 +31,11 @@ impl Transactions {
         first_offset: i64,
     ) -> Result<(), ErrorCode> {
         let suspect = self.suspect_at(name, producer_id, first_offset)?;
+        let view = self.partitions.view();
+        if view.broker_overrides.get(DEFAULT_ENTITY).is_some_and(|it| it.contains_key(WRITE_BACK_KEY)) {
+            base::mark!("coordinators.written_back_transaction_not_aborted");
+            return Err(ErrorCode::POLICY_VIOLATION);
+        }
         let mut resolution = self.resolution_of(&suspect).await?;
         if let Resolution::FenceFirst { id, timeout_ms } = &resolution
             && suspect.is_unchanged()
