@@ -176,6 +176,10 @@ impl DataLink {
             Action::Fetch { .. } if restart_reason.is_some() => Action::Restart,
             action => action,
         };
+        // This precedes `note_source`, after which the status could show no lag.
+        if matches!(action, Action::Fetch { .. }) && !copy.is_empty() {
+            Box::pin(self.note_kept_log(assigned, link, copy.start)).await?;
+        }
         self.note_source(assigned, link, evidence, &action)?;
         if !matches!(action, Action::SetAside { .. }) {
             assigned.progress.lock().downloaded = 0..0;
@@ -222,7 +226,10 @@ impl DataLink {
             Action::Restart => {
                 debug_assert!(copy.is_empty() || assigned.conditions.is_released);
                 // An empty log does not show whether groups have read records that the source lacks.
-                if assigned.conditions.is_released && copy.is_empty() && source.start < copy.start {
+                let may_differ = copy.is_empty() && source.start < copy.start;
+                // Groups have passed the offsets of the records that only the source has.
+                let lacks_keys = assigned.progress.lock().absent_keys.is_some();
+                if assigned.conditions.is_released && (may_differ || lacks_keys) {
                     let (topic, index) = (partition.topic(), partition.index());
                     let lowered = crate::local_groups::lower(&self.context, link, topic, index, source.start);
                     lowered.await.map_err(Problem::Transient)?;
@@ -236,7 +243,8 @@ impl DataLink {
                 );
                 self.restart(assigned, at, source.start, reason).await?;
                 let mut progress = assigned.progress.lock();
-                (progress.lacks_marker, progress.unexplained_keys_ms) = (false, None);
+                (progress.lacks_marker, progress.unexplained_keys_ms, progress.absent_keys) =
+                    (false, None, None);
                 Ok(())
             }
             Action::Fetch { save } => {

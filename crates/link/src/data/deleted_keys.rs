@@ -7,12 +7,16 @@
 //! The source can turn compaction on and off again unnoticed, so a gap in any topic that is not tiered causes this check. It can also
 //! be a lost segment. Keys are therefore removed only with evidence of compaction, and are otherwise kept and reported.
 //!
-//! Invariants: the tree lists a partition before its copy passes such a gap, and until no ISR member has a deleted key. No removal is
+//! A failover before the check keeps the deleted keys, which the former source has compacted. A fail-back therefore checks every
+//! compacted log that it keeps. Records cannot be inserted into a log, so a copy that lacks a value is reported until the source
+//! replaces or deletes that value, or a release copies the partition again.
+//!
+//! Invariants: the tree lists a partition before its copy passes an unchecked gap, and until no ISR member has a deleted key. No removal is
 //! pending when diverging records are set aside, because the source may then have its keys again. Removals need cluster level 5: an
 //! older leader would not cancel them, and an older controller would delete them in a finalization.
-//! Tested in `compat/links/test_deleted_keys.py`.
+//! Tested in `compat/links/test_deleted_keys.py` and `testing/sim/regressions/fail-back-lacks-keys-that-a-failover-kept.steps`.
 use super::DataLink;
-use super::replica::{Assigned, Problem, Progress, Replica};
+use super::replica::{AbsentKeys, Assigned, Problem, Progress, Replica};
 use super::worker::{THROTTLE_BURST_MS, throttle_rate};
 use crate::check::optional;
 use crate::follower::{CompactionSettings, REQUEST_TIMEOUT, compaction_settings, may_miss_tombstones};
@@ -29,14 +33,18 @@ use std::time::Duration;
 
 /// The name of the list in the tree.
 const UNCHECKED: &str = "unchecked-gaps";
-pub(crate) const UNCHECKED_WARNING: &str = "these copies were behind for longer than delete.retention.ms, and may have keys that the \
-     source has deleted until they have caught up and their in-sync replicas have removed those";
+pub(crate) const UNCHECKED_WARNING: &str = "after a fail-back or a lag above delete.retention.ms, these copies may have keys that the \
+     source has deleted, or lack keys of the source; their lag is unknown until the link has compared them and removed deleted keys";
 const UPGRADE_WARNING: &str = "these copies have keys that the source has deleted, which Zoolog 0.3.0 cannot remove; upgrade all nodes \
      before a promotion";
 const UNEXPLAINED_WARNING: &str = "these copies have keys that the source has either deleted while it compacted the topic, or lost; \
      `zoolog link release TOPIC` sets a copy aside and copies it again, and a failover keeps the keys";
 /// How often a copy with such keys is compared again. Retention or new records of the keys can end the difference.
 const UNEXPLAINED_RETRY_MS: i64 = 3_600_000;
+const ABSENT_WARNING: &str = "these copies lack keys that the source has, as after a failover that has kept deleted keys; delete or \
+     rewrite the keys at the source, or run `zoolog link release TOPIC`, which sets a copy aside and copies it again";
+/// The first pause before such a copy is compared again. It is short, because compaction during a check can cause a false result.
+const ABSENT_RETRY_MIN_MS: i64 = 5_000;
 const INTERVAL: Duration = Duration::from_millis(500);
 /// The pause after a failed check, which has read the source's log.
 const RETRY_BACKOFF: Duration = Duration::from_secs(10);
@@ -57,8 +65,16 @@ fn warning_of(progress: &Progress) -> Option<&'static str> {
     progress.unchecked_gap_ms.map(|_| match (progress.awaits_upgrade, progress.unexplained_keys_ms) {
         (true, _) => UPGRADE_WARNING,
         (false, Some(_)) => UNEXPLAINED_WARNING,
+        (false, None) if progress.absent_keys.is_some() => ABSENT_WARNING,
         (false, None) => UNCHECKED_WARNING,
     })
+}
+
+/// The finding after another check has had that result. The pause doubles, because each check reads the source's log.
+fn absent_keys(earlier: Option<AbsentKeys>, now_ms: i64) -> AbsentKeys {
+    let since_ms = earlier.map_or(now_ms, |it| it.since_ms);
+    let pause_ms = (now_ms - since_ms).clamp(ABSENT_RETRY_MIN_MS, UNEXPLAINED_RETRY_MS);
+    AbsentKeys { since_ms, retry_ms: now_ms + pause_ms }
 }
 
 /// The warnings of a node that leads partitions with unchecked gaps.
@@ -68,7 +84,10 @@ pub(super) fn warnings(link: &LinkView, replicas: &[Arc<Replica>]) -> Vec<String
         let names = takeover::examples(affected.map(|it| &it.partition));
         (link.state.is_mirror() && !names.is_empty()).then(|| format!("{text}: {names}"))
     };
-    [UNCHECKED_WARNING, UPGRADE_WARNING, UNEXPLAINED_WARNING].into_iter().filter_map(warning).collect()
+    [UNCHECKED_WARNING, UPGRADE_WARNING, UNEXPLAINED_WARNING, ABSENT_WARNING]
+        .into_iter()
+        .filter_map(warning)
+        .collect()
 }
 
 /// The partitions with an unchecked gap, by topic. It reads the tree, because a leader that has not reached the source does not know
@@ -99,7 +118,8 @@ pub(crate) async fn failover_warnings(controller: &Controller, link: &LinkView) 
     let warning = |(topic, indexes): (String, BTreeSet<i32>)| {
         let names: Vec<String> = indexes.iter().map(|index| format!("{topic}-{index}")).collect();
         format!(
-            "these copies were behind for longer than delete.retention.ms, and may keep keys that the source has deleted: {}",
+            "after a fail-back or a lag above delete.retention.ms, these copies may lack keys of the source, and may keep keys that the \
+             source has deleted: {}",
             names.join(", ")
         )
     };
@@ -153,11 +173,30 @@ impl DataLink {
         Ok(self.source_compaction(partition).await?.is_some_and(|it| it.is_enabled))
     }
 
-    /// Whether the last check has found unexplained keys, and it is too early for another one.
-    fn has_recent_unexplained_keys(&self, assigned: &Assigned) -> bool {
-        let found_ms = assigned.progress.lock().unexplained_keys_ms;
-        found_ms.is_some_and(|at_ms| self.now_ms() - at_ms < UNEXPLAINED_RETRY_MS)
-            && !self.view().may_be_compacted(assigned.partition.topic())
+    /// Whether the last check has found a difference that the link cannot repair, and it is too early for another one.
+    fn has_recent_difference(&self, assigned: &Assigned) -> bool {
+        let (now_ms, may_be_compacted) =
+            (self.now_ms(), self.view().may_be_compacted(assigned.partition.topic()));
+        let progress = assigned.progress.lock();
+        progress.absent_keys.is_some_and(|it| now_ms < it.retry_ms)
+            || (!may_be_compacted
+                && progress.unexplained_keys_ms.is_some_and(|at_ms| now_ms - at_ms < UNEXPLAINED_RETRY_MS))
+    }
+
+    /// Lists a log that a release in a fail-back keeps from `start` on, if compaction may have removed records that the source has.
+    /// Leader epochs and last batches do not show that. It must complete before the release ends.
+    pub(super) async fn note_kept_log(
+        &self,
+        assigned: &Assigned,
+        link: &LinkView,
+        start: i64,
+    ) -> Result<(), Problem> {
+        // An operator's release can replace that of the fail-back. A demotion releases topics too.
+        let is_failback = assigned.conditions.is_released && link.is_failback && link.demotions == 0;
+        if is_failback && self.invalidates_compaction(assigned, start).await? {
+            self.note_unchecked_gap(assigned, link, self.now_ms()).await?;
+        }
+        Ok(())
     }
 
     /// Must complete before the batches after the gap are appended.
@@ -306,7 +345,7 @@ impl DataLink {
         }
         let awaits_upgrade = assigned.progress.lock().awaits_upgrade;
         if awaits_upgrade
-            || self.has_recent_unexplained_keys(assigned)
+            || self.has_recent_difference(assigned)
             || !self.may_check(assigned)
             || !self.has_removed_keys(assigned).await?
         {
@@ -337,17 +376,24 @@ impl DataLink {
             pace: self,
         };
         let found = check.missing_keys(partition.log_start_offset()..end, is_known_compacted).await;
-        let MissingKeys { deleted: keys, has_unexplained } = found.map_err(transient)?.ok_or_else(|| {
-            transient("the two logs have different records; run `zoolog link verify --full`")
-        })?;
-        if keys.is_empty() && has_unexplained {
+        let MissingKeys { deleted: keys, has_unexplained, has_source_only } =
+            found.map_err(transient)?.ok_or_else(|| {
+                transient("the two logs have different records; run `zoolog link verify --full`")
+            })?;
+        if keys.is_empty() && (has_unexplained || has_source_only) {
             // The result is outdated if a release has replaced the log meanwhile.
             if self.may_check(assigned) {
-                assigned.progress.lock().unexplained_keys_ms = Some(self.now_ms());
+                let (now_ms, mut progress) = (self.now_ms(), assigned.progress.lock());
+                progress.unexplained_keys_ms = has_unexplained.then_some(now_ms);
+                progress.absent_keys = has_source_only.then_some(absent_keys(progress.absent_keys, now_ms));
+                if has_source_only {
+                    base::mark!("link.copy_lacks_keys");
+                }
             }
             return Ok(());
         }
         assigned.progress.lock().unexplained_keys_ms = None;
+        assigned.progress.lock().absent_keys = None;
         if !keys.is_empty() && !may_remove() {
             assigned.progress.lock().awaits_upgrade = true;
             return Ok(());

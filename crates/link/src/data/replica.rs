@@ -152,6 +152,15 @@ impl From<CursorError> for Problem {
     }
 }
 
+/// A check's finding that the copy lacks the latest values of keys that the source has. Times are those of [`DataLink::now_ms`].
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AbsentKeys {
+    /// Every check since this time has had that result.
+    pub(super) since_ms: i64,
+    /// When the check is repeated.
+    pub(super) retry_ms: i64,
+}
+
 /// What a leader knows about one partition. Times are those of [`DataLink::now_ms`].
 #[derive(Default)]
 pub(super) struct Progress {
@@ -177,7 +186,8 @@ pub(super) struct Progress {
     /// When the copy last ended where the original did. Reaching an earlier end offset does not count, because compaction may have
     /// replaced records below that offset with later ones.
     pub(super) caught_up_ms: Option<i64>,
-    /// When the copy last passed a gap that may have had a tombstone, until it is checked for deleted keys.
+    /// When the copy last passed a gap that may have had a tombstone, or a fail-back last kept its compacted log, until its keys are
+    /// checked.
     pub(super) unchecked_gap_ms: Option<i64>,
     /// Whether that check has found an open transaction whose marker the source has compacted.
     pub(super) lacks_marker: bool,
@@ -185,6 +195,8 @@ pub(super) struct Progress {
     pub(super) awaits_upgrade: bool,
     /// When that check last ended with keys that the source may have either deleted or lost, unless a later one has found none.
     pub(super) unexplained_keys_ms: Option<i64>,
+    /// Set if that check last ended with values that only the source has.
+    pub(super) absent_keys: Option<AbsentKeys>,
     /// The records that a release has found equal so far, although the leader epochs diverge.
     pub(super) equal_prefix: Option<EqualPrefix>,
     /// A fail-back has saved the records below this offset.
@@ -260,6 +272,9 @@ impl Progress {
         if self.lacks_marker {
             return Some("the copy had missed the marker of a transaction, so the partition is copied again");
         }
+        if self.absent_keys.is_some() {
+            return Some("the copy lacked keys that the source has, so the partition is copied again");
+        }
         self.unexplained_keys_ms
             .map(|_| "the copy had keys that the source lacks, so the partition is copied again")
     }
@@ -328,7 +343,7 @@ impl Replica {
                 status.earlier_source_start_offset =
                     source_start.filter(|it| Some(*it) < status.start_offset);
                 status.is_lag_estimated = !progress.has_reached_end;
-                // A copy that may still have deleted keys is not complete.
+                // A copy whose keys may differ from the source's is not complete.
                 status.lag_records.take_if(|lag| *lag == 0 && progress.unchecked_gap_ms.is_some());
                 status.stopped = link.topics.get(topic).and_then(|it| it.hold.clone()).or(problem);
             }

@@ -52,8 +52,8 @@ impl Driver {
         !open.is_empty()
     }
 
-    /// Waits, without pausing writes, until every partition is nearly up to date.
-    pub(super) async fn require_low_lag(&self, link: &LinkView, limit: Duration) -> Result<()> {
+    /// Waits, without pausing writes, until every partition is nearly up to date. Returns the link, in which releases may have ended.
+    pub(super) async fn require_low_lag(&self, link: &LinkView, limit: Duration) -> Result<Arc<LinkView>> {
         let deadline = Instant::now() + limit;
         loop {
             let status = status::collect(&self.context, link).await;
@@ -78,7 +78,7 @@ impl Driver {
                 }
             }
             if lagging.is_empty() {
-                return Ok(());
+                return self.current(link);
             }
             if is_last_attempt {
                 return Err(format!(
@@ -86,6 +86,10 @@ impl Driver {
                     listed(&lagging)
                 )
                 .into());
+            }
+            // The keys of a copy are checked only after its release has ended, and the periodic work does not run during a command.
+            if status.partitions.iter().any(|it| it.is_release_done && it.lag_records.is_none()) {
+                self.end_releases(&*self.current(link)?).await?;
             }
             tokio::time::sleep(POLL_INTERVAL * 5).await;
         }

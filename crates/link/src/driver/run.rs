@@ -151,7 +151,7 @@ impl Driver {
                 run.link = self.current(&link)?;
             }
             Action::RequireForwardable => self.require_forwardable(&link).await?,
-            Action::RequireLowLag => self.require_low_lag(&link, run.pause_limit()).await?,
+            Action::RequireLowLag => run.link = self.require_low_lag(&link, run.pause_limit()).await?,
             Action::AwaitQuietSource => {
                 run.link = self.await_quiet_source(link, run.options.quiet_ms).await?
             }

@@ -73,7 +73,7 @@ pub(crate) struct Mismatches {
     pub(super) compacted_end: i64,
 }
 
-/// The keys that have a value in the copy and none at the source.
+/// The keys that have a value in the copy and none at the source, and whether the copy lacks a value.
 #[derive(Debug)]
 pub struct MissingKeys {
     /// Some or all of those that the source has deleted.
@@ -81,6 +81,8 @@ pub struct MissingKeys {
     /// Whether there are others, for which nothing shows that the source has compacted their offsets. It may have lost their records
     /// instead, so they must not be removed.
     pub has_unexplained: bool,
+    /// Whether the latest value of a key is only at the source.
+    pub has_source_only: bool,
 }
 
 /// The offset below which this batch proves that its log has been compacted, or 0.
@@ -105,7 +107,8 @@ impl Mismatches {
     pub(super) fn missing_keys(self, is_known_compacted: bool) -> Option<MissingKeys> {
         let (count, mut deleted) = (self.deleted.len(), self.deleted);
         deleted.retain(|_, offset| is_known_compacted || *offset < self.compacted_end);
-        (self.different.count == 0).then_some(MissingKeys { has_unexplained: deleted.len() < count, deleted })
+        let (has_unexplained, has_source_only) = (deleted.len() < count, self.only_in[SOURCE].count > 0);
+        (self.different.count == 0).then_some(MissingKeys { deleted, has_unexplained, has_source_only })
     }
 }
 
@@ -274,6 +277,21 @@ mod tests {
             let keys = found.missing_keys(is_known_compacted).unwrap();
             assert_eq!(keys.has_unexplained, has_unexplained, "{compacted_end}");
             assert!(keys.deleted.into_keys().eq(deleted.chars().map(|key| key as u128)), "{compacted_end}");
+        }
+    }
+
+    #[test]
+    fn a_copy_lacks_a_value_only_if_the_source_has_not_replaced_or_deleted_it() {
+        for (local, source, expected) in [
+            // The source has missed the tombstone, which the copy has or has removed too.
+            (".bA", "ab.", true),
+            (".b.", "ab.", true),
+            (".b.", "abA", false),
+            (".ba", "aba", false),
+            ("ab.", ".b.", false),
+        ] {
+            let keys = compare(local, source, true, 100).missing_keys(true).unwrap();
+            assert_eq!(keys.has_source_only, expected, "{local} and {source}");
         }
     }
 

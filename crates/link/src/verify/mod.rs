@@ -298,7 +298,7 @@ impl<'a> Scope<'a> {
             for target in pairs.iter().map(|it| &it.target) {
                 match unchecked.as_ref().map(|topics| topics.get(&*target.topic)) {
                     Ok(Some(indexes)) if indexes.contains(&target.index) => {
-                        let text = "the copy may still have keys that the source has deleted; see `zoolog link status`";
+                        let text = "the copy may have deleted keys, or lack keys of the source; see `zoolog link status`";
                         differences.push(difference(Kind::Lag, target, None, text.to_owned()));
                     }
                     Ok(_) => {}

@@ -2,8 +2,9 @@
 use super::client::Content;
 use super::judge::{judge_gaps, judge_settings};
 use super::model::{Check, Finding, Incarnation, Model, Outcome, WriteId};
-use super::observation::{Observation, ObservedPartition};
+use super::observation::{Observation, ObservedPartition, Visibility};
 use super::steps::TopicName;
+use std::collections::BTreeMap;
 
 impl Model {
     /// The topics that the link must copy.
@@ -76,6 +77,25 @@ impl Model {
             }
         }
         findings
+    }
+
+    /// Whether the latest value of a key in `compacted` is absent from a copy whose log includes its offset.
+    pub(super) fn lacks_latest_value(&self, original: &Observation, copy: &Observation) -> bool {
+        let name = TopicName::Compacted;
+        let Some((original, copy)) = original.get(&name).zip(copy.get(&name)) else { return false };
+        original.partitions.iter().zip(&copy.partitions).any(|(original, copy)| {
+            let mut last_of_key = BTreeMap::new();
+            for (&offset, &(id, visibility)) in &original.records {
+                if visibility == Visibility::Visible {
+                    last_of_key.insert(self.writes[&id].key, (offset, id));
+                }
+            }
+            last_of_key.into_values().any(|(offset, id)| {
+                !self.writes[&id].is_tombstone
+                    && (copy.start..copy.end).contains(&offset)
+                    && !copy.has(offset, id)
+            })
+        })
     }
 
     /// Checks that a standby has a prefix of each log, and still has what it had or a later record of the same key. Notes what it has

@@ -5,6 +5,7 @@ use super::judge::Occasion;
 use super::links::{Reply, TIMEOUT_MS};
 use super::model::{Check, Finding};
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
+use super::steps::{Action, TopicName};
 use bytes::Bytes;
 use controller::ClusterLevel;
 use controller::link::{DifferenceKind, LinkState, LinkStatus, VerifyReport};
@@ -39,6 +40,13 @@ fn waits_for_upgrade(status: &LinkStatus) -> bool {
     status.warnings.iter().any(|it| it.contains("upgrade all nodes before a promotion"))
         && status.errors.is_empty()
         && status.partitions.iter().all(|it| it.source_end_offset == Some(it.end_offset))
+}
+
+/// Whether the status says that a copy of `compacted` lacks keys of the source.
+fn reports_absent_keys(status: &LinkStatus) -> bool {
+    let mut warnings = status.warnings.iter();
+    warnings
+        .any(|it| it.contains("lack keys that the source has") && it.contains(TopicName::Compacted.as_str()))
 }
 
 /// The partitions whose copy starts later than the source, according to the status.
@@ -109,6 +117,9 @@ impl Simulation {
             let is_waiting = status.as_ref().is_some_and(waits_for_operator);
             self.link.has_accident = is_waiting;
             self.end_drains_for_link(status.as_ref().map_or(&[], |it| &it.errors))?;
+            if must_catch_up && !is_waiting && status.as_ref().is_some_and(reports_absent_keys) {
+                self.release_copy_without_keys(cluster)?;
+            }
             match status {
                 Some(status) if claims_no_lag(&status) && is_confirmed(&status) => break status,
                 _ if waited_ms < STATUS_AGE_MS => self.wait(MARGIN_MS)?,
@@ -140,6 +151,19 @@ impl Simulation {
             }
         }
         Ok(if incomplete.is_empty() { NO_LAG } else { "the link waits for a release" }.to_owned())
+    }
+
+    /// Releases `compacted`, as the status advises, if the standby really lacks a value. A false warning must end by itself.
+    fn release_copy_without_keys(&mut self, standby: usize) -> Result<(), Ended> {
+        let mut client = self.client(standby, TIMEOUT_MS / 10);
+        let Ok(copy) = self.complete(client.observe(&[]))? else { return Ok(()) };
+        let mut client = self.client(self.active, TIMEOUT_MS / 10);
+        let Ok(original) = self.complete(client.observe(&[]))? else { return Ok(()) };
+        let lacks_value = self.model.borrow().lacks_latest_value(&original, &copy);
+        if lacks_value {
+            self.run_link_command(Action::LinkRelease { topic: TopicName::Compacted }.into())?;
+        }
+        Ok(())
     }
 
     /// The passive cluster has everything that was acknowledged before this time, except in the `incomplete` partitions.
