@@ -113,16 +113,13 @@ impl Model {
                 let (partition, observed) =
                     (&topic.partitions[index], found.and_then(|it| it.partitions.get(index)));
                 let has = |offset: i64, id: WriteId| observed.is_some_and(|it| it.has(offset, id));
-                let is_deleted = |offset: i64, id: WriteId| {
-                    self.writes[&id].is_tombstone || partition.is_deleted_value(offset, id)
-                };
                 let is_replaced = |offset: i64, id: WriteId| {
                     let mut later = self.successors(partition, offset, id);
                     name == TopicName::Compacted
-                        && (is_deleted(offset, id)
+                        && (self.writes[&id].is_tombstone
                             || self.outcome_of(id).is_some_and(|it| it != Outcome::Committed)
                             || self.has_unknown_successor(id)
-                            || later.any(|(offset, id)| has(offset, id) || is_deleted(offset, id)))
+                            || later.any(|(offset, id)| has(offset, id) || self.writes[&id].is_tombstone))
                 };
                 let records = partition.records.iter().map(|(offset, id)| (*offset, *id));
                 let (copied, absent): (Vec<_>, Vec<_>) = records.partition(|(offset, id)| has(*offset, *id));

@@ -85,7 +85,7 @@ impl Failover {
     }
 
     /// Whether the operator is told that this partition, as `topic-index`, may keep keys whose tombstones its copy has missed.
-    pub(super) fn may_keep_deleted_keys(&self, partition: &str) -> bool {
+    fn may_keep_deleted_keys(&self, partition: &str) -> bool {
         let warnings = self.report.warnings.iter();
         let mut lists =
             warnings.filter_map(|it| it.split_once("may keep keys that the source has deleted: "));
@@ -545,7 +545,6 @@ impl Model {
             let topics = self.history.topics.values();
             let skips: Vec<_> = topics.flat_map(|it| self.reported_share_skips(it, failover)).collect();
             self.share_group.accepted.extend(skips);
-            self.note_deleted_values(observation, failover);
             for topic in self.history.topics.values_mut() {
                 let name = topic.name;
                 for (index, partition) in topic.partitions.iter_mut().enumerate() {

@@ -261,10 +261,8 @@ impl Simulation {
                 simulation.check_complete_copy(began_ms, full, &[])?;
             } else if simulation.await_copy(cluster, false)? == NO_LAG && !simulation.link.is_throttled {
                 let difference = simulation.verify(cluster, full)?.map_or_else(Some, |report| {
-                    let mut differences = report.differences.into_iter().filter(|it| {
-                        !simulation.may_differ_by_compaction(it)
-                            && !simulation.model.borrow().may_differ_by_deleted_values(it)
-                    });
+                    let mut differences =
+                        report.differences.into_iter().filter(|it| !simulation.may_differ_by_compaction(it));
                     differences.find(|it| DATA_DIFFERENCES.contains(&it.kind)).map(|it| it.message)
                 });
                 if let Some(text) = difference {

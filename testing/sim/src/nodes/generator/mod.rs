@@ -11,7 +11,7 @@
 //! | `commands`, `group_commands`, `transaction_aborts`, `schema_commands`, `reassignments`, `cleanup_policy` | Commands for groups, transactions, schemas and topics |
 //! | `import`, `tree_restores` | Restores from a bucket, a snapshot or the history |
 //! | `faults`, `disks` | Faults |
-//! | `model`, `observation`, `judge`, `skipped_keys`, `missed_tombstones`, `copies`, `audit` | What must exist, what exists, their comparison, and when it is made |
+//! | `model`, `observation`, `judge`, `skipped_keys`, `copies`, `audit` | What must exist, what exists, their comparison, and when it is made |
 //! | `campaign`, `shrink` | Many seeds, and the reduction of a failing one |
 //!
 //! Invariant: the steps are drawn from their own random numbers, so the list of a run replays it exactly.
@@ -36,7 +36,6 @@ mod links;
 mod local_groups;
 mod long_running;
 mod maintenance;
-mod missed_tombstones;
 mod model;
 mod moved_replicas;
 mod node_maintenance;

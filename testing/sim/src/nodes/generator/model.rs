@@ -131,8 +131,6 @@ pub(super) struct ShareChange {
 pub(super) struct Partition {
     /// The records that were acknowledged or read, by offset.
     pub(super) records: BTreeMap<i64, WriteId>,
-    /// The latest values of the deleted keys that a failover has kept and reported, by offset. Either cluster can lack them.
-    pub(super) deleted_values: BTreeMap<i64, WriteId>,
     /// DeleteRecords was requested up to here.
     pub(super) deleted_below: i64,
     /// It was acknowledged up to here.
@@ -433,7 +431,6 @@ impl Model {
         };
         topic.compacts(id)
             && (write.is_tombstone
-                || partition.is_deleted_value(offset, id)
                 || self.outcome_of(id).is_some_and(|outcome| outcome != Outcome::Committed)
                 || later.any(|(_, other)| self.outcome_of(other) != Some(Outcome::Aborted))
                 || self.writes.values().any(may_delete_key))
