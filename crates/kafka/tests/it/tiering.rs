@@ -24,22 +24,22 @@ use std::sync::Arc;
 use testkit::kafka::{Client, Node, batch, builder, call, keyed_batch};
 use testkit::{until, wait_until, within};
 
-const TIERED: &[(&str, &str)] = &[("remote.storage.enable", "true"), ("retention.ms", "-1")];
+pub(crate) const TIERED: &[(&str, &str)] = &[("remote.storage.enable", "true"), ("retention.ms", "-1")];
 const EARLIEST: i64 = -2;
 const CHECK_INTERVAL: &str = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
 
-struct Bucket {
+pub(crate) struct Bucket {
     dir: tempfile::TempDir,
     url: String,
 }
 
 impl Bucket {
-    fn new() -> Bucket {
+    pub(crate) fn new() -> Bucket {
         let dir = tempfile::tempdir().unwrap();
         Bucket { url: format!("file://{}/prefix", dir.path().display()), dir }
     }
 
-    fn settings(&self) -> Vec<(&str, &str)> {
+    pub(crate) fn settings(&self) -> Vec<(&str, &str)> {
         vec![
             ("remote.log.storage.url", &self.url),
             ("remote.log.manager.task.interval.ms", "20"),
@@ -58,7 +58,7 @@ impl Bucket {
         node
     }
 
-    fn path(&self, key: &str) -> PathBuf {
+    pub(crate) fn path(&self, key: &str) -> PathBuf {
         self.dir.path().join("prefix").join(key)
     }
 
@@ -79,11 +79,11 @@ impl Bucket {
     }
 }
 
-fn partition(node: &Node) -> Arc<Partition> {
+pub(crate) fn partition(node: &Node) -> Arc<Partition> {
     node.broker.partitions().get("t", 0).unwrap()
 }
 
-fn remote(node: &Node) -> Option<Arc<RemoteLog>> {
+pub(crate) fn remote(node: &Node) -> Option<Arc<RemoteLog>> {
     node.broker.partitions().view().remote.logs.values().next().cloned()
 }
 
@@ -112,7 +112,7 @@ async fn segment(node: &Node, batches: impl IntoIterator<Item = Bytes>) {
 }
 
 /// Produces closed segments of two records each.
-async fn segments(node: &Node, count: usize) {
+pub(crate) async fn segments(node: &Node, count: usize) {
     for _ in 0..count {
         segment(node, [record_at(1), record_at(1)]).await;
     }
@@ -125,7 +125,7 @@ async fn until_uploaded(node: &Node) -> Arc<RemoteLog> {
 }
 
 /// Moves all records off the disk.
-async fn offload(node: &Node) -> Arc<RemoteLog> {
+pub(crate) async fn offload(node: &Node) -> Arc<RemoteLog> {
     set(node, "log.local.retention.bytes", "0").await;
     wait_until(|| partition(node).log().size() == 0).await;
     set(node, "log.local.retention.bytes", "-2").await;
@@ -354,7 +354,7 @@ async fn until_swept(bucket: &Bucket, log: &RemoteLog, Range { start, end }: Ran
     wait_until(|| !path.exists()).await;
 }
 
-async fn take_over(node: &Node, is_dry_run: bool, allows_missing: bool) -> TakeOverReport {
+pub(crate) async fn take_over(node: &Node, is_dry_run: bool, allows_missing: bool) -> TakeOverReport {
     let (tiering, options) = (node.broker.tiering().unwrap(), TakeOver { is_dry_run, allows_missing });
     Box::pin(tiering.take_over(node.broker.partitions(), options)).await.unwrap()
 }

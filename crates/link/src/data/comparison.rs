@@ -5,6 +5,7 @@
 //! source does later, however long it takes to apply.
 use super::DataLink;
 use super::equal_prefix::{Divergence, source_epoch_at};
+use super::lost_segments::GapSearch;
 use super::replica::{Assigned, Problem};
 use crate::follower::{Action, Connection, CopyLog, Evidence, Release};
 use broker::{Cursor, MirrorPosition, RequiredRole};
@@ -73,7 +74,7 @@ impl DataLink {
             if postponed.contains(&assigned.key()) {
                 continue;
             }
-            let outcome = async { self.execute(assigned, link, &evidence?, &prefix?).await };
+            let outcome = async { self.execute(connection, assigned, link, &evidence?, &prefix?).await };
             outcome.await.unwrap_or_else(|problem| self.back_off(assigned, problem));
         }
         Ok(())
@@ -163,6 +164,7 @@ impl DataLink {
     /// `evidence` is about the whole copy, and `prefix` is the result of [`DataLink::examine_prefixes`].
     async fn execute(
         &self,
+        connection: &Connection,
         assigned: &Assigned,
         link: &LinkView,
         evidence: &Evidence,
@@ -171,7 +173,19 @@ impl DataLink {
         let (partition, Evidence { copy, source, .. }) = (&assigned.partition, evidence);
         let at = MirrorPosition { end_offset: copy.end, ..assigned.position() };
         let (action, release) = decide(assigned, link, evidence, prefix);
-        let restart_reason = assigned.progress.lock().restart_reason().filter(|_| release != Release::None);
+        let is_kept = matches!(action, Action::Fetch { .. }) && !copy.is_empty();
+        if !is_kept || !is_failback_release(assigned, link) || assigned.may_be_compacted {
+            assigned.progress.lock().gap_search = GapSearch::default();
+        } else if !Box::pin(self.check_gaps(connection, assigned, link, evidence)).await? {
+            // The partition is not compared yet, so the worker's next scan continues with it.
+            assigned.progress.lock().clear_problem();
+            return Ok(());
+        }
+        let lacks_records = assigned.progress.lock().gap_search.lacks_records;
+        let restart_reason = match lacks_records {
+            true => Some("the source has records in a gap of the copy, so the partition is copied again"),
+            false => assigned.progress.lock().restart_reason().filter(|_| release != Release::None),
+        };
         let action = match action {
             Action::Fetch { .. } if restart_reason.is_some() => Action::Restart,
             action => action,
@@ -229,7 +243,7 @@ impl DataLink {
                 let may_differ = copy.is_empty() && source.start < copy.start;
                 // Groups have passed the offsets of the records that only the source has.
                 let lacks_keys = assigned.progress.lock().absent_keys.is_some();
-                if assigned.conditions.is_released && (may_differ || lacks_keys) {
+                if assigned.conditions.is_released && (may_differ || lacks_keys || lacks_records) {
                     let (topic, index) = (partition.topic(), partition.index());
                     let lowered = crate::local_groups::lower(&self.context, link, topic, index, source.start);
                     lowered.await.map_err(Problem::Transient)?;
@@ -245,6 +259,7 @@ impl DataLink {
                 let mut progress = assigned.progress.lock();
                 (progress.lacks_marker, progress.unexplained_keys_ms, progress.absent_keys) =
                     (false, None, None);
+                (progress.gap_search, progress.saved_end) = (GapSearch::default(), 0);
                 Ok(())
             }
             Action::Fetch { save } => {
@@ -298,7 +313,7 @@ impl DataLink {
     }
 
     /// Copies records that only this cluster has to `.set-aside` files, unless all of them have expired.
-    async fn save(
+    pub(super) async fn save(
         &self,
         assigned: &Assigned,
         at: MirrorPosition,
@@ -314,7 +329,7 @@ impl DataLink {
             note_set_aside(
                 assigned,
                 offsets.clone(),
-                "the source of the cluster link starts after these records",
+                "the source of the cluster link does not have these records",
             );
         }
         assigned.progress.lock().saved_end = offsets.end;
@@ -427,6 +442,11 @@ fn release(assigned: &Assigned, link: &LinkView, source_end: i64) -> Release {
         }
         Some(_) => Release::Operator,
     }
+}
+
+/// Whether the release is part of a fail-back. An operator's release can replace that of the fail-back. A demotion releases topics too.
+pub(super) fn is_failback_release(assigned: &Assigned, link: &LinkView) -> bool {
+    assigned.conditions.is_released && link.is_failback && link.demotions == 0
 }
 
 /// How long the copy keeps records that the source has deleted. Only a standby does, and not for the repartition topics that

@@ -16,6 +16,7 @@
 //! older leader would not cancel them, and an older controller would delete them in a finalization.
 //! Tested in `compat/links/test_deleted_keys.py` and `testing/sim/regressions/fail-back-lacks-keys-that-a-failover-kept.steps`.
 use super::DataLink;
+use super::comparison::is_failback_release;
 use super::replica::{AbsentKeys, Assigned, Problem, Progress, Replica};
 use super::worker::{THROTTLE_BURST_MS, throttle_rate};
 use crate::check::optional;
@@ -191,9 +192,7 @@ impl DataLink {
         link: &LinkView,
         start: i64,
     ) -> Result<(), Problem> {
-        // An operator's release can replace that of the fail-back. A demotion releases topics too.
-        let is_failback = assigned.conditions.is_released && link.is_failback && link.demotions == 0;
-        if is_failback && self.invalidates_compaction(assigned, start).await? {
+        if is_failback_release(assigned, link) && self.invalidates_compaction(assigned, start).await? {
             self.note_unchecked_gap(assigned, link, self.now_ms()).await?;
         }
         Ok(())

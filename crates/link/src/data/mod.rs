@@ -5,7 +5,8 @@
 //! `producer_epochs` prepares the source's coordinators for a demotion. `pipeline` orders its requests. `deleted_keys`
 //! finds the keys whose tombstones a copy has missed, and `lost_markers` the transactions whose markers the source has lost.
 //! `replica` has each partition's progress, and `leader` a worker's broker. `truncation` sets diverging records aside, except
-//! those that `equal_prefix` finds at the source under other leader epochs.
+//! those that `equal_prefix` finds at the source under other leader epochs. `lost_segments` finds the records that a fail-back
+//! must copy again because its log has a gap.
 //!
 //! Invariant: no fetch offset is stored. A new leader derives its progress from the two logs.
 //! Tested in `compat/links/test_following.py` and `compat/links/test_moving_clients.py`.
@@ -15,6 +16,7 @@ mod deleted_keys;
 mod equal_prefix;
 mod leader;
 mod lost_markers;
+mod lost_segments;
 mod pipeline;
 mod producer_epochs;
 mod replica;

@@ -1,5 +1,6 @@
 //! The progress and the status of the linked partitions that this node leads.
 use super::DataLink;
+use super::lost_segments::GapSearch;
 use super::pipeline::Accepted;
 use crate::follower::Target;
 use base::Mutex;
@@ -199,7 +200,9 @@ pub(super) struct Progress {
     pub(super) absent_keys: Option<AbsentKeys>,
     /// The records that a release has found equal so far, although the leader epochs diverge.
     pub(super) equal_prefix: Option<EqualPrefix>,
-    /// A fail-back has saved the records below this offset.
+    /// A fail-back's search for records that the source has in a gap of the copy.
+    pub(super) gap_search: GapSearch,
+    /// A fail-back has saved the records below this offset that the source lacks.
     pub(super) saved_end: i64,
     /// The uploaded offsets that are already in `.set-aside` files, while their truncation is retried.
     pub(super) downloaded: std::ops::Range<i64>,
@@ -309,9 +312,10 @@ impl Replica {
 
     pub(super) fn status(&self, link: &LinkView, now_ms: i64) -> PartitionStatus {
         let (topic, log) = (self.partition.topic(), self.partition.log());
-        let (high_watermark, end_offset) = (log.high_watermark(), log.log_end_offset());
         let is_released = link.topics.get(topic).is_some_and(|it| it.is_released);
+        // The offsets are read under the lock, so that those of a replaced log are not combined with the progress of the new one.
         let progress = self.progress.lock();
+        let (high_watermark, end_offset) = (log.high_watermark(), log.log_end_offset());
         let problem = progress.problem.as_ref().and_then(|(problem, since_ms)| match problem {
             Problem::Transient(_) if now_ms - since_ms < STOPPED_BACKOFF_MS => None,
             Problem::Transient(reason) | Problem::Stopped(reason) => Some(reason.clone()),
@@ -343,8 +347,9 @@ impl Replica {
                 status.earlier_source_start_offset =
                     source_start.filter(|it| Some(*it) < status.start_offset);
                 status.is_lag_estimated = !progress.has_reached_end;
-                // A copy whose keys may differ from the source's is not complete.
-                status.lag_records.take_if(|lag| *lag == 0 && progress.unchecked_gap_ms.is_some());
+                // A copy is not complete if its keys may differ from the source's, or if it lacks records in a gap.
+                let is_incomplete = progress.unchecked_gap_ms.is_some() || progress.gap_search.lacks_records;
+                status.lag_records.take_if(|lag| *lag == 0 && is_incomplete);
                 status.stopped = link.topics.get(topic).and_then(|it| it.hold.clone()).or(problem);
             }
             _ => return status,
