@@ -60,6 +60,9 @@ pub(crate) struct Arguments {
     /// Run only the generated seeds whose setup has these words, such as nodes=3,bucket or two-clusters,compacted
     #[arg(long, requires = "generate", value_name = "WORDS", value_delimiter = ',')]
     with: Vec<String>,
+    /// Derive the steps of each seed from the `.steps` files of this directory, instead of drawing them
+    #[arg(long, requires = "generate", conflicts_with = "with", value_name = "DIRECTORY")]
+    vary: Option<PathBuf>,
     /// Look only for this kind of violation in generated steps, such as record-lost
     #[arg(long, value_name = "KIND")]
     check: Option<String>,
@@ -137,6 +140,9 @@ fn nodes(root: &Path, arguments: &Arguments) -> Result<()> {
     command.args(arguments.with.iter().flat_map(|word| ["--with", word]));
     for file in &arguments.replay {
         command.arg("--replay").arg(std::path::absolute(file)?);
+    }
+    if let Some(directory) = &arguments.vary {
+        command.arg("--vary").arg(std::path::absolute(directory)?);
     }
     if let Some(tiered) = arguments.tiered {
         command.args(["--tiered", &tiered.to_string()]);

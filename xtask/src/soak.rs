@@ -101,6 +101,9 @@ impl Part {
             Part::FaultSimulation => one(format!("cargo xtask sim --seeds 20000 --seed {seed}")),
             Part::Nodes => vec![
                 format!("cargo xtask sim --generate --cpu-minutes 10 --marks --shrink --seed {seed}"),
+                format!(
+                    "cargo xtask sim --generate --vary testing/sim/regressions --cpu-minutes 10 --shrink --seed {seed}"
+                ),
                 format!("cargo xtask sim --nodes --seeds 200 --seed {seed}"),
                 format!("cargo xtask sim --nodes --scenario bucket-history --seeds 10 --seed {seed}"),
                 format!("cargo xtask sim --nodes --scenario standby --seeds 30 --seed {seed}"),

@@ -342,6 +342,16 @@ fn generated_seeds_pass() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
+/// The directory of all regressions would give the seed another variation with each new list.
+#[test]
+fn a_seed_runs_a_variation_of_the_given_lists() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/regressions/failover-with-held-schemas.steps");
+    let output = nodes(&["--generate", "--vary", file, "--seed", "7"]);
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && stdout.contains("setup seed=7 nodes=1 two-clusters"), "{stdout}");
+    assert!(stdout.contains("register-schema"), "{stdout}");
+}
+
 /// The last line of both outputs is the hash of all events.
 #[test]
 fn the_steps_of_a_generated_seed_replay_it_exactly() {

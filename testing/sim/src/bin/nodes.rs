@@ -8,7 +8,7 @@
 use clap::{Parser, ValueEnum};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sim::nodes::generator::campaign::{self, Campaign};
-use sim::nodes::generator::{self, Check, Source, StepList};
+use sim::nodes::generator::{self, Check, Source, StepList, Variations};
 use sim::nodes::marks::Coverage;
 use sim::nodes::{Mutant, Options, Scenario, StageCost, panics, run, tour};
 use std::collections::VecDeque;
@@ -74,6 +74,9 @@ struct Arguments {
     /// Run only the generated seeds whose setup has these words, such as nodes=3,bucket or two-clusters,compacted
     #[arg(long, requires = "generate", value_name = "WORDS", value_delimiter = ',')]
     with: Vec<String>,
+    /// Derive the steps of each seed from the `.steps` files of this directory, instead of drawing them
+    #[arg(long, requires = "generate", conflicts_with = "with", value_name = "DIRECTORY")]
+    vary: Option<PathBuf>,
     /// Look only for this kind of violation in generated steps
     #[arg(long)]
     check: Option<Check>,
@@ -145,6 +148,11 @@ fn read_lists(path: &Path) -> io::Result<Vec<StepList>> {
     Ok(files.iter().map(|file| read_lists(file)).collect::<io::Result<Vec<_>>>()?.concat())
 }
 
+fn read_variations(path: &Path) -> io::Result<Variations> {
+    let variations = Variations::new(read_lists(path)?);
+    variations.ok_or_else(|| io::Error::other(format!("{} has no list that can be varied", path.display())))
+}
+
 /// Runs generated seeds or step lists. Returns whether they passed, or with an injected bug, whether that was caught.
 fn run_generated(arguments: &Arguments) -> io::Result<bool> {
     let options = generator::Options {
@@ -172,6 +180,7 @@ fn run_generated(arguments: &Arguments) -> io::Result<bool> {
         jobs: jobs(arguments),
         cpu_minutes,
         features: arguments.with.clone(),
+        variations: arguments.vary.as_deref().map(read_variations).transpose()?,
         shrinks,
         lists_marks,
     };

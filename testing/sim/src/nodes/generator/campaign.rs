@@ -1,7 +1,7 @@
 //! Runs seeds and step lists, each in its own process, and prints the results.
 use super::draw::Generator;
 use super::shrink::shrink;
-use super::{Check, Options, Report, StepList, Violation};
+use super::{Check, Options, Report, StepList, Variations, Violation};
 use crate::nodes::marks::Coverage;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -23,6 +23,8 @@ pub struct Campaign {
     pub cpu_minutes: Option<f64>,
     /// Only the seeds run whose setup has these words.
     pub features: Vec<String>,
+    /// If set, a seed runs a variation of these lists instead of drawn steps.
+    pub variations: Option<Variations>,
     /// Whether a failing run is reduced.
     pub shrinks: bool,
     /// Whether the coverage marks that no run has reached are listed.
@@ -75,10 +77,21 @@ impl Campaign {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
     }
 
-    fn run_list(&self, list: &StepList, options: Options) -> io::Result<Report> {
+    fn start_list(&self, list: &StepList, options: Options) -> io::Result<Child> {
         let mut child = self.start(["--replay", "/dev/stdin"], options)?;
         child.stdin.take().expect("it is piped").write_all(list.to_string().as_bytes())?;
-        report_of(child)
+        Ok(child)
+    }
+
+    fn start_seed(&self, seed: u64) -> io::Result<Child> {
+        match &self.variations {
+            Some(variations) => self.start_list(&variations.of(seed), self.options),
+            None => self.start(["--seed", &seed.to_string()], self.options),
+        }
+    }
+
+    fn run_list(&self, list: &StepList, options: Options) -> io::Result<Report> {
+        report_of(self.start_list(list, options)?)
     }
 
     /// Runs lists, and prints them with the outcome of each step. Returns whether all passed and reached their coverage marks.
@@ -145,8 +158,7 @@ impl Campaign {
                 let seed =
                     seed.ok_or_else(|| io::Error::other(format!("no seed has all of {:?}", self.features)))?;
                 next = seed.wrapping_add(1);
-                let (child, sender) =
-                    (self.start(["--seed", &seed.to_string()], self.options)?, sender.clone());
+                let (child, sender) = (self.start_seed(seed)?, sender.clone());
                 std::thread::spawn(move || sender.send((seed, report_of(child))).is_ok());
                 (started, running) = (started + 1, running + 1);
             }
@@ -189,8 +201,9 @@ impl Campaign {
             print!("{}", coverage.report()?);
         }
         for (check, (count, seed, _, report)) in &kinds {
+            let vary = if self.variations.is_some() { " --vary DIRECTORY" } else { "" };
             println!(
-                "{check}: {count} seeds; replay: cargo xtask sim --generate --seed {seed} --check {check} --shrink"
+                "{check}: {count} seeds; replay: cargo xtask sim --generate{vary} --seed {seed} --check {check} --shrink"
             );
             report
                 .violation(Some(*check))

@@ -2,7 +2,7 @@
 //!
 //! | Files | Job |
 //! |---|---|
-//! | `steps`, `draw` | What a run consists of, and how a seed selects it |
+//! | `steps`, `draw`, `variation` | What a run consists of, and how a seed draws it or derives it from other lists |
 //! | `simulation`, `execute` | The clusters, and the execution of a step |
 //! | `client`, `topics`, `producers`, `consumers`, `shares`, `local_groups`, `long_running` | Kafka applications |
 //! | `znodes`, `sessions`, `undo`, `schemas` | Other applications |
@@ -58,10 +58,12 @@ mod transaction_aborts;
 mod tree_restores;
 mod unclean_elections;
 mod undo;
+mod variation;
 mod znodes;
 
 pub use model::Check;
 pub use steps::StepList;
+pub use variation::Variations;
 pub(super) use znodes::LOCKS;
 
 use super::random::SeededRandom;

@@ -624,6 +624,21 @@ impl fmt::Display for StepList {
     }
 }
 
+impl FromStr for Step {
+    type Err = String;
+
+    fn from_str(line: &str) -> Result<Step, String> {
+        let mut words = line.split_whitespace().filter(|word| ![OTHER_CLUSTER, UNTIL_DONE].contains(word));
+        let name = words.next().unwrap_or_default().to_owned();
+        let action = parsed(line, Value::Object(Map::from_iter([(name, fields_of(words))])))?;
+        Ok(Step {
+            action,
+            is_at_other_cluster: line.contains(OTHER_CLUSTER),
+            is_repeated: line.contains(UNTIL_DONE),
+        })
+    }
+}
+
 impl FromStr for StepList {
     type Err = String;
 
@@ -636,22 +651,11 @@ impl FromStr for StepList {
         if setup.nodes == 0 {
             return Err("the setup needs `nodes=1` or more".to_owned());
         }
-        let step = |line: &str| -> Result<Step, String> {
-            let mut words =
-                line.split_whitespace().filter(|word| ![OTHER_CLUSTER, UNTIL_DONE].contains(word));
-            let name = words.next().unwrap_or_default().to_owned();
-            let action = parsed(line, Value::Object(Map::from_iter([(name, fields_of(words))])))?;
-            Ok(Step {
-                action,
-                is_at_other_cluster: line.contains(OTHER_CLUSTER),
-                is_repeated: line.contains(UNTIL_DONE),
-            })
-        };
         let (mut steps, mut marks) = (Vec::new(), Vec::new());
         for line in lines {
             match line.strip_prefix(REACHES) {
                 Some(mark) => marks.push(mark.trim().to_owned()),
-                None => steps.push(step(line)?),
+                None => steps.push(line.parse()?),
             }
         }
         Ok(StepList { setup, steps, marks })
