@@ -51,8 +51,8 @@ impl Variations {
             let suffix = donor.steps[rng.index(donor.steps.len())..].iter().map(|it| renamed(*it, &names));
             let steps = &mut list.steps;
             match rng.below(20) {
-                ..6 => steps.extend(suffix),
-                ..17 => {
+                0..6 => steps.extend(suffix),
+                6..17 => {
                     let at = rng.index(steps.len() + 1);
                     steps.splice(at..at, suffix.take(*rng.pick(&[1, 1, 2, 3])));
                 }
