@@ -387,6 +387,10 @@ impl Model {
             for (key, (offset, id)) in
                 last_of_key.into_iter().filter(|(_, it)| !self.writes[&it.1].is_tombstone)
             {
+                // A delete delay keeps the records of a DeleteRecords, whose keys the link cannot compare with the source's.
+                if offset < partition.deleted_below {
+                    continue;
+                }
                 // Markers of a failover can have the offsets of lost records.
                 let end = observed.records.keys().last().map_or(0, |last| last + 1);
                 let last = self.successors(partition, offset, id).filter(|(later, _)| *later < end).last();
@@ -613,8 +617,12 @@ impl Model {
         // A loss is reported once. Records that were deleted on request stay, because a standby can still have them.
         let missing = self.missing(topic, partition, Some(observed), now_ms);
         let mut records = partition.records.clone();
+        let returned = observed.records.range(..partition.deleted_below);
+        let returned_keys: BTreeSet<_> = returned.map(|(_, (id, _))| self.writes[id].key).collect();
         records.retain(|offset, id| match is_lossy {
-            true => *offset < end && self.writes[id].is_tombstone,
+            true => {
+                *offset < end && self.writes[id].is_tombstone && !returned_keys.contains(&self.writes[id].key)
+            }
             false => !missing.contains(&(*offset, *id)),
         });
         records.extend(observed.records.iter().map(|(offset, (id, _))| (*offset, *id)));
