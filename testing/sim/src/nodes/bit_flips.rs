@@ -30,7 +30,9 @@ pub(super) fn flip_any(medium: &mut Medium, rng: &mut SeededRandom) -> Option<St
         true => {
             let (batches, _) = batches(&path, content);
             let (batch, field) = (batches.get(rng.index(batches.len()))?, rng.pick(&BATCH_FIELDS));
-            (batch.at, field.start + rng.index(field.end.min(batch.size) - field.start))
+            let within = field.start + rng.index(field.end.min(batch.size) - field.start);
+            // Compaction can leave a batch that has only its header.
+            (batch.at, within.min(batch.size - 1))
         }
         false => (0, rng.index(content.len())),
     };
