@@ -50,11 +50,15 @@ impl Simulation {
 
     /// Ends the faults within a cluster, and waits until it is healthy.
     pub(super) fn settle(&mut self, cluster: usize) -> Result<(), Ended> {
+        self.settle_after(cluster, &Occasion::Steady)
+    }
+
+    fn settle_after(&mut self, cluster: usize, occasion: &Occasion) -> Result<(), Ended> {
         self.end_faults(cluster);
         let began_ms = self.hosts.now_ms;
         let needs_writes = cluster == self.active && !self.is_calm(cluster) && self.has_znodes();
         let mut untested: Vec<usize> = self.hosts.nodes_of(cluster).filter(|_| needs_writes).collect();
-        while let Some(obstacle) = self.obstacle(cluster, &mut untested)? {
+        while let Some(obstacle) = self.obstacle(cluster, occasion, &mut untested)? {
             let text = format!("{} has no faults, but {obstacle}", CLUSTER_NAMES[cluster]);
             self.require_in_time(began_ms, Check::NoRecovery, text)?;
             self.wait(200)?;
@@ -71,7 +75,12 @@ impl Simulation {
     }
 
     /// Why a cluster is not healthy yet. `untested` are the nodes that must still accept a znode write.
-    fn obstacle(&mut self, cluster: usize, untested: &mut Vec<usize>) -> Result<Option<String>, Ended> {
+    fn obstacle(
+        &mut self,
+        cluster: usize,
+        occasion: &Occasion,
+        untested: &mut Vec<usize>,
+    ) -> Result<Option<String>, Ended> {
         let nodes = self.hosts.nodes_of(cluster);
         self.end_move_throttle(cluster)?;
         let problem = self.attend_to_problems(cluster)?;
@@ -82,6 +91,7 @@ impl Simulation {
             return Ok(Some(obstacle));
         }
         while let Some(&node) = untested.last() {
+            self.forget_uncopied_sequence_numbers(occasion);
             if !self.try_write_znode(ZnodeWrite::Lock, node)? {
                 return Ok(Some(format!("node {node} accepts no znode write")));
             }
@@ -214,7 +224,7 @@ impl Simulation {
     /// Reads everything from the cluster that orders the writes, and judges it.
     pub(super) fn audit(&mut self, occasion: Occasion) -> Result<(), Ended> {
         self.producer = None;
-        self.settle(self.active)?;
+        self.settle_after(self.active, &occasion)?;
         if !matches!(occasion, Occasion::Steady) {
             self.clusters.iter_mut().for_each(|it| it.balancing.replication_factors.clear());
             self.clusters.iter_mut().for_each(|it| it.balancing.kept_replicas.clear());

@@ -195,6 +195,15 @@ impl Simulation {
         self.hosts.nodes_of(cluster).filter_map(lost_at).chain(replaced).collect()
     }
 
+    /// If a failover precedes the copy of the locks' parent, their sequence numbers start again. The model must know that before a
+    /// health check takes a lock, because that creates the parent before [`Self::adopt_znodes`] can find it absent.
+    pub(super) fn forget_uncopied_sequence_numbers(&self, occasion: &Occasion) {
+        let lacks_parent = |node: usize| self.read_tree(node, |tree| tree.get(LOCKS).is_none()) == Some(true);
+        if matches!(occasion, Occasion::Failover(_)) && self.hosts.nodes_of(self.active).all(lacks_parent) {
+            self.model.borrow_mut().numbers.remove(&Number::Sequence);
+        }
+    }
+
     /// Gives up the znodes that the active cluster lacks. A znode of which it has never heard starts its counters again.
     pub(super) fn adopt_znodes(&self, occasion: &Occasion) {
         let values = self.values_at(self.hosts.nodes_of(self.active).start);
