@@ -39,8 +39,8 @@ pub(super) enum Occasion {
         reports: Vec<String>,
         /// Older writes are in the backup too.
         backup_ms: u64,
-        /// The topics that the restored znodes of all nodes lack. One that `zoolog loss restore` has brought back since the backup
-        /// has older writes, which are in stray directories again.
+        /// The topics that the backup lacks, if all nodes get its znodes. One that `zoolog loss restore` has brought back since the
+        /// backup has older writes, which are in stray directories again.
         removed_topics: BTreeSet<Incarnation>,
         /// Present if only the znodes were restored, so that all partition directories and the bucket are intact. These topics have
         /// the same ID and number of partitions in the backup, and no report excuses a loss in them.

@@ -171,10 +171,18 @@ impl Simulation {
             return self.check().and_then(|()| done(cluster));
         }
         let before = self.model.borrow().history.current.clone();
-        let reverts_all_znodes = only_znodes && count >= nodes.len();
+        // If only a restored node begins a timeline, the nodes that were not restored take its znodes.
+        let reverts_all_znodes =
+            if count >= nodes.len() { only_znodes } else { recover == RecoveredNodes::One };
         let removed =
             before.iter().filter(|(name, it)| reverts_all_znodes && history.current.get(*name) != Some(*it));
         let removed_topics = removed.map(|(_, it)| *it).collect();
+        // A restored disk has no directory of a partition that is newer than the backup.
+        let mut on_all_replicas = before;
+        on_all_replicas.retain(|_, it| {
+            let partitions = self.model.borrow().history.topics[&*it].partitions.len();
+            only_znodes || history.topics.get(&*it).is_some_and(|topic| topic.partitions.len() == partitions)
+        });
         if cluster == self.active {
             self.rewind_model((count >= nodes.len()).then_some(history), only_znodes, recover);
         }
@@ -192,7 +200,7 @@ impl Simulation {
         if reverts_all_znodes {
             let current = self.model.borrow().history.current.clone();
             // Of a tiered topic, only the local segments remain.
-            let lost = before
+            let lost = on_all_replicas
                 .into_iter()
                 .filter(|(name, it)| current.get(name) != Some(it) && *name != TopicName::Tiered);
             self.stray_topics = lost.collect();
