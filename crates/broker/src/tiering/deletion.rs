@@ -74,6 +74,10 @@ impl Tiering {
         let objects = self.store.list(&topic_prefix(id)).await?;
         let keys: Vec<String> = objects.into_iter().map(|object| object.key).collect();
         if !keys.is_empty() {
+            // A link may have copied the topic again, and the listing may then include the uploads of the new copy.
+            if self.controller.is_topic_id_in_use(id).await? {
+                return Ok(0);
+            }
             self.delete_objects(&keys, history, zxid).await?;
         }
         Ok(keys.len())

@@ -8,6 +8,7 @@ use crate::controller::Controller;
 use crate::layout::{self, ConfigEntity, TopicAssignment};
 use crate::link::{LinkView, LinkedTopic};
 use crate::reconcile::create;
+use crate::tiering::reuse_topic_id;
 use crate::topic_check::wait_for_name_reuse;
 use crate::view::{ClusterView, is_internal_topic};
 use ensemble::{Coordinator, CoordinatorError, Write};
@@ -103,6 +104,7 @@ impl Controller {
         let view = self.view();
         let overrides = check_new(&view, topic)?;
         let partitions = self.assignment_of(&view, topic, &overrides)?;
+        let is_id_given = id.is_some();
         let id = id.unwrap_or_else(|| random_id(&*self.shared.options.world.random));
         let created = CreatedTopic {
             name: topic.name.clone(),
@@ -126,6 +128,9 @@ impl Controller {
         let assignment = TopicAssignment { failback_ms, ..TopicAssignment::new(id, partitions) };
         let topic_write = create(layout::topic_path(&topic.name), Some(layout::encode(&assignment)));
         writes.extend([config_write, topic_write]);
+        if is_id_given {
+            writes.extend(reuse_topic_id(&*coordinator, id, &topic.name, created.partitions).await?);
+        }
         match coordinator.multi(writes).await {
             Ok(_) => {}
             Err(error) if error.refused() == Some(TreeError::NodeExists) => {

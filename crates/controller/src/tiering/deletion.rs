@@ -1,14 +1,16 @@
 //! The znodes' part in deleting objects: marking a deleted topic, discarding the segments of a topic whose tiering is
-//! disabled, and removing znodes whose objects are gone.
+//! disabled or whose ID is used again, and removing znodes whose objects are gone.
 use super::view::unless_invalid;
 use super::znodes::{self, PartitionZnode, SegmentZnode, TopicZnode};
 use super::{RemoteLog, TieringError};
+use crate::admin::AdminError;
 use crate::controller::Controller;
 use crate::executor::{collect_subtree, delete};
 use crate::fenced_writes::WRITES_MAX;
 use crate::view::TopicView;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use remote::{PartitionId, RemoteSegment, SegmentId};
+use std::collections::BTreeSet;
 use tree::TreeError;
 use uuid::Uuid;
 
@@ -22,6 +24,43 @@ pub(crate) async fn mark_topic_deleted(
     let may_upload = topic.config.is_tiered() && coordinator.get(znodes::ROOT).await?.is_some();
     let marked = TopicZnode { name: topic.name.to_string(), deleted: true };
     Ok((version.is_some() || may_upload).then(|| znodes::write(path, &marked, version)))
+}
+
+/// The writes that let a new topic use the ID of a deleted one whose objects still exist, as a link's copy does. They give up the old
+/// segments and offsets, and allow uploads again. Those that do not fit into the transaction that creates the topic are committed here.
+pub(crate) async fn reuse_topic_id(
+    coordinator: &dyn Coordinator,
+    topic_id: Uuid,
+    name: &str,
+    partitions: i32,
+) -> Result<Vec<Write>, AdminError> {
+    let refusal = |reason: &dyn std::fmt::Display| {
+        AdminError::InvalidRequest(format!(
+            "The remote segments of a deleted topic with the ID of {name} cannot be discarded: {reason}"
+        ))
+    };
+    let path = znodes::topic_path(topic_id);
+    let found = znodes::read::<TopicZnode>(coordinator, &path).await.map_err(|error| refusal(&error))?;
+    let Some((_, version)) = found.filter(|(topic, _)| topic.deleted) else { return Ok(Vec::new()) };
+    let children = coordinator.children(&path).await?.unwrap_or_default();
+    let indexes: BTreeSet<i32> =
+        children.iter().filter_map(|it| it.parse().ok()).chain(0..partitions).collect();
+    let mut writes = Vec::new();
+    for index in indexes {
+        if writes.len() == WRITES_MAX {
+            writes.push(Write::Check { path: path.clone(), version });
+            coordinator.multi(std::mem::take(&mut writes)).await?;
+        }
+        let path = znodes::partition_path(PartitionId { topic_id, index });
+        let found =
+            znodes::read::<PartitionZnode>(coordinator, &path).await.map_err(|error| refusal(&error))?;
+        let (state, version) = found.unzip();
+        let next =
+            state.unwrap_or_default().discarded().ok_or_else(|| refusal(&"all generations are used"))?;
+        writes.push(znodes::write(path, &next, version));
+    }
+    writes.push(znodes::write(path, &TopicZnode { name: name.to_owned(), deleted: false }, Some(version)));
+    Ok(writes)
 }
 
 /// The writes that give up the remote segments and fence the running uploads of a topic's partitions from `first` on, as
@@ -129,6 +168,14 @@ impl Controller {
         Ok(found.is_some_and(|(topic, _)| topic.deleted) && self.view().topic_by_id(topic_id).is_none())
     }
 
+    /// Whether a topic has this ID, as of every change that was committed before this call.
+    pub async fn is_topic_id_in_use(&self, topic_id: Uuid) -> Result<bool, TieringError> {
+        let coordinator = self.coordinator()?;
+        coordinator.sync().await?;
+        let found = znodes::read::<TopicZnode>(&*coordinator, &znodes::topic_path(topic_id)).await?;
+        Ok(found.is_some_and(|(topic, _)| !topic.deleted) || self.view().topic_by_id(topic_id).is_some())
+    }
+
     /// Removes the znodes of expired segments after their objects were deleted.
     pub async fn forget_remote_segments(
         &self,
@@ -136,20 +183,26 @@ impl Controller {
         segments: &[SegmentId],
     ) -> Result<(), TieringError> {
         let paths: Vec<String> = segments.iter().map(|id| znodes::segment_path(partition, *id)).collect();
-        Ok(delete_all(&*self.coordinator()?, &paths).await?)
+        Ok(delete_all(&*self.coordinator()?, None, &paths).await?)
     }
 
-    /// Removes the znodes of a deleted topic after its objects were deleted.
+    /// Removes the znodes of a deleted topic after its objects were deleted, unless its ID is in use again.
     pub async fn forget_remote_topic(&self, topic_id: Uuid) -> Result<(), TieringError> {
-        let coordinator = self.coordinator()?;
-        let paths = collect_subtree(&*coordinator, znodes::topic_path(topic_id)).await?;
-        Ok(delete_all(&*coordinator, &paths).await?)
+        let (coordinator, path) = (self.coordinator()?, znodes::topic_path(topic_id));
+        let found = znodes::read::<TopicZnode>(&*coordinator, &path).await?;
+        let (_, version) = found.filter(|(topic, _)| topic.deleted).ok_or(TieringError::Outdated)?;
+        let paths = collect_subtree(&*coordinator, path.clone()).await?;
+        Ok(delete_all(&*coordinator, Some(Write::Check { path, version }), &paths).await?)
     }
 }
 
-async fn delete_all(coordinator: &dyn Coordinator, paths: &[String]) -> Result<(), CoordinatorError> {
+async fn delete_all(
+    coordinator: &dyn Coordinator,
+    check: Option<Write>,
+    paths: &[String],
+) -> Result<(), CoordinatorError> {
     for paths in paths.chunks(WRITES_MAX) {
-        coordinator.multi(paths.iter().cloned().map(delete).collect()).await?;
+        coordinator.multi(check.iter().cloned().chain(paths.iter().cloned().map(delete)).collect()).await?;
     }
     Ok(())
 }

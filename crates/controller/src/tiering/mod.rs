@@ -16,7 +16,7 @@ mod view;
 pub mod znodes;
 
 pub use commits::LeaderFence;
-pub(crate) use deletion::{discard_remaining, discard_writes, mark_topic_deleted};
+pub(crate) use deletion::{discard_remaining, discard_writes, mark_topic_deleted, reuse_topic_id};
 pub use marks::{MarkWriter, Ownership, TAKE_OVER_ADVICE};
 pub(crate) use view::RemoteItem;
 pub use view::{RemoteLog, RemoteView};
