@@ -112,6 +112,26 @@ async fn a_lost_marker_is_written_again_as_the_coordinator_had_decided() {
 }
 
 #[tokio::test]
+async fn an_earlier_decision_does_not_commit_a_transaction_whose_previous_marker_is_deleted() {
+    // A new producer epoch has no earlier decision, so its commit applies.
+    for (has_new_epoch, counts) in [(false, (1, 0)), (true, (0, 1))] {
+        let (node, mut client, mut writer) = after_one_commit(SETTINGS, false).await;
+        if has_new_epoch {
+            writer = Writer::new(node.client().await, "tx", false, TIMEOUT_MS).await;
+        }
+        writer.write(&mut client, "t").await;
+        assert_eq!(writer.end(has_new_epoch).await, ErrorCode::NONE);
+        wait_until(|| state_end(&node) == 7 + i64::from(has_new_epoch)).await;
+        let first_transaction = vec![DeleteRecords { topic: "t".into(), partition: 0, offset: 2 }];
+        assert_eq!(node.broker.delete_records(first_transaction, 10_000).await[0].error, ErrorCode::NONE);
+        let node = lose_power(node, SETTINGS, &[("t-0", 3)]).await;
+        wait_until(|| node.coordinators.transactions().hanging_ended() != (0, 0)).await;
+        assert_eq!(node.coordinators.transactions().hanging_ended(), counts);
+        node.stop().await;
+    }
+}
+
+#[tokio::test]
 async fn the_next_transaction_does_not_merge_with_one_that_lost_its_marker() {
     // Only the waiting producer can cause a check.
     let settings = [SETTINGS, &[(INTERVAL, "600000")]].concat();

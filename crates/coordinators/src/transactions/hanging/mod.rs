@@ -16,6 +16,7 @@
 mod evidence;
 mod failover;
 mod manual;
+mod previous_marker;
 mod queries;
 
 use super::api::{PartitionName, Producer};
@@ -23,10 +24,12 @@ use super::coordinator::Transactions;
 use crate::groups::OFFSETS_TOPIC;
 use base::{Counter, Mutex};
 use broker::{Appended, Marker, Partition};
-use evidence::{Evidence, OpenTransaction, Resolution, UNKNOWN_MARKER_MS};
+use evidence::{Evidence, OpenTransaction, Resolution};
 use futures_util::future::join_all;
 use kafka_wire::ErrorCode;
-use log::{Log, LogError, ProducerEntry, ReadLimits};
+use log::ProducerEntry;
+pub(super) use previous_marker::last_marker_before;
+use previous_marker::{PreviousMarker, previous_marker};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,8 +42,6 @@ const WARNING_INTERVAL_MS: u64 = 60_000;
 /// For how many check intervals at most a transaction is skipped after only `__transaction_state` has shown it to be live. That log can
 /// lose the transaction before its timeout, as when a fail-back replaces the log with the new source's.
 const LIVE_INTERVALS: i32 = 6;
-/// How many offsets before a transaction are searched for the producer's previous marker at first; the range doubles until it is found.
-const SEARCH_OFFSETS: i64 = 256;
 /// How much of a log is read at a time.
 const READ_BYTES: usize = 1 << 20;
 
@@ -76,21 +77,6 @@ impl Hanging {
             self.urgent.notify_one();
         }
         waits
-    }
-}
-
-/// A producer's marker in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PreviousMarker {
-    pub(super) producer_epoch: i16,
-    pub(super) time_ms: i64,
-}
-
-impl PreviousMarker {
-    /// Its time, if that can be compared with the times of this producer epoch's decisions. They increase only within an epoch: a marker
-    /// of another epoch can have a timestamp from another broker's clock, or from before a clock was set back.
-    pub(super) fn time_in_epoch(self, producer_epoch: i16) -> Option<i64> {
-        (self.producer_epoch == producer_epoch).then_some(self.time_ms)
     }
 }
 
@@ -386,68 +372,11 @@ impl Transactions {
 
     /// The marker of the producer's previous transaction in the partition.
     async fn previous_marker(&self, suspect: &Suspect) -> Result<Option<PreviousMarker>, ErrorCode> {
-        if suspect.entry.coordinator_epoch < 0 {
-            return Ok(None);
-        }
-        let (log, open) = (suspect.partition.log().clone(), suspect.open.clone());
-        let search = move || last_marker_before(&log, open.producer.id, open.first_offset, i64::MAX);
-        let has_remote_records =
-            || suspect.partition.log_start_offset() < suspect.partition.log().log_start_offset();
-        match self.world.workers.blocking(search).await {
-            Ok(Ok(None)) if has_remote_records() => Ok(Some(PreviousMarker {
-                producer_epoch: suspect.open.producer.epoch,
-                time_ms: UNKNOWN_MARKER_MS,
-            })),
+        let (log, open, entry) =
+            (suspect.partition.log().clone(), suspect.open.clone(), suspect.entry.clone());
+        match self.world.workers.blocking(move || previous_marker(&log, &open, &entry)).await {
             Ok(Ok(found)) => Ok(found),
             _ => Err(ErrorCode::KAFKA_STORAGE_ERROR),
         }
     }
-}
-
-/// The producer's last marker below the offset `until`, of those with a timestamp up to `latest_ms`.
-pub(super) fn last_marker_before(
-    log: &Log,
-    producer_id: i64,
-    mut until: i64,
-    latest_ms: i64,
-) -> Result<Option<PreviousMarker>, LogError> {
-    let mut range = SEARCH_OFFSETS;
-    while until > log.log_start_offset() {
-        let from = until.saturating_sub(range).max(log.log_start_offset());
-        let (mut offset, mut found) = (from, None);
-        while offset < until {
-            let batches =
-                log.read_batches(offset, ReadLimits { max_bytes: READ_BYTES, at_least_one: true, until })?;
-            let before = offset;
-            for batch in batches {
-                let header = batch.header();
-                if header.is_control()
-                    && header.producer_id == producer_id
-                    && header.max_timestamp <= latest_ms
-                {
-                    found = Some(PreviousMarker {
-                        producer_epoch: header.producer_epoch,
-                        time_ms: header.max_timestamp,
-                    });
-                }
-                offset = header.next_offset();
-            }
-            if offset <= before {
-                // Compaction has removed the rest of the range.
-                break;
-            }
-        }
-        if found.is_some() {
-            return Ok(found);
-        }
-        (until, range) = (from, range.saturating_mul(2));
-    }
-    if log.config().local_retention.is_none() {
-        return Ok(None);
-    }
-    // The marker may be only in the bucket. The first snapshot has its time if it was the producer's last batch.
-    // Decision times increase within a producer epoch, so a later marker there implies the earlier ones of its epoch.
-    let entry = log.producers_at(log.segment_offsets().first().copied().unwrap_or(0))?.0.remove(&producer_id);
-    let ended = entry.filter(|it| it.coordinator_epoch >= 0 && it.transaction_first_offset.is_none());
-    Ok(ended.map(|it| PreviousMarker { producer_epoch: it.epoch, time_ms: it.last_timestamp.min(latest_ms) }))
 }
