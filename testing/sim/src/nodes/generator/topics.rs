@@ -103,10 +103,13 @@ impl Client {
         if let Ok(Response::CreateTopics(response)) = &result {
             model.topic_ids.insert(response.topics[0].topic_id, incarnation);
         }
-        // An attempt that failed with NOT_CONTROLLER can have taken effect.
-        let exists = result.as_ref().is_err_and(|it| it.code == Some(ErrorCode::TOPIC_ALREADY_EXISTS));
+        // An attempt that failed with NOT_CONTROLLER can have taken effect, as in Apache Kafka. It may have been the last attempt, or
+        // the last one that reached a node.
+        let may_exist = result.as_ref().is_err_and(|it| {
+            matches!(it.code, None | Some(ErrorCode::TOPIC_ALREADY_EXISTS | ErrorCode::NOT_CONTROLLER))
+        });
         let topic = model.topic(incarnation);
-        topic.is_uncertain |= exists;
+        topic.is_uncertain |= may_exist;
         topic.may_be_absent = topic.is_uncertain && result.is_err();
         if result.is_ok() || topic.is_uncertain {
             model.history.current.insert(name, incarnation);
