@@ -261,6 +261,13 @@ impl PartitionView {
         if isr.iter().filter(|id| !self.full.contains(id)).count() >= needed { &self.full } else { &[] }
     }
 
+    /// The smallest ISR that commits records: `min.insync.replicas`, capped at the replication factor. The replicas that a reassignment
+    /// is adding do not raise the cap, or writes would fail until they have caught up.
+    pub fn min_isr(&self, min_insync_replicas: i32) -> usize {
+        let factor = self.replicas.iter().filter(|id| !self.adding.contains(id)).count();
+        usize::try_from(min_insync_replicas).unwrap_or(0).min(factor).max(1)
+    }
+
     /// Whether its replicas are being moved (KIP-455).
     pub fn is_reassigning(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()

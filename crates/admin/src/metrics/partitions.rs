@@ -72,8 +72,7 @@ fn led<'a>(
                     |(_, named)| Cow::Borrowed(named),
                 ),
                 state,
-                min_in_sync: (topic.config.min_insync_replicas.max(1).unsigned_abs() as usize)
-                    .min(state.replicas.len()),
+                min_in_sync: state.min_isr(topic.config.min_insync_replicas),
                 offsets: found.map(|(one, _)| (one.high_watermark, one.log_start_offset)),
             });
         }

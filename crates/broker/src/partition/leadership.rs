@@ -58,7 +58,7 @@ impl Role {
 /// The topic settings that apply to a replica, other than those of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReplicaSettings {
-    /// `min.insync.replicas`.
+    /// `min.insync.replicas`, capped at the number of replicas before any reassignment in progress.
     pub(crate) min_insync: usize,
     /// Whether it is throttled as a leader (`leader.replication.throttled.replicas`).
     pub(crate) sends_throttled: bool,

@@ -445,7 +445,7 @@ impl Partitions {
             let terms = ReplicaSettings {
                 link: LinkMode::of(view, &topic.name),
                 allows_unclean: topic.config.unclean_leader_election_enable,
-                min_insync: topic.config.min_insync_replicas.max(1).unsigned_abs() as usize,
+                min_insync: state.min_isr(topic.config.min_insync_replicas),
                 move_target: state.move_reason.and(state.adding.first().copied()),
                 sends_throttled: topic.config.leader_throttled_replicas.contains(index, node_id),
                 copies_throttled: topic.config.follower_throttled_replicas.contains(index, node_id),
