@@ -13,7 +13,7 @@ use std::path::Path;
 
 const SLOW_MS: u64 = 30;
 /// Longer than the time after which a replica with a hanging file goes offline.
-const HANG_MS: u64 = 4_000;
+pub(super) const HANG_MS: u64 = 4_000;
 /// How long a node with a new disk gets to join.
 const JOIN_MS: u64 = 5_000;
 const FLIPS_MAX: u64 = 3;

@@ -1,5 +1,6 @@
 //! The steps that take a cluster or its bucket back in time, or copy it.
 use super::client::{Content, Entry, entries};
+use super::disks::HANG_MS;
 use super::execute::{Outcome, done, skipped};
 use super::judge::Occasion;
 use super::model::{Check, Finding, History, Model, NO_OFFSET, Number, WriteId};
@@ -22,7 +23,7 @@ use uuid::Uuid;
 
 /// How long a node may take to notice that it is a copy, or behind.
 const DETECTION_MS: u64 = 3_000;
-/// How long after its last request to the bucket a replica may still delete a segment.
+/// How long after its last request to the bucket a replica may still delete a segment, unless a disk call blocks it.
 const DELETION_MS: u64 = 100;
 /// The first zxid of a timeline is at least this many for each millisecond since 2025; see docs/internals/timelines.md.
 const ZXIDS_PER_MS: i64 = 1_024;
@@ -436,7 +437,7 @@ impl Simulation {
         self.hosts.buckets[0].set_objects(remaining);
         self.disturb(0);
         self.clusters[0].may_need_take_over = true;
-        self.wait(DELETION_MS)?;
+        self.wait_for_local_deletions(&batches)?;
         // A restore would bring back disks without these records.
         self.backup.take_if(|_| !destroyed.is_empty());
         let disks: Vec<_> = self.hosts.nodes_of(0).map(|node| self.copies_on_disk(node, &batches)).collect();
@@ -452,6 +453,25 @@ impl Simulation {
         model.keep_in_bucket(&last_copies);
         model.destroyed.extend(destroyed.difference(&rebuildable));
         Ok(text)
+    }
+
+    /// A replica that saw the objects before their removal still deletes its segment. A slow or hanging disk delays that.
+    fn wait_for_local_deletions(&mut self, uploaded: &[Entry]) -> Result<(), Ended> {
+        self.wait(DELETION_MS)?;
+        let is_blocked = |simulation: &Simulation, node: usize| {
+            simulation.hosts.all[node].process.as_ref().is_some_and(Process::is_blocked)
+        };
+        let mut blocked: Vec<usize> = self.hosts.nodes_of(0).collect();
+        blocked.retain(|node| is_blocked(self, *node) && !self.copies_on_disk(*node, uploaded).is_empty());
+        if blocked.is_empty() {
+            return Ok(());
+        }
+        // The call of a paused node does not return.
+        let deadline_ms = self.hosts.now_ms + HANG_MS;
+        while self.hosts.now_ms < deadline_ms && blocked.iter().any(|node| is_blocked(self, *node)) {
+            self.wait(1)?;
+        }
+        self.wait(DELETION_MS)
     }
 
     /// The bucket keeps a `.log` without a `.meta` while that is the last copy of a record.
