@@ -137,7 +137,8 @@ impl Driver {
             }
         }
         let warnings = match crate::verify::common_ends(&self.context.local, source, &copies).await {
-            Ok(ends) => {
+            Ok(mut ends) => {
+                ends.values_mut().flatten().for_each(|end| *end = end.for_copy());
                 for (group, offsets) in &groups {
                     self.rewind_share_group(source, group, offsets, &ends, &mut report).await;
                 }
@@ -242,7 +243,8 @@ impl Driver {
 mod tests {
     use super::*;
 
-    const EQUAL: CommonEnd = CommonEnd { offset: 16, is_known: true, local_end: Some(16) };
+    const EQUAL: CommonEnd =
+        CommonEnd { offset: 16, is_known: true, local_end: Some(16), earlier_start: None };
     const DIVERGING: CommonEnd = CommonEnd { offset: 8, ..EQUAL };
 
     #[test]
