@@ -39,9 +39,9 @@ pub(super) enum Occasion {
         reports: Vec<String>,
         /// Older writes are in the backup too.
         backup_ms: u64,
-        /// The topics that the backup lacks, if all nodes get its znodes. One that `zoolog loss restore` has brought back since the
-        /// backup has older writes, which are in stray directories again.
-        removed_topics: BTreeSet<Incarnation>,
+        /// How many partitions of each topic the backup's znodes have, if all nodes get them. Any other one that `zoolog loss restore`
+        /// or CreatePartitions has brought back since the backup has older writes, which are in stray directories again.
+        listed_partitions: BTreeMap<Incarnation, usize>,
         /// Present if only the znodes were restored, so that all partition directories and the bucket are intact. These topics have
         /// the same ID and number of partitions in the backup, and no report excuses a loss in them.
         intact_topics: Option<BTreeSet<String>>,
@@ -333,8 +333,9 @@ impl Model {
                 {
                     findings.push((Check::RecordLost, format!("after a restore of only the znodes, {text}")));
                 }
-                Occasion::Loss { backup_ms, removed_topics, .. } => {
-                    let is_removed = found.is_none() && removed_topics.contains(&incarnation);
+                Occasion::Loss { backup_ms, listed_partitions, .. } => {
+                    let is_removed = observed.is_none()
+                        && listed_partitions.get(&incarnation).is_some_and(|count| index >= *count);
                     let is_older = self.writes[&id].acknowledged_ms.is_some_and(|at_ms| at_ms < *backup_ms);
                     if is_older && !is_removed {
                         findings.push((Check::RecordLost, format!("{text}, which the backup has")));

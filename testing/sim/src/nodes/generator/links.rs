@@ -13,7 +13,7 @@ use ensemble::ZNODES_TOPIC;
 use kafka_wire::Response;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -386,7 +386,7 @@ impl Simulation {
                 Occasion::Loss {
                     reports: Vec::new(),
                     backup_ms: 0,
-                    removed_topics: BTreeSet::new(),
+                    listed_partitions: BTreeMap::new(),
                     intact_topics: None,
                 }
             }

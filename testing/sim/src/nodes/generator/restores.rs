@@ -175,9 +175,14 @@ impl Simulation {
         // If only a restored node begins a timeline, the nodes that were not restored take its znodes.
         let reverts_all_znodes =
             if count >= nodes.len() { only_znodes } else { recover == RecoveredNodes::One };
-        let removed =
-            before.iter().filter(|(name, it)| reverts_all_znodes && history.current.get(*name) != Some(*it));
-        let removed_topics = removed.map(|(_, it)| *it).collect();
+        let mut listed_partitions = BTreeMap::new();
+        for (name, it) in before.iter().filter(|_| reverts_all_znodes) {
+            if history.current.get(name) != Some(it) {
+                listed_partitions.insert(*it, 0);
+            } else if let Some((.., count)) = topics.iter().find(|(listed, ..)| listed == name.as_str()) {
+                listed_partitions.insert(*it, *count);
+            }
+        }
         // A restored disk has no directory of a partition that is newer than the backup.
         let mut on_all_replicas = before;
         on_all_replicas.retain(|_, it| {
@@ -196,7 +201,7 @@ impl Simulation {
         self.audit(if is_whole {
             Occasion::Switch
         } else {
-            Occasion::Loss { reports: Vec::new(), backup_ms: taken_ms, removed_topics, intact_topics }
+            Occasion::Loss { reports: Vec::new(), backup_ms: taken_ms, listed_partitions, intact_topics }
         })?;
         if reverts_all_znodes {
             let current = self.model.borrow().history.current.clone();
