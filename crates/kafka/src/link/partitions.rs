@@ -103,7 +103,9 @@ impl Relay<'_> {
             self.send(connection, version.min(PRODUCE_BY_NAME_UNTIL), request.into(), REQUEST_TIMEOUT)
         };
         let names = accepted.iter().map(|(name, _)| name.clone()).collect();
-        let requests = self.upstream.send_to_leaders(names, connections, &send).await;
+        // With acks=0, the client neither waits nor retries.
+        let may_send = || self.may_still_send((request.acks != 0).then_some(request.timeout_ms));
+        let requests = self.upstream.send_to_leaders(names, connections, &may_send, &send).await;
         ForwardedBatches { batches: outcomes, requests }
     }
 
@@ -218,7 +220,9 @@ impl Relay<'_> {
             self.send(connection, DeleteRecordsRequest::VERSION_MAX, request.into(), REQUEST_TIMEOUT)
         };
         let names = remote.iter().map(name).collect();
-        let requests = self.upstream.send_to_leaders(names, &mut Connections::default(), &send).await;
+        let may_send = || self.may_still_send(Some(timeout_ms));
+        let requests =
+            self.upstream.send_to_leaders(names, &mut Connections::default(), &may_send, &send).await;
         let mut local = self.forwarder.broker.delete_records(local, timeout_ms).await.into_iter();
         let collecting = self.upstream.collect::<DeleteRecordsRequest, _>(requests, split_deleted);
         let mut remote = self.unless_failing_over(collecting).await.unwrap_or_default().into_iter();
@@ -257,7 +261,8 @@ impl Upstream {
             let version = connection.version(ApiKey::ListOffsets, list_offsets::VERSION)?;
             Ok(connection.send(version, request.into(), LOOKUP_TIMEOUT))
         };
-        let requests = self.send_to_leaders(names.clone(), &mut Connections::default(), &send).await;
+        let requests =
+            self.send_to_leaders(names.clone(), &mut Connections::default(), &|| true, &send).await;
         self.collect::<ListOffsetsRequest, _>(requests, split_listed).await
     }
 }

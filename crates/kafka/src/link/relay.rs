@@ -1,7 +1,7 @@
 //! The access to the source of a cluster link, for one request or one run of produce requests.
 //!
-//! Invariant: a response of the source is returned only if this broker still has its lease and the registration under which the
-//! request was admitted. Otherwise a promotion may have chosen its cut without waiting for this node.
+//! Invariant: a request is sent, and its response returned, only if this broker still has its lease and the registration under which
+//! the request was admitted. Otherwise a promotion may have chosen its cut without waiting for this node.
 use super::upstream::{Sent, Upstream, unavailable};
 use super::{Forwarder, Mode, versions};
 use crate::errors::Failure;
@@ -14,9 +14,12 @@ use net::Address;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The timeout of a forwarded request. It is below the default request timeout of clients, so that they receive the error.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+/// How long a request may wait for a connection to the source, however short its own timeout is.
+const CONNECTION_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// Forwards or refuses the parts of a request that concern the source.
 pub(crate) struct Relay<'a> {
@@ -27,6 +30,7 @@ pub(crate) struct Relay<'a> {
     /// The client ID that the source sees.
     pub(crate) client_id: Str,
     broker_epoch: Option<i64>,
+    admitted_at: Instant,
     has_version_mismatch: AtomicBool,
 }
 
@@ -44,6 +48,7 @@ impl<'a> Relay<'a> {
             mode,
             client_id: Str::default(),
             broker_epoch: view.brokers.get(&forwarder.node_id).map(|broker| broker.epoch),
+            admitted_at: Instant::now(),
             has_version_mismatch: AtomicBool::new(false),
         }
     }
@@ -82,6 +87,14 @@ impl<'a> Relay<'a> {
             }
             Mode::ReadOnly => Err(self.read_only()),
         }
+    }
+
+    /// Whether a request may still be sent after the wait for a connection. After `timeout_ms` its client has stopped waiting and
+    /// has usually retried, so it would take effect after later requests, possibly in a new topic of the same name.
+    pub(super) fn may_still_send(&self, timeout_ms: Option<i32>) -> bool {
+        let limit = |ms: i32| Duration::from_millis(ms.max(0) as u64).max(CONNECTION_WAIT_MIN);
+        timeout_ms.is_none_or(|ms| self.admitted_at.elapsed() <= limit(ms))
+            && self.check(ErrorCode::NOT_LEADER_OR_FOLLOWER).is_ok()
     }
 
     /// The error for a write to a standby.

@@ -185,10 +185,12 @@ impl Upstream {
     }
 
     /// Calls `send` once per leader, with the positions of its partitions. It does not wait for the responses.
+    /// It omits a leader if `may_send` returns false once the connection is open. Those partitions get a retriable error.
     pub(super) async fn send_to_leaders(
         &self,
         partitions: Vec<PartitionName>,
         connections: &mut Connections,
+        may_send: &(dyn Fn() -> bool + Sync),
         send: &SendPartitions<'_>,
     ) -> LeaderRequests {
         let found = self.find_leaders(&partitions).await;
@@ -209,8 +211,11 @@ impl Upstream {
                 let connection = self.source.connect(&leader).await;
                 connections.0.insert(leader.clone(), connection);
             }
-            let sent =
-                connections.0[&leader].as_ref().map_err(Clone::clone).and_then(|it| send(it, &positions));
+            let sent = match &connections.0[&leader] {
+                Ok(_) if !may_send() => continue,
+                Ok(connection) => send(connection, &positions),
+                Err(error) => Err(error.clone()),
+            };
             requests.push((positions, sent));
         }
         LeaderRequests { partitions, requests }
