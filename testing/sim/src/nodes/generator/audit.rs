@@ -371,6 +371,16 @@ impl Simulation {
         node: usize,
         name: TopicName,
     ) -> BTreeMap<usize, BTreeMap<i64, Entry>> {
+        self.stored_batches(node, name, false)
+    }
+
+    /// Like `batches_on_disk`. With `only_flushed`, it omits the writes that a power loss can drop.
+    pub(super) fn stored_batches(
+        &self,
+        node: usize,
+        name: TopicName,
+        only_flushed: bool,
+    ) -> BTreeMap<usize, BTreeMap<i64, Entry>> {
         let (medium, prefix) = (self.hosts.all[node].medium.lock(), format!("{name}-"));
         let partition_of = |path: &Path| -> Option<usize> {
             let index = path.parent()?.file_name()?.to_str()?.strip_prefix(&prefix)?.parse().ok()?;
@@ -379,6 +389,7 @@ impl Simulation {
         let mut partitions = BTreeMap::<_, BTreeMap<_, _>>::new();
         for (path, bytes) in medium.list(Path::new("/")) {
             let Some(index) = partition_of(&path) else { continue };
+            let bytes = if only_flushed { medium.flushed(&path) } else { bytes };
             let batches = stored_entries(Bytes::copy_from_slice(bytes)).into_iter();
             partitions.entry(index).or_default().extend(batches.map(|it| (it.offset, it)));
         }

@@ -494,12 +494,13 @@ impl Simulation {
     }
 
     /// The records of `uploaded` that a node's disk has. A batch of an earlier leader epoch does not count: the producer has
-    /// retried it at a later leader, and the former leader must truncate its own.
+    /// retried it at a later leader, and the former leader must truncate its own. With fsync, any kill can be a power loss, so an
+    /// unflushed batch does not count either.
     fn copies_on_disk(&self, node: usize, uploaded: &[Entry]) -> Vec<WriteId> {
         let is_copy = |stored: &Entry| {
             uploaded.iter().any(|it| it.id() == stored.id() && it.leader_epoch <= stored.leader_epoch)
         };
-        let partitions = self.batches_on_disk(node, TopicName::Tiered).into_values();
+        let partitions = self.stored_batches(node, TopicName::Tiered, self.setup.fsync).into_values();
         partitions.flat_map(BTreeMap::into_values).filter(is_copy).filter_map(|it| it.id()).collect()
     }
 }
