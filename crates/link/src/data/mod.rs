@@ -3,7 +3,7 @@
 //! `assignment` runs one worker per source broker. While the source orders the writes, that is `worker`: it uses `comparison` to check
 //! that each log is a prefix of the source's, and `follower::Fetcher` to extend it. After a promotion it is `write_back`, and
 //! `producer_epochs` prepares the source's coordinators for a demotion. `pipeline` orders its requests. `deleted_keys`
-//! finds the keys whose tombstones a copy has missed, and `lost_markers` the transactions whose markers the source has lost.
+//! finds the keys whose tombstones a copy has missed, and `lost_markers` the transactions whose markers the source has lost or compacted.
 //! `replica` has each partition's progress, and `leader` a worker's broker. `truncation` sets diverging records aside, except
 //! those that `equal_prefix` finds at the source under other leader epochs. `lost_segments` finds the records that a fail-back
 //! must copy again because its log has a gap.

@@ -2,7 +2,7 @@
 use super::DataLink;
 use super::lost_segments::GapSearch;
 use super::pipeline::Accepted;
-use crate::follower::Target;
+use crate::follower::{OpenTransactions, Target};
 use base::Mutex;
 use broker::{Cursor, CursorError, MirrorPosition, Partition, RequiredRole};
 use controller::ClusterView;
@@ -55,6 +55,7 @@ pub(super) struct Replicas {
 pub(super) struct Replica {
     pub(super) partition: Arc<Partition>,
     pub(super) progress: Mutex<Progress>,
+    pub(super) open_transactions: OpenTransactions,
     /// Held by the task that lowers group offsets and then truncates the log.
     pub(super) truncation: Arc<tokio::sync::Mutex<()>>,
 }
@@ -190,7 +191,7 @@ pub(super) struct Progress {
     /// When the copy last passed a gap that may have had a tombstone, or a fail-back last kept its compacted log, until its keys are
     /// checked.
     pub(super) unchecked_gap_ms: Option<i64>,
-    /// Whether that check has found an open transaction whose marker the source has compacted.
+    /// Whether that check, or the one before a gap, has found an open transaction whose marker the source may have compacted.
     pub(super) lacks_marker: bool,
     /// Whether that check has found deleted keys, and the cluster level does not permit their removal yet.
     pub(super) awaits_upgrade: bool,
@@ -273,7 +274,9 @@ impl Progress {
     /// Why a release must copy the partition again although the logs do not diverge.
     pub(super) fn restart_reason(&self) -> Option<&'static str> {
         if self.lacks_marker {
-            return Some("the copy had missed the marker of a transaction, so the partition is copied again");
+            return Some(
+                "the copy may have missed the marker of a transaction, so the partition is copied again",
+            );
         }
         if self.absent_keys.is_some() {
             return Some("the copy lacked keys that the source has, so the partition is copied again");
@@ -382,7 +385,12 @@ impl DataLink {
                     _ => {
                         let progress =
                             Mutex::new(Progress { since_ms: self.now_ms(), ..Progress::default() });
-                        Arc::new(Replica { partition, progress, truncation: Arc::default() })
+                        Arc::new(Replica {
+                            partition,
+                            progress,
+                            open_transactions: OpenTransactions::default(),
+                            truncation: Arc::default(),
+                        })
                     }
                 });
             }

@@ -207,18 +207,23 @@ impl DataLink {
         link: &LinkView,
         fetched: Fetched,
     ) -> Result<usize, Problem> {
-        // `deleted_keys` checks the gaps of a compacted topic.
+        // The gaps of a compacted topic are checked below.
         if fetched.has_gap && !self.view().may_be_compacted(assigned.partition.topic()) {
             Box::pin(check_gap(connection, assigned, &fetched)).await?;
         }
-        let Fetched { offset, mut batches, has_gap, high_watermark, log_start_offset, sent_ms, .. } = fetched;
+        let Fetched { offset, has_gap, high_watermark, log_start_offset, sent_ms, .. } = fetched;
         let at = MirrorPosition { end_offset: offset, ..assigned.position() };
         let was_empty = assigned.partition.log_start_offset() >= offset;
         if was_empty {
             assigned.progress.lock().current_ms = Some(sent_ms);
         } else if has_gap && Box::pin(self.needs_key_check(assigned)).await? {
+            Box::pin(self.check_compacted_markers(connection, assigned, link, &fetched)).await?;
             Box::pin(self.note_unchecked_gap(assigned, link, sent_ms)).await?;
         }
+        if assigned.may_be_compacted {
+            assigned.open_transactions.note(&fetched);
+        }
+        let mut batches = fetched.batches;
         let bytes: usize = batches.iter().map(Batch::size).sum();
         let records = batches.iter().map(|it| u64::from(it.header().record_count.unsigned_abs())).sum();
         if bytes >= BLOCKING_BYTES_MIN {
