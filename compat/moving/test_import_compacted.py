@@ -9,9 +9,11 @@ from harness.command import Zoolog
 from harness.node import Node
 from harness.peers import SINGLE_NODE
 from harness.waiting import wait_until
+from links import logs
 from moving.clients import TIMEOUT, records_of
 from moving.servers import node_on, succeeded
 from moving.test_import import Import
+from transactions import clients as transactions
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -101,3 +103,33 @@ def test_a_log_that_ends_in_a_compaction_gap_is_copied_to_its_end(owned, tmp_pat
     new = owned(node_on(tmp_path, file)).start()
     assert topics.produce(new.kafka, "state", [("next", "next value")]) == [3]
     assert records_of(new.kafka, "state") == [(0, 0, b"kept value"), (0, 3, b"next value")]
+
+
+def test_an_aborted_record_is_not_committed_after_its_marker_was_compacted(owned, tmp_path):
+    old = owned(Node(SINGLE_NODE | {"log.cleaner.backoff.ms": 50})).start()
+    topics.create(old.kafka, "state", cleanup_policy="compact", min_cleanable_dirty_ratio=0, delete_retention_ms=1, segment_ms=1)
+    writer = transactions.producer(old.kafka, "writer", 600_000)
+
+    def begin(value):
+        writer.begin_transaction()
+        writer.produce("state", key=value, value=value, partition=0)
+        assert writer.flush(TIMEOUT) == 0
+
+    begin("aborted value")
+    file = settings_file(tmp_path)
+    first = owned(Import(tmp_path, file, "--from-kafka", old.kafka))
+    wait_until(lambda: b"aborted value" in stored(tmp_path / "new"), TIMEOUT, "the copy of the open transaction")
+    first.interrupt()
+    writer.abort_transaction(TIMEOUT)
+    begin("committed value")
+    writer.commit_transaction(TIMEOUT)
+
+    def is_cleaned():
+        topics.produce(old.kafka, "state", [("filler", "filler")])
+        # The aborted record and its marker have offsets 0 and 1.
+        return min(logs.read(old.kafka, "state")[0]) >= 2
+
+    wait_until(is_cleaned, TIMEOUT, "the removal of the abort marker")
+    succeeded("import", file, "--from-kafka", old.kafka, "--finish")
+    new = owned(node_on(tmp_path, file)).start()
+    assert set(transactions.committed(new.kafka, "state")) == {"committed value", "filler"}

@@ -8,8 +8,8 @@ use client::kafka::Kafka;
 use kafka_wire::ErrorCode;
 use link::error_code::check;
 use link::follower::{
-    Action, CopyLog, Evidence, Fetched, PartitionCopy, Release, Target, compaction_settings,
-    may_miss_tombstones,
+    Action, Connection, CopyLog, Evidence, Fetched, OpenTransactions, PartitionCopy, Release, Target,
+    compaction_settings, may_miss_tombstones,
 };
 use link::{LocalLog, Pace, RecordCheck};
 use log::checkpoint::Offsets;
@@ -34,6 +34,7 @@ pub(super) struct Copy {
     /// The highest of those epochs.
     leader_epoch: i32,
     state: Mutex<State>,
+    open_transactions: OpenTransactions,
 }
 
 #[derive(Default)]
@@ -135,7 +136,14 @@ impl Copy {
         let log = Arc::new(open_log(world, dir, partition, topic_id, known)?);
         let state =
             State { is_unchecked: world.disk.exists(&directory.join(UNCHECKED_MARK)), ..State::default() };
-        Ok(Copy { log, topic_id, leader: None, leader_epoch: 0, state: Mutex::new(state) })
+        Ok(Copy {
+            log,
+            topic_id,
+            leader: None,
+            leader_epoch: 0,
+            state: Mutex::new(state),
+            open_transactions: OpenTransactions::default(),
+        })
     }
 
     pub(super) fn follow(&mut self, leader: Option<Address>, leader_epoch: i32) {
@@ -224,14 +232,24 @@ impl Copy {
         self.state.lock().ends.take_if(|ends| ends.sent_ms < sent_ms);
     }
 
-    /// Appends fetched batches, and follows the source's log start offset.
+    /// Appends fetched batches, and follows the source's log start offset. If an open transaction may have missed its marker, the log
+    /// is truncated instead, and continues where that transaction began.
     pub(super) async fn append(&self, world: &World, source: &Kafka, fetched: &Fetched) -> Result<()> {
         let Fetched { offset, high_watermark, log_start_offset, sent_ms, .. } = *fetched;
         if self.is_empty() {
             self.state.lock().current_ms = Some(sent_ms);
         } else if fetched.has_gap {
+            if let Some(first_offset) = Box::pin(self.unresolved_offset(world, source, fetched)).await? {
+                let reason = "the source of the import may have compacted the marker of a transaction, so these offsets are copied again";
+                self.log.set_aside_diverging(first_offset.max(self.log.log_start_offset()), reason)?;
+                // The truncation can remove tombstones and markers that the source no longer has.
+                self.state.lock().current_ms = None;
+                self.forget_comparison();
+                return Ok(());
+            }
             self.note_gap(world, source).await?;
         }
+        self.open_transactions.note(fetched);
         if let Some(first) = fetched.batches.first().map(|batch| batch.header().base_offset) {
             // The source may begin in the middle of a batch.
             if first < offset && self.is_empty() {
@@ -254,17 +272,46 @@ impl Copy {
         Ok(())
     }
 
+    /// How long the source keeps tombstones and markers; `None` if it tiers the topic.
+    async fn delete_retention_ms(&self, source: &Kafka) -> Result<Option<i64>> {
+        // The current policy does not matter, because the source may have turned compaction off again.
+        match compaction_settings(source, &self.log.partition().topic).await {
+            // This user may not read the configuration.
+            Err(error) if !error.is_retriable() => Ok(Some(0)),
+            settings => Ok(settings?.map(|it| it.tombstone_retention_ms)),
+        }
+    }
+
+    /// The first offset of an open transaction whose marker may be in a gap of the response.
+    async fn unresolved_offset(
+        &self,
+        world: &World,
+        source: &Kafka,
+        fetched: &Fetched,
+    ) -> Result<Option<i64>> {
+        let Some(leader) = self.leader().filter(|_| self.log.first_unstable_offset().is_some()) else {
+            return Ok(None);
+        };
+        let Some(retention_ms) = self.delete_retention_ms(source).await? else { return Ok(None) };
+        let (current_ms, now_ms) = (self.state.lock().current_ms, world.clock.monotonic_ms().cast_signed());
+        if !may_miss_tombstones(current_ms, now_ms, retention_ms) {
+            return Ok(None);
+        }
+        let (connection, target) = (Connection::of(source, leader.clone()), self.target());
+        let retained_since_ms = now_ms.saturating_sub(retention_ms);
+        let found = self
+            .open_transactions
+            .find_unresolved(&connection, &target, &self.log, fetched, retained_since_ms)
+            .await?;
+        Ok(found.map(|it| it.first_offset))
+    }
+
     /// Marks the copy if the gap that it is about to pass can have had a tombstone.
     async fn note_gap(&self, world: &World, source: &Kafka) -> Result<()> {
         if self.state.lock().is_unchecked {
             return Ok(());
         }
-        // The current policy does not matter, because the source may have turned compaction off again.
-        let retention_ms = match compaction_settings(source, &self.log.partition().topic).await {
-            // This user may not read the configuration.
-            Err(error) if !error.is_retriable() => Some(0),
-            settings => settings?.map(|it| it.tombstone_retention_ms),
-        };
+        let retention_ms = self.delete_retention_ms(source).await?;
         let (mut state, now_ms) = (self.state.lock(), world.clock.monotonic_ms().cast_signed());
         if retention_ms
             .is_some_and(|retention_ms| may_miss_tombstones(state.current_ms, now_ms, retention_ms))

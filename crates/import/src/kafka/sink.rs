@@ -81,7 +81,8 @@ impl Sink for DirectorySink<'_> {
         let (bytes, mut copied) =
             (fetched.batches.iter().map(Batch::size).sum::<usize>(), self.copied.lock());
         copied.bytes += bytes as u64;
-        copied.offsets += copy.log.log_end_offset() - fetched.offset;
+        // The log may have been truncated instead.
+        copied.offsets += (copy.log.log_end_offset() - fetched.offset).max(0);
         Ok(bytes)
     }
 }
