@@ -272,20 +272,6 @@ impl Log {
         Ok(scrubbed)
     }
 
-    /// Whether a batch may be from an epoch that the checkpoint dropped when a lower one began, as after a forced quorum or a restore of
-    /// older znodes. Such batches come last in the range of `expected`, are intact, and were not written in that epoch.
-    fn is_superseded_epoch(
-        &self,
-        header: &BatchHeader,
-        expected: i32,
-        following: Option<BatchHeader>,
-    ) -> bool {
-        let next = self.epochs.read().entries().iter().map(|entry| entry.epoch).find(|next| *next > expected);
-        next.is_some_and(|next| header.partition_leader_epoch >= next)
-            && self.writers.read().at(header.base_offset, expected).is_none()
-            && following.is_none_or(|header| header.partition_leader_epoch != expected)
-    }
-
     fn scrub_batches(&self, offset: &mut i64, max_bytes: u64) -> Result<u64, LogError> {
         let Some(segment) = self.segment_at(*offset) else { return Ok(0) };
         let (end_offset, mut bytes) = (self.end_offset_of(&segment), 0);

@@ -59,6 +59,7 @@ mod segment;
 mod segment_ends;
 mod set_aside;
 mod space;
+mod superseded_epochs;
 pub mod tail;
 mod tiering;
 pub mod timestamps;

@@ -50,6 +50,50 @@ fn the_scrub_finds_a_negative_epoch_in_the_first_batch_of_a_log_without_spans() 
     assert_eq!(log.corrupt_offset(), Some(0));
 }
 
+/// A log without spans that has one record for each of `epochs`. Its second segment starts at the offset `roll_at`.
+fn in_two_segments(bench: &Bench, epochs: &[i32], roll_at: usize) -> Log {
+    let log = written(bench, &epochs[..roll_at], false);
+    log.roll().unwrap();
+    for &epoch in &epochs[roll_at..] {
+        log.append(batch(&["a"]), epoch, AppendOrigin::Client).unwrap();
+    }
+    log
+}
+
+#[test]
+fn without_spans_the_scrub_finds_a_flipped_bit_in_the_last_batch_of_a_segment_or_an_epoch() {
+    let epochs = [3, 3, 3, 6, 8, 9];
+    // The last batch of a segment, of an epoch, and of both; and the only batch of an epoch.
+    for (roll_at, offset) in [(2, 1), (4, 2), (3, 2), (5, 3)] {
+        for bit in [2, 3, 17] {
+            let bench = Bench::new();
+            let log = in_two_segments(&bench, &epochs, roll_at);
+            log.close().unwrap();
+            let log = bench.open_with(true, 6);
+            let path = bench.log_path().join(log_file(0));
+            let file = std::fs::OpenOptions::new().write(true).open(path).unwrap();
+            let position = offset * batch(&["a"]).size() + EPOCH.start;
+            let wrong: i32 = epochs[offset] ^ (1 << bit);
+            file.write_all_at(&wrong.to_be_bytes(), position as u64).unwrap();
+            assert!(scrub(&log).is_err(), "{wrong} at {offset}, second segment at {roll_at}");
+            assert_eq!(log.corrupt_offset(), Some(offset as i64));
+        }
+    }
+}
+
+#[test]
+fn superseded_epochs_are_not_corruption_unless_a_single_flipped_bit_explains_them() {
+    for epochs in [&[0, 4, 4, 2][..], &[0, 4, 8, 2][..], &[0, 5, 2][..]] {
+        for roll_at in 1..epochs.len() {
+            let bench = Bench::new();
+            let log = in_two_segments(&bench, epochs, roll_at);
+            assert!(scrub(&log).is_ok(), "{epochs:?}, second segment at {roll_at}");
+        }
+    }
+    let bench = Bench::new();
+    scrub(&written(&bench, &[0, 4, 2], true)).unwrap();
+}
+
 #[test]
 fn an_epoch_is_unconfirmed_only_if_a_single_batch_shows_it() {
     for (epochs, has_spans, is_confirmed) in
