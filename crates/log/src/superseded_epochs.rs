@@ -3,16 +3,19 @@
 //! In a log from an early release, a lower epoch can follow a higher one, as after a forced quorum or a restore of older znodes. The
 //! checkpoint has then dropped the higher epochs. Their batches are intact, and come last in the range of the preceding entry.
 //!
-//! Invariant: detection does not depend on writer spans, which a power loss can remove and a mirror does not have.
+//! Invariant: the batches of such a log are not reported as corrupt, although it has no writer spans.
 //! Tested in `crates/log/tests/suite/leader_epochs.rs`.
 use crate::epoch_recovery::differ_in_one_bit;
 use crate::header::BatchHeader;
 use crate::partition_log::Log;
 use crate::scan::Step;
 
+/// A partition does not plausibly pass through this many epochs between two batches, and then go back.
+const IMPLAUSIBLE_INCREASE: i32 = 1 << 10;
+
 impl Log {
     /// Whether a batch for which the checkpoint has the epoch `expected` is from a superseded epoch. `following` is the next batch
-    /// in its segment. If one flipped bit explains the epoch, a writer span or an adjacent batch must show that epochs were superseded.
+    /// in its segment. If one flipped bit explains a large increase, a writer span or an adjacent batch must show that epochs were superseded.
     pub(crate) fn is_superseded_epoch(
         &self,
         header: &BatchHeader,
@@ -32,7 +35,8 @@ impl Log {
         let exceeds_checkpoint = |other: BatchHeader| {
             self.epoch_at(other.base_offset).is_some_and(|listed| other.partition_leader_epoch > listed)
         };
-        !differ_in_one_bit(epoch, expected)
+        epoch.saturating_sub(expected) < IMPLAUSIBLE_INCREASE
+            || !differ_in_one_bit(epoch, expected)
             || has_span(epoch)
             || following.is_some_and(exceeds_checkpoint)
             || self.last_header_before(offset).is_some_and(exceeds_checkpoint)

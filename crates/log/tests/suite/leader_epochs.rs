@@ -65,7 +65,9 @@ fn without_spans_the_scrub_finds_a_flipped_bit_in_the_last_batch_of_a_segment_or
     let epochs = [3, 3, 3, 6, 8, 9];
     // The last batch of a segment, of an epoch, and of both; and the only batch of an epoch.
     for (roll_at, offset) in [(2, 1), (4, 2), (3, 2), (5, 3)] {
-        for bit in [2, 3, 17] {
+        // At the end of an epoch, a small increase can be a superseded epoch.
+        let is_within_epoch = epochs[offset] == epochs[offset + 1];
+        for bit in [2, 3, 10, 17].into_iter().filter(|bit| is_within_epoch || *bit >= 10) {
             let bench = Bench::new();
             let log = in_two_segments(&bench, &epochs, roll_at);
             log.close().unwrap();
@@ -82,8 +84,8 @@ fn without_spans_the_scrub_finds_a_flipped_bit_in_the_last_batch_of_a_segment_or
 }
 
 #[test]
-fn superseded_epochs_are_not_corruption_unless_a_single_flipped_bit_explains_them() {
-    for epochs in [&[0, 4, 4, 2][..], &[0, 4, 8, 2][..], &[0, 5, 2][..]] {
+fn superseded_epochs_are_not_corruption() {
+    for epochs in [&[0, 4, 2][..], &[0, 1024, 1024, 2][..], &[0, 1024, 2048, 2][..], &[0, 1025, 2][..]] {
         for roll_at in 1..epochs.len() {
             let bench = Bench::new();
             let log = in_two_segments(&bench, epochs, roll_at);
@@ -91,7 +93,7 @@ fn superseded_epochs_are_not_corruption_unless_a_single_flipped_bit_explains_the
         }
     }
     let bench = Bench::new();
-    scrub(&written(&bench, &[0, 4, 2], true)).unwrap();
+    scrub(&written(&bench, &[0, 1024, 2], true)).unwrap();
 }
 
 #[test]
