@@ -357,6 +357,9 @@ impl Simulation {
             let mut model = self.model.borrow_mut();
             let unlinked = model.unlinked;
             model.history.current.retain(|name, _| Some(*name) != unlinked);
+            // Each cluster has its own records and cleanup policy in a topic that the link does not select.
+            let topics = model.history.topics.values_mut();
+            topics.filter(|it| Some(it.name) == unlinked).for_each(|it| it.uncompacted_from = None);
         }
         self.link.is_of_one_history &= accepted_loss.is_none();
         let KnownLink { is_of_one_history, offsets_copied_ms, .. } = self.link;
