@@ -62,7 +62,7 @@ impl Simulation {
         self.backup.iter_mut().for_each(|it| it.predates_timeline = true);
 
         let report = match self.run_import(false)? {
-            Err(_) if !self.model.borrow().object_lost_ms.is_empty() => self.run_import(true)?,
+            Err(_) if self.model.borrow().has_lost_object => self.run_import(true)?,
             result => result,
         };
         let report =

@@ -283,6 +283,8 @@ pub(super) struct Model {
     pub(super) endangered: BTreeSet<WriteId>,
     /// The records whose last copy was in a `.log` when its `.meta` was lost, each with its partition and offset. The bucket must keep them.
     pub(super) kept_in_bucket: BTreeMap<WriteId, (usize, i64)>,
+    /// Whether a fault has removed an object of a segment, which may have had only transaction markers.
+    pub(super) has_lost_object: bool,
     /// When a fault last removed an object with each record.
     pub(super) object_lost_ms: BTreeMap<WriteId, u64>,
     /// The records that a failover has lost and that the old cluster must set aside, each with the time when it may expire.

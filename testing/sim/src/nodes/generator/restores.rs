@@ -419,6 +419,7 @@ impl Simulation {
         let (mut batches, mut kept) = (Vec::<Entry>::new(), Vec::<Entry>::new());
         let mut rebuildable = BTreeSet::<WriteId>::new();
         for (key, (bytes, _)) in removed {
+            self.model.borrow_mut().has_lost_object = true;
             match key.strip_suffix(".meta").and_then(|stem| remaining.get(&format!("{stem}.log"))) {
                 Some((log, _)) => {
                     let stored = entries(log.clone());
