@@ -4,7 +4,7 @@
 //! from nodes are never forwarded, so that two nodes that each consider the other the leader cannot form a loop. The log is
 //! reported under Kafka's name for it.
 use crate::errors::Failure;
-use ensemble::{Ensemble, ZNODES_TOPIC};
+use ensemble::{Ensemble, ReconfigError, ZNODES_TOPIC};
 use kafka_wire::messages::describe_quorum::{
     DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData, DescribeQuorumResponsePartitionData,
     DescribeQuorumResponseTopicData,
@@ -138,26 +138,29 @@ fn fit(response: &mut DescribeQuorumResponse, name: &Str, version: i16) {
     }
 }
 
-/// Removes a node that will not return from the voters, if it is one, and from ZooKeeper's member list.
+/// Removes a node that will not return from the voters, if it is one, and from ZooKeeper's member list. The error is retriable
+/// if the quorum leader does not confirm both.
 pub(crate) async fn dismiss(ensemble: &Ensemble, peers: Option<&Peers>, id: i32) -> Result<(), Failure> {
-    // With static membership, the member list is derived from the voters.
-    let _listed = ensemble.dismiss(id).await;
-    let request = DescribeQuorumRequest { topics: vec![znode_log()] };
-    let described = describe(ensemble, peers, request, DESCRIBE_VERSION).await;
-    let partition = described.topics.first().and_then(|topic| topic.partitions.first());
-    let voters = partition.map(|partition| partition.current_voters.as_slice()).unwrap_or_default();
-    let Some(voter) = voters.iter().find(|voter| voter.replica_id == id) else { return Ok(()) };
-    let request = RemoveRaftVoterRequest {
-        voter_id: id,
-        voter_directory_id: voter.replica_directory_id,
-        ..Default::default()
+    let unconfirmed = || {
+        let message = format!("The quorum leader has not confirmed the removal of node {id}; try again.");
+        Failure::new(ErrorCode::REQUEST_TIMED_OUT, message)
     };
-    match change(ensemble, peers, request.into(), 0).await {
-        Response::RemoveRaftVoter(removed) if removed.error_code != ErrorCode::NONE => {
-            Err(Failure { code: removed.error_code, message: removed.error_message })
+    // With static membership this is refused, and the member list is derived from the voters.
+    let listed = ensemble.dismiss(id).await;
+    let described = describe_znode_log(ensemble, peers).await.ok_or_else(unconfirmed)?;
+    if let Some(voter) = described.current_voters.iter().find(|voter| voter.replica_id == id) {
+        let request = RemoveRaftVoterRequest {
+            voter_id: id,
+            voter_directory_id: voter.replica_directory_id,
+            ..Default::default()
+        };
+        if let Response::RemoveRaftVoter(removed) = change(ensemble, peers, request.into(), 0).await
+            && removed.error_code != ErrorCode::NONE
+        {
+            return Err(Failure { code: removed.error_code, message: removed.error_message });
         }
-        _ => Ok(()),
     }
+    if listed == Err(ReconfigError::Unknown) { Err(unconfirmed()) } else { Ok(()) }
 }
 
 /// The leader's description of the quorum, if it responds.
