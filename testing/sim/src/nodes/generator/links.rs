@@ -348,6 +348,7 @@ impl Simulation {
         if cluster == self.active {
             self.model.borrow_mut().allow_offsets_from_before(self.clusters[cluster].activated_ms);
         }
+        self.note_completed_deletions();
         self.active = 1 - self.active;
         let was_active = std::mem::replace(&mut self.clusters[self.active].was_active, true);
         self.clusters[self.active].activated_ms = self.hosts.now_ms;
@@ -402,6 +403,25 @@ impl Simulation {
         self.remove_reported_fences(&warnings.unwrap_or_default())?;
         self.check_local_groups()?;
         if has_failed_over { self.check_fencing() } else { Ok(()) }
+    }
+
+    /// Precedes a switch. A DeleteTopics with an unknown outcome has taken effect if the active cluster no longer has the topic.
+    /// The other cluster can still have an outdated copy, as after an acknowledged deletion. This compares IDs, because the
+    /// write-back may already have created the topic again.
+    fn note_completed_deletions(&self) {
+        let controllers = self.hosts.nodes_of(self.active).filter_map(|it| self.serving(it)?.controller());
+        let views: Vec<_> = controllers.map(|it| it.view()).collect();
+        let model = &mut *self.model.borrow_mut();
+        let (topics, topic_ids) = (&model.history.topics, &model.topic_ids);
+        model.history.current.retain(|name, incarnation| {
+            let incarnation = *incarnation;
+            // A topic whose creation has an unknown outcome has no known ID.
+            let may_be_deleted =
+                topics[&incarnation].may_be_absent && topic_ids.values().any(|it| *it == incarnation);
+            let mut found = views.iter().filter_map(|view| view.topic(name.as_str()));
+            let may_exist = views.is_empty() || found.any(|it| topic_ids.get(&it.id) == Some(&incarnation));
+            !may_be_deleted || may_exist
+        });
     }
 
     /// A topic that the link has left out is an outdated copy, and keeps an earlier promotion's fence. The operator raises its limit,
