@@ -302,12 +302,10 @@ impl ElectionContext<'_> {
             members.push(partition.leader);
         }
         if leads_on && members.contains(&partition.leader) && !self.should_transfer(partition, &members) {
-            return Some(self.successor(
-                topic,
-                partition,
-                (partition.leader, partition.leader_epoch),
-                members,
-            ));
+            // An unassigned replica deletes its log when it leaves the ISR. A new epoch fences its earlier fetches.
+            let is_removed = |id: &i32| !partition.replicas.contains(id) && !members.contains(id);
+            let epoch = partition.leader_epoch.saturating_add(partition.isr.iter().any(is_removed).into());
+            return Some(self.successor(topic, partition, (partition.leader, epoch), members));
         }
         let leader = self.candidate(partition, &members)?;
         let epoch = partition.leader_epoch.saturating_add(1);

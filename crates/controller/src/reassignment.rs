@@ -150,7 +150,11 @@ pub(crate) fn completion(
         isr: partition.isr.iter().filter(|id| target.contains(id)).copied().collect(),
         ..partition.clone()
     };
-    let state = electorate.state_among_members(topic, &only_target)?;
+    let mut state = electorate.state_among_members(topic, &only_target)?;
+    if !partition.removing.is_empty() {
+        // A removed replica deletes its log. The new epoch fences its earlier fetches, in case it is assigned again.
+        state.leader_epoch = partition.leader_epoch.saturating_add(1);
+    }
     Some(Completion {
         partition: index,
         from: Assignment {

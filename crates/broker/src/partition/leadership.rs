@@ -258,11 +258,12 @@ impl Leadership {
     }
 
     /// In a new epoch, a follower in the ISR counts as caught up now. Any other counts as never caught up, so that it does not
-    /// hold back the high watermark before it has fetched.
+    /// hold back the high watermark before it has fetched. Its position is discarded too: it may have been removed from the
+    /// assignment, deleted its log and been assigned again, in views that this node has skipped.
     fn restart_followers(&mut self, isr: &[i32], log_end: i64, now_ms: u64, forget: bool) {
         for (id, follower) in &mut self.followers {
             let caught_up_ms = isr.contains(id).then_some(now_ms);
-            *follower = match forget {
+            *follower = match forget || !isr.contains(id) {
                 true => FollowerState { caught_up_ms, ..FollowerState::UNKNOWN },
                 false => FollowerState {
                     leader_end_at_fetch: log_end,

@@ -102,8 +102,15 @@ impl Partition {
     ///
     /// # Errors
     /// OFFSET_NOT_AVAILABLE for a follower that refetches committed records while it can still be elected: see `repair`.
-    pub(super) fn note_fetch(&self, id: i32, fetch: FollowerFetch) -> Result<(), ErrorCode> {
+    pub(super) fn note_fetch(
+        &self,
+        id: i32,
+        leader_epoch: i32,
+        fetch: FollowerFetch,
+    ) -> Result<(), ErrorCode> {
         let mut leadership = self.leadership.write();
+        // The epoch may have changed since the read.
+        self.check_role(&leadership, leader_epoch, true)?;
         if leadership.terms.link == LinkMode::Mirror && fetch.offset > self.log.log_end_offset() {
             // The leader has truncated its log since the read.
             return Err(ErrorCode::OFFSET_NOT_AVAILABLE);

@@ -200,7 +200,7 @@ impl Partition {
             broker_epoch: replica.epoch,
             leader_end,
         };
-        self.note_fetch(replica.id, fetch)
+        self.note_fetch(replica.id, request.current_leader_epoch, fetch)
     }
 
     /// Performs the read under the role lock, and also returns the log end offset from before it.

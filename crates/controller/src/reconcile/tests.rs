@@ -318,7 +318,8 @@ fn kip_455_a_reassignment_is_complete_when_all_that_stay_are_in_sync() {
     let [Action::CompleteReassignments { completions, .. }] = actions.as_slice() else {
         panic!("{actions:?}")
     };
-    assert_eq!((completions[0].state.leader, completions[0].state.leader_epoch), (2, 3));
+    let state = &completions[0].state;
+    assert_eq!((state.leader, state.leader_epoch), (2, 4), "the removed replica's fetches are fenced");
 }
 
 #[test]
@@ -360,6 +361,8 @@ fn kafka_19975_a_broker_that_is_down_delays_only_a_reassignment_to_fewer_replica
 fn replicas_that_left_the_assignment_leave_the_isr() {
     let cancelled = view(&THREE, &[("t", vec![led(2, &[2, 0], &[0, 1])])]);
     assert_eq!(only_state(&cancelled), (0, 4, vec![0], 0));
+    let same_leader = view(&THREE, &[("t", vec![led(0, &[0, 2], &[0, 1])])]);
+    assert_eq!(only_state(&same_leader), (0, 4, vec![0], 0), "the removed replica's fetches are fenced");
     let no_other_replica = view(&THREE, &[("t", vec![led(2, &[2], &[0, 1])])]);
     assert_eq!(actions_for(&no_other_replica), [], "the in-sync set is never emptied");
 }

@@ -63,6 +63,17 @@ fn positions_from_before_a_missed_epoch_do_not_count() {
 }
 
 #[test]
+fn a_replica_outside_the_isr_must_fetch_in_the_new_epoch_before_it_is_proposed() {
+    let mut leadership = leading(&[1, 2, 3], 10);
+    fetch(&mut leadership, 3, 10, 10, 5);
+    // 3 was removed and assigned again, and the leader has skipped the view in between.
+    leadership.take_over(role(6, 8, &[1, 2]), 10, 6);
+    assert!(!leadership.propose_expansion(3, 10, alive, before), "3 may have deleted its log");
+    fetch(&mut leadership, 3, 10, 10, 7);
+    assert!(leadership.propose_expansion(3, 10, alive, before));
+}
+
+#[test]
 fn an_unassigned_replica_is_not_proposed_again() {
     let mut leadership = leading(&[1, 2, 3], 10);
     fetch(&mut leadership, 2, 10, 10, 5);
