@@ -496,12 +496,20 @@ impl Simulation {
 
     /// The records of `uploaded` that a node's disk has. A batch of an earlier leader epoch does not count: the producer has
     /// retried it at a later leader, and the former leader must truncate its own. With fsync, any kill can be a power loss, so an
-    /// unflushed batch does not count either.
+    /// unflushed batch does not count either. Nor does the log of a former replica, which is no longer served.
     fn copies_on_disk(&self, node: usize, uploaded: &[Entry]) -> Vec<WriteId> {
         let is_copy = |stored: &Entry| {
             uploaded.iter().any(|it| it.id() == stored.id() && it.leader_epoch <= stored.leader_epoch)
         };
-        let partitions = self.stored_batches(node, TopicName::Tiered, self.setup.fsync).into_values();
-        partitions.flat_map(BTreeMap::into_values).filter(is_copy).filter_map(|it| it.id()).collect()
+        let mut logs = self.stored_batches(node, TopicName::Tiered, self.setup.fsync);
+        if let Some(view) = self.controller_view(0) {
+            for (topic, index, it) in super::balancing::partitions(&view) {
+                let is_replica = it.replicas.iter().chain(&it.isr).any(|id| *id == node as i32);
+                if *topic.name == *TopicName::Tiered.as_str() && !is_replica {
+                    logs.remove(&index);
+                }
+            }
+        }
+        logs.into_values().flat_map(BTreeMap::into_values).filter(is_copy).filter_map(|it| it.id()).collect()
     }
 }
