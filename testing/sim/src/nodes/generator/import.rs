@@ -58,6 +58,13 @@ impl Simulation {
         self.hosts.all.iter().for_each(|host| host.medium.lock().replace());
         // The import assigns every partition again.
         self.clusters[0].balancing.kept_replicas.clear();
+        // It advises one replication factor for a topic, which is the highest among the partitions.
+        let factors = &mut self.clusters[0].balancing.replication_factors;
+        let before = factors.clone();
+        for ((_, id, _), factor) in factors.iter_mut() {
+            *factor =
+                before.iter().filter(|(key, _)| key.1 == *id).fold(0, |highest, (_, it)| highest.max(*it));
+        }
         let without_object = self.records_without_object(late_ms);
         self.backup.iter_mut().for_each(|it| it.predates_timeline = true);
 
