@@ -1,11 +1,14 @@
 """A compacted copy that has missed a tombstone loses that key, and keeps serving all others."""
 
+import base64
+import hashlib
 from contextlib import suppress
 
 import pytest
 from released.test_upgrade import release
 
 from harness import topics
+from harness.command import Zoolog
 from links import logs
 from links.clusters import SECONDS
 from links.steps import eventually, write
@@ -13,6 +16,8 @@ from transactions import clients as transactions
 
 pytestmark = pytest.mark.timeout(900)
 KEYS = [f"key-{it:03}" for it in range(100)]
+DAY_MS = 86_400_000
+SUPER_USER = {"superDigest": "root:" + base64.b64encode(hashlib.sha1(b"root:secret").digest()).decode()}
 
 
 def compacted_source(cluster, settings=None):
@@ -183,10 +188,11 @@ def test_keys_are_removed_when_the_last_node_of_a_release_is_upgraded(cluster):
         assert b"deleted" not in data and all(key.encode() in data for key in KEYS)
 
 
-@pytest.mark.long
-def test_a_copy_that_has_missed_a_marker_is_reported_and_copied_again_after_a_release(cluster):
+def pause_in_transaction(cluster, delete_retention_ms):
+    """Returns the source, a paused standby, and the producer of a transaction that is open in both."""
     expiry = {"producer.id.expiration.ms": 1000, "producer.id.expiration.check.interval.ms": 100}
-    source, standby = compacted_source(cluster, expiry), cluster()
+    source, standby = compacted_source(cluster, expiry), cluster(settings=SUPER_USER)
+    set_delete_retention(source, delete_retention_ms)
     write(source, "state", "kept")
     producer = transactions.producer(source.kafka, "writer", 600_000)
     producer.begin_transaction()
@@ -194,7 +200,17 @@ def test_a_copy_that_has_missed_a_marker_is_reported_and_copied_again_after_a_re
     assert producer.flush(SECONDS) == 0
     standby.link("start", "--from", source.kafka, "--no-tree")
     logs.wait_equal(source.kafka, standby.kafka, "state")
+    root = Zoolog(ZOOLOG_ZK=standby.zk, ZOOLOG_USER="root", ZOOLOG_PASSWORD="secret")
+    eventually(lambda: "complete_copy" in root("get", "/cluster/link"), True)
     standby.link("pause")
+    return source, standby, producer
+
+
+def set_delete_retention(source, ms):
+    source.cli("topic", "set", "state", f"delete.retention.ms={ms}", "--yes")
+
+
+def abort_and_clean(source, producer):
     producer.abort_transaction()
 
     def has_transaction():
@@ -203,8 +219,32 @@ def test_a_copy_that_has_missed_a_marker_is_reported_and_copied_again_after_a_re
         return any(batch[22] & 0x10 for batch in logs.read(source.kafka, "state")[0].values())
 
     eventually(has_transaction, False)
-    standby.link("resume")
+
+
+def assert_release_repairs_copy(standby):
     standby.wait_status("`zoolog link release state` copies the partition again")
     standby.link("release", "state", "--yes")
     standby.link("status", "--wait")
     assert set(transactions.committed(standby.kafka, "state")) == {"kept", "filler"}
+
+
+@pytest.mark.long
+def test_a_copy_that_has_missed_a_marker_is_reported_and_copied_again_after_a_release(cluster):
+    source, standby, producer = pause_in_transaction(cluster, 1)
+    abort_and_clean(source, producer)
+    standby.link("resume")
+    standby.wait_status("and may have compacted its marker")
+    assert_release_repairs_copy(standby)
+
+
+@pytest.mark.long
+def test_the_key_check_reports_a_marker_that_was_compacted_under_a_lower_delete_retention(cluster):
+    source, standby, producer = pause_in_transaction(cluster, DAY_MS)
+    set_delete_retention(source, 1)
+    abort_and_clean(source, producer)
+    set_delete_retention(source, DAY_MS)
+    # The stored time of the complete copy lets a new leader pass the gap, but it checks the keys afterwards.
+    restart(standby, 1)
+    standby.link("resume")
+    standby.wait_status("a transaction that is open in the copy, so read_committed consumers stop at offset 1;")
+    assert_release_repairs_copy(standby)
