@@ -17,7 +17,7 @@ const BACKOFF_BASE_MS: u64 = 50;
 
 impl Quorum {
     pub(crate) fn on_vote(&mut self, correlation: u64, request: VoteRequest, step: &mut Step<'_>) {
-        let is_known = request.voter.names(self.config.local);
+        let is_known = !self.votes_as_newcomer(request.voter, request.last);
         let (error, vote_granted) = match self.evaluate_vote(&request, step) {
             Ok(granted) if is_known => (ErrorCode::None, granted),
             Ok(granted) => (ErrorCode::InvalidVoterKey, granted),
@@ -107,6 +107,7 @@ impl Quorum {
         match &self.role {
             Role::Unattached(_) | Role::Prospective(_) if self.vote.leader.is_none() => {
                 self.set_vote(VoteState { voted_for: Some(request.candidate), ..self.vote }, step);
+                self.on_vote_cast(request.last);
                 let role = self.unattached(step.now, self.config.election_timeout_ms);
                 self.change_role(role, step);
                 true
@@ -178,6 +179,7 @@ impl Quorum {
         };
         self.attempts = self.attempts.saturating_add(1);
         self.set_vote(VoteState { epoch, voted_for: Some(self.config.local), leader: None }, step);
+        self.on_vote_cast(step.log.end());
         let election = self.new_election(step);
         self.change_role(Role::Candidate(election), step);
     }
@@ -185,12 +187,16 @@ impl Quorum {
     fn new_election(&self, step: &Step<'_>) -> Election {
         let timeout = self.config.election_timeout_ms;
         let own = self.is_voter().then_some(self.config.local.id);
+        let is_newcomer = |id: &i32| {
+            self.voters().get(*id).is_some_and(|voter| self.votes_as_newcomer(voter.replica, step.log.end()))
+        };
+        let (newcomers, granted): (BTreeSet<i32>, BTreeSet<i32>) = own.into_iter().partition(is_newcomer);
         let converted_ensemble = self.converted_ensemble(step.log).filter(|_| self.voters.is_configured());
         Election {
             deadline: step.now.plus(timeout + self.jitter(timeout)),
             last: step.log.end(),
-            granted: own.into_iter().collect(),
-            newcomers: BTreeSet::new(),
+            granted,
+            newcomers,
             rejected: BTreeSet::new(),
             needs_all: self.voters.is_configured(),
             allows_majority_bootstrap: self.allows_majority_bootstrap(step.log),

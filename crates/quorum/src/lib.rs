@@ -95,6 +95,7 @@ mod pipeline;
 mod quorum;
 mod requests;
 mod role;
+mod unknown_directory;
 mod vote;
 mod voters;
 

@@ -105,8 +105,8 @@ pub struct VoteRequest {
 /// The response to a [`VoteRequest`].
 ///
 /// With [`ErrorCode::InvalidVoterKey`], it comes from a different replica than the candidate knows under this ID: a server with a
-/// new disk, or one that was set up from a copy of another's data. The vote of such a newcomer counts only in a unanimous
-/// election.
+/// new disk, or one that was set up from a copy of another's data. If the candidate knows no directory ID, it comes from a
+/// replica that may have a new disk. The vote of such a newcomer counts only in a unanimous election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct VoteResponse {
     pub error: ErrorCode,

@@ -40,6 +40,8 @@ pub struct Quorum {
     pub(crate) claims_vote: bool,
     /// The log was empty at startup.
     pub(crate) started_empty: bool,
+    /// The log is known to have everything that any disk with this node ID has acknowledged. See `unknown_directory.rs`.
+    pub(crate) has_acknowledged_entries: bool,
     /// See [`Event::LegacyNodes`].
     pub(crate) legacy_nodes: Vec<i32>,
     /// See [`Event::SourceCommitted`].
@@ -129,6 +131,7 @@ impl Quorum {
             configured: ConfiguredVoters::at_start(&config, now),
             claims_vote: start.claims_vote,
             started_empty: log.end().offset == 0,
+            has_acknowledged_entries: false,
             legacy_nodes: Vec::new(),
             source_committed: 0,
             vote,
@@ -151,6 +154,8 @@ impl Quorum {
             role_changes: 0,
             config,
         };
+        quorum.has_acknowledged_entries =
+            !start.transplanted && quorum.starts_with_acknowledged_entries(durable, log.end());
         let mut step = Step::new(log, now);
         quorum.role = match vote.leader {
             Some(_) => Role::Follower(Follower::new(now.plus(quorum.config.fetch_timeout_ms))),
@@ -587,8 +592,13 @@ impl Quorum {
         );
         // If the log's voters form a majority, the newcomers must join like any other replica.
         let is_majority = !self.voters.is_configured() && self.voters().has_majority(granting);
-        let renewed: Vec<i32> = newcomers.iter().copied().filter(|_| !is_majority).collect();
-        let granting: Vec<i32> = granting.iter().copied().chain(renewed.iter().copied()).collect();
+        let counted = newcomers.iter().copied().filter(|_| !is_majority);
+        let granting: Vec<i32> = granting.iter().copied().chain(counted.clone()).collect();
+        // An entry without a directory ID already matches the newcomer.
+        let is_recorded =
+            |id: &i32| self.voters().get(*id).is_some_and(|voter| !voter.replica.directory.is_nil());
+        let renewed: Vec<i32> = counted.filter(is_recorded).collect();
+        self.has_acknowledged_entries = true;
         let start_offset = step.log.end().offset;
         self.vote.leader = Some(self.config.local.id);
         self.attempts = 0;

@@ -52,7 +52,8 @@ pub(crate) struct Election {
     /// The log end when the votes were requested.
     pub(crate) last: LogOffset,
     pub(crate) granted: BTreeSet<i32>,
-    /// Voters that granted their vote but are different replicas than those in the log. They count only in a unanimous election.
+    /// Voters that granted their vote but are or may be different replicas than those in the log. They count only in a unanimous
+    /// election.
     pub(crate) newcomers: BTreeSet<i32>,
     pub(crate) rejected: BTreeSet<i32>,
     /// Whether the election must be unanimous because the voters come only from the configuration, and one of them may have data

@@ -6,6 +6,7 @@ mod faults;
 mod link;
 mod members;
 mod network;
+mod new_disks;
 mod node;
 mod seen;
 mod snapshots;

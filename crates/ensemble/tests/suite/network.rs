@@ -29,11 +29,17 @@ struct Wires {
     corrupts_snapshot: bool,
     /// How many pieces of snapshots have arrived.
     snapshot_pieces: usize,
+    /// How many granted votes and pre-votes have arrived.
+    granted_votes: usize,
 }
 
 impl Wires {
-    /// Counts the piece of a snapshot in a response, and corrupts it if that is due.
+    /// Counts the granted vote or the piece of a snapshot in a response, and corrupts the piece if that is due.
     fn deliver(&mut self, response: &mut Response) {
+        if let Response::Vote(vote) = &*response {
+            let partitions = vote.topics.iter().flat_map(|topic| &topic.partitions);
+            self.granted_votes += partitions.filter(|partition| partition.vote_granted).count();
+        }
         let Response::FetchSnapshot(response) = response else { return };
         for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
             let mut piece = partition.unaligned_records.to_bytes().to_vec();
@@ -149,6 +155,13 @@ impl Cluster {
 
     /// Like `start`, with modified settings.
     pub(crate) async fn start_with(count: u16, settings: impl Fn(&mut EnsembleConfig)) -> Cluster {
+        let mut cluster = Cluster::new(count, settings);
+        cluster.restart_all().await;
+        cluster
+    }
+
+    /// This many nodes, none of which has started.
+    pub(crate) fn new(count: u16, settings: impl Fn(&mut EnsembleConfig)) -> Cluster {
         let address = |port| Address { host: "node".to_owned(), port };
         let voters: Vec<ConfiguredVoter> =
             (1..=count).map(|id| ConfiguredVoter { id: i32::from(id), address: address(id) }).collect();
@@ -165,12 +178,6 @@ impl Cluster {
             };
             settings(&mut config);
             cluster.members.push(Member { dir, config, running: None });
-        }
-        for index in 0..usize::from(count) {
-            cluster.launch(index);
-        }
-        for index in 0..usize::from(count) {
-            cluster.wait(index).await;
         }
         cluster
     }
@@ -370,6 +377,11 @@ impl Cluster {
     /// How many pieces of snapshots all nodes have fetched.
     pub(crate) fn snapshot_pieces(&self) -> usize {
         self.wires.lock().unwrap().snapshot_pieces
+    }
+
+    /// How many votes and pre-votes all nodes have received.
+    pub(crate) fn granted_votes(&self) -> usize {
+        self.wires.lock().unwrap().granted_votes
     }
 
     /// Drops all messages to and from a node.

@@ -14,7 +14,7 @@ use uuid::Uuid;
 const OTHER_DISK: Uuid = Uuid::from_u128(1);
 
 /// Creates a znode whose data is its path.
-async fn create(node: &Ensemble, path: &str) -> Zxid {
+pub(crate) async fn create(node: &Ensemble, path: &str) -> Zxid {
     let (data, acl) = (Some(path.to_owned().into()), AclList::open());
     let create = Create { path: path.into(), data, acl, mode: CreateMode::Persistent, ttl_ms: None };
     node.write(None, &[], Request::Op(Op::Create(create))).await.expect("it is created").0

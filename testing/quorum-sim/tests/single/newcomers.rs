@@ -123,3 +123,66 @@ fn three_servers_become_one() {
     cluster.run_for(100);
     assert!(cluster.committed().len() > before, "the others aren't needed");
 }
+
+/// Nodes 1 and 2 bootstrap. The follower stops, and the leader commits entries with node 3, which then loses its disk. Returns the
+/// leader, which is down, and the follower, whose log has no directory ID for node 3.
+fn lose_unrecorded_disk(cluster: &mut Cluster) -> (i32, i32) {
+    begin(cluster, &[1, 2, 3], &[1, 2, 3]);
+    for id in [1, 2, 3] {
+        cluster.crash(id);
+    }
+    for id in [1, 2] {
+        cluster.config_mut(id).allows_majority_bootstrap = true;
+        cluster.start(id);
+    }
+    let leader = cluster.settle();
+    let lagging = 3 - leader;
+    cluster.crash(lagging);
+    cluster.start(3);
+    cluster.write(leader, 5);
+    assert_eq!(cluster.settle(), leader);
+    cluster.crash(leader);
+    cluster.wipe(3, Uuid::from_u128(103));
+    (leader, lagging)
+}
+
+#[test]
+fn a_new_disk_with_an_unknown_directory_id_is_not_part_of_a_majority() {
+    for has_fetched_a_part in [false, true] {
+        let mut cluster = Cluster::new(6);
+        let (leader, lagging) = lose_unrecorded_disk(&mut cluster);
+        let held = cluster.log(leader).entries.clone();
+        if has_fetched_a_part {
+            // Either node can then be the candidate.
+            let part = cluster.log(lagging).clone();
+            *cluster.log_mut(3) = part;
+        }
+        cluster.start(lagging);
+        cluster.start(3);
+        cluster.run_for(20_000);
+        assert_eq!(cluster.leader(), None);
+        cluster.start(leader);
+        cluster.run_until_holds(20_000, "every node has the committed entries", |cluster| {
+            [1, 2, 3].iter().all(|id| cluster.log(*id).entries.starts_with(&held))
+        });
+    }
+}
+
+#[test]
+fn original_disks_elect_a_leader_before_their_directory_ids_are_recorded() {
+    for restarts in [false, true] {
+        let mut cluster = Cluster::new(7);
+        begin(&mut cluster, &[1, 2, 3], &[1, 2, 3]);
+        cluster.run_until_holds(20_000, "every node has flushed the first entries", |cluster| {
+            [1, 2, 3].iter().all(|id| cluster.log(*id).flushed > 0)
+        });
+        let leader = cluster.leader().expect("it has appended them");
+        assert!(cluster.quorum(leader).voters().iter().any(|voter| voter.replica.directory.is_nil()));
+        cluster.crash(leader);
+        for id in [1, 2, 3].into_iter().filter(|id| restarts && *id != leader) {
+            cluster.crash(id);
+            cluster.start(id);
+        }
+        cluster.run_until_holds(20_000, "another node leads", |cluster| cluster.leader().is_some());
+    }
+}

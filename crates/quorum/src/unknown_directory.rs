@@ -1,0 +1,39 @@
+//! Votes of replicas whose directory ID the candidate does not know.
+//!
+//! A voter's entry has no directory ID after a bootstrap, after an election with new disks, and after it was added by node ID. The
+//! leader records the ID soon, but commits entries meanwhile, and a lagging candidate can lack that record for any length of time.
+//! Such an entry also matches a disk that has replaced the one that acknowledged those entries, so the replica itself must tell.
+//!
+//! Invariant: a replica that may lack what an earlier disk with its node ID has acknowledged votes only as a newcomer, which counts
+//! only in a unanimous election. That ends when it has caught up with a leader, leads, or votes to bootstrap the cluster.
+//! Tested in `testing/quorum-sim/tests/single/newcomers.rs` and `crates/ensemble/tests/suite/new_disks.rs`.
+
+use crate::LogOffset;
+use crate::quorum::Quorum;
+use crate::vote::VoteState;
+use crate::voters::ReplicaId;
+
+impl Quorum {
+    /// Whether the state at startup shows that the log has everything that this node has acknowledged. A log that is not empty is
+    /// no evidence by itself, because a new disk may have restarted while it was catching up.
+    pub(crate) fn starts_with_acknowledged_entries(&self, stored: VoteState, end: LogOffset) -> bool {
+        let local = self.config.local;
+        // A replica has caught up before its directory ID is recorded.
+        let is_recorded = self.voters().get(local.id).is_some_and(|voter| voter.replica == local);
+        // The log has every committed entry of earlier epochs, and this disk was in use when the last epoch began.
+        let voted_in_last_epoch = stored.voted_for.is_some() && stored.epoch == end.epoch;
+        is_recorded || (end.offset > 0 && (voted_in_last_epoch || self.config.conversion.is_some()))
+    }
+
+    /// Whether this replica votes as a newcomer for a candidate that knows it as `entry` and whose log ends at `last`. A candidate
+    /// with an empty log follows the rules for a bootstrap instead.
+    pub(crate) fn votes_as_newcomer(&self, entry: ReplicaId, last: LogOffset) -> bool {
+        let may_be_new_disk = entry.directory.is_nil() && !self.has_acknowledged_entries && last.offset > 0;
+        !entry.names(self.config.local) || may_be_new_disk
+    }
+
+    /// Records a vote for a log that ends at `last`. An empty log passes the pre-vote only if nothing has been committed.
+    pub(crate) fn on_vote_cast(&mut self, last: LogOffset) {
+        self.has_acknowledged_entries |= last.offset == 0;
+    }
+}
