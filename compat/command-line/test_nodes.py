@@ -9,6 +9,7 @@ from confluent_kafka.admin import AdminClient, ScramCredentialInfo, ScramMechani
 from harness import ports
 from harness.cluster import Cluster
 from harness.command import Zoolog
+from harness.voters import wait_directories_recorded
 from harness.waiting import wait_until
 
 
@@ -46,6 +47,7 @@ def test_node_add_moves_the_vote_to_a_replaced_disk():
     with Cluster(3, {"broker.session.timeout.ms": 4000, "controller.quorum.auto.join.enable": "false"}) as cluster:
         zoolog = at(cluster)
         zoolog("status", "--wait")
+        wait_directories_recorded(cluster)
         node = cluster.nodes[3]
         node.stop()
         node.wipe()

@@ -22,6 +22,7 @@ from harness.cluster import Cluster
 from harness.command import Zoolog, environment
 from harness.node import NodeError
 from harness.paths import server_binary
+from harness.voters import wait_directories_recorded
 from harness.waiting import wait_until
 from released import contents, load
 from released.load import SECONDS
@@ -248,6 +249,7 @@ def test_records_aborted_while_both_releases_ran_stay_hidden_after_the_upgrade()
 @pytest.mark.parametrize("commit", LEVELS)
 def test_an_upgraded_node_with_a_new_disk_gets_its_vote_from_an_old_leader(commit):
     with cluster_of(commit) as cluster:
+        wait_directories_recorded(cluster)
         leader = cluster.wait_leader()
         replaced, other = (number for number in cluster.ids if number != leader)
         assert cluster.terminate(replaced) == 0

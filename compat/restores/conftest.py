@@ -7,6 +7,7 @@ import pytest
 
 from harness.cluster import Cluster
 from harness.node import from_environment
+from harness.voters import wait_directories_recorded
 from restores.steps import SETTINGS, Site
 
 
@@ -21,6 +22,7 @@ def running(count: int, directory: Path) -> Iterator[Site]:
         site = Site(cluster, directory)
         site.create_topic()
         site.write("first")
+        wait_directories_recorded(cluster)
         yield site
         print(cluster.said())
 
