@@ -1,10 +1,11 @@
 //! Executes the controller's duties as znode transactions. Independent duties are combined into a few large transactions, so that
 //! losing a broker with thousands of leaderships costs only a few fsyncs.
 //!
-//! Invariant: every write goes through [`FencedSession`], so a deposed controller changes nothing.
+//! Invariant: every write goes through [`FencedSession`], so a deposed controller changes nothing. A reassignment or deletion that
+//! was requested as a znode, and the removal of any such request, are written only if that znode is still as the view shows it.
 //! Tested in `crates/controller/tests/brokers`.
 use crate::election::NextState;
-use crate::fenced_writes::{Done, FencedSession, WRITES_MAX};
+use crate::fenced_writes::{Done, FencedSession, WRITES_MAX, unchanged};
 use crate::layout;
 use crate::reassignment::{Assignment, Completion};
 use crate::reconcile::{Action, create};
@@ -41,20 +42,20 @@ impl Executor<'_> {
                 Action::Delete { topic } => self.delete(view, topic).await?,
                 Action::RefuseDeletion { topic } => {
                     tracing::warn!(%topic, "the topic cannot be deleted: delete.topic.enable is false, or it is the znode log");
-                    self.guarded.together(vec![delete(layout::delete_topic_path(topic))]).await?
+                    self.remove_request(view, &layout::delete_topic_path(topic)).await?
                 }
                 Action::AssignZnodes { replicas } => self.assign_znodes(replicas).await?,
-                Action::StartReassignments { topic, targets } => self.start(topic, targets).await?,
+                Action::StartReassignments { topic, targets } => {
+                    self.start(topic, targets, request_check(view, layout::REASSIGN_PARTITIONS)).await?
+                }
                 Action::RaiseReplicationFactor { topic, targets } => {
                     tracing::info!(%topic, partitions = targets.len(), "adding replicas to reach the configured replication factor");
-                    self.start(topic, targets).await?
+                    self.start(topic, targets, None).await?
                 }
                 Action::CompleteReassignments { topic, completions } => {
                     self.complete(view, topic, completions).await?
                 }
-                Action::FinishRequest { path } => {
-                    self.guarded.together(vec![delete((*path).to_owned())]).await?
-                }
+                Action::FinishRequest { path } => self.remove_request(view, path).await?,
             };
             if done == Done::Deposed {
                 return Ok(Done::Deposed);
@@ -146,13 +147,23 @@ impl Executor<'_> {
             .await
     }
 
-    async fn start(&self, topic: &str, targets: &BTreeMap<i32, Vec<i32>>) -> Result<Done, CoordinatorError> {
+    async fn remove_request(&self, view: &ClusterView, path: &str) -> Result<Done, CoordinatorError> {
+        let writes = request_check(view, path).into_iter().chain([delete(path.to_owned())]);
+        self.guarded.together(writes.collect()).await
+    }
+
+    async fn start(
+        &self,
+        topic: &str,
+        targets: &BTreeMap<i32, Vec<i32>>,
+        check: Option<Write>,
+    ) -> Result<Done, CoordinatorError> {
         self.guarded
             .rewrite_assignment(topic, |assignment| {
                 for (index, target) in targets {
                     Assignment::of(assignment, *index).towards(target).put_into(assignment, *index);
                 }
-                Some(Vec::new())
+                Some(Vec::from_iter(check))
             })
             .await
     }
@@ -204,20 +215,29 @@ impl Executor<'_> {
         if coordinator.get(&config).await?.is_some() {
             paths.push(config);
         }
-        paths.push(layout::delete_topic_path(topic));
+        let request = layout::delete_topic_path(topic);
+        let check = request_check(view, &request);
+        paths.push(request);
         let mut mark = match view.topic(topic) {
             Some(topic) => crate::tiering::mark_topic_deleted(&**coordinator, topic).await?,
             None => None,
         };
         for chunk in paths.chunks(WRITES_MAX) {
-            let done =
-                self.guarded.together(chunk.iter().cloned().map(delete).chain(mark.take()).collect()).await?;
+            let writes = check.iter().cloned().chain(chunk.iter().cloned().map(delete)).chain(mark.take());
+            let done = self.guarded.together(writes.collect()).await?;
             if done != Done::Settled {
                 return Ok(done);
             }
         }
         Ok(Done::Settled)
     }
+}
+
+/// The check that a request has not been withdrawn, changed or replaced since the view was built.
+fn request_check(view: &ClusterView, path: &str) -> Option<Write> {
+    let stat = view.request_stats.get(path);
+    debug_assert!(stat.is_some(), "the view has no request at {path}");
+    stat.map(|stat| unchanged(path, stat))
 }
 
 /// All znodes of a subtree, each after its children.

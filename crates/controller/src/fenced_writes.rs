@@ -110,14 +110,35 @@ impl FencedSession {
         topic: &str,
         change: impl FnOnce(&mut TopicAssignment) -> Option<Vec<Write>> + Send,
     ) -> Result<Done, CoordinatorError> {
-        let path = layout::topic_path(topic);
-        let Some((Some(data), stat)) = self.coordinator.get(&path).await? else { return Ok(Done::Conflict) };
-        let Ok(mut assignment) = layout::decode::<TopicAssignment>("topic assignment", &path, &data) else {
+        let Some((mut assignment, version)) = self.read_assignment(topic).await? else {
             return Ok(Done::Conflict);
         };
         let Some(others) = change(&mut assignment) else { return Ok(Done::Settled) };
+        self.write_assignment(topic, assignment, version, others).await
+    }
+
+    /// A topic's assignment and the version of its znode; `None` if it is missing or unparsable.
+    pub(crate) async fn read_assignment(
+        &self,
+        topic: &str,
+    ) -> Result<Option<(TopicAssignment, i32)>, CoordinatorError> {
+        let path = layout::topic_path(topic);
+        let Some((Some(data), stat)) = self.coordinator.get(&path).await? else { return Ok(None) };
+        let assignment = layout::decode::<TopicAssignment>("topic assignment", &path, &data);
+        Ok(assignment.ok().map(|assignment| (assignment, stat.version)))
+    }
+
+    /// Writes a topic's assignment together with `others`, if its znode still has this version.
+    pub(crate) async fn write_assignment(
+        &self,
+        topic: &str,
+        mut assignment: TopicAssignment,
+        version: i32,
+        others: Vec<Write>,
+    ) -> Result<Done, CoordinatorError> {
         assignment.version = 3;
-        let write = Write::Set { path, data: Some(layout::encode(&assignment)), version: stat.version };
+        let write =
+            Write::Set { path: layout::topic_path(topic), data: Some(layout::encode(&assignment)), version };
         self.together(std::iter::once(write).chain(others).collect()).await
     }
 
@@ -142,6 +163,11 @@ impl FencedSession {
             Err(error) => Err(error),
         }
     }
+}
+
+/// The check that a znode has been neither changed nor replaced since it was read with this stat.
+pub(crate) fn unchanged(path: &str, stat: &tree::Stat) -> Write {
+    Write::CheckCreated { path: path.to_owned(), version: stat.version, czxid: stat.czxid }
 }
 
 enum Attempt {

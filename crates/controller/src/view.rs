@@ -57,6 +57,8 @@ pub struct ClusterView {
     pub preferred_election: Option<Arc<[NamedPartition]>>,
     /// The request in `/admin/reassign_partitions`, if any.
     pub reassignment_request: Option<Arc<[WantedReplicas]>>,
+    /// The stats of the znodes that `deleting` and the two requests above were read from, by path.
+    pub request_stats: BTreeMap<Arc<str>, tree::Stat>,
     /// Node states, the balance request and replica counts.
     pub placement: Arc<PlacementView>,
     /// The segments in the bucket.

@@ -18,7 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tree::{
-    Acl, AclList, AuthId, Create, CreateMode, Op, Request, SessionId, Stat, TreeError, ZnodePath, Zxid,
+    Acl, AclList, AuthId, Create, CreateMode, ExtensionOp, Op, Request, SessionId, Stat, TreeError,
+    ZnodePath, Zxid,
 };
 
 /// A client of the ensemble in the same process.
@@ -270,7 +271,8 @@ async fn keep_alive(id: SessionId, ensemble: Ensemble, timeout_ms: i32) {
 }
 
 /// Converts a write to an operation, and also returns its client path.
-fn op_of(write: Write, chroot: &Chroot, acl_of: fn(&str) -> AclList) -> (Op, String) {
+fn op_of(write: Write, client: &EmbeddedClient) -> (Op, String) {
+    let EmbeddedClient { ensemble, chroot, acl_of, .. } = client;
     let full = |path: &str| ZnodePath::from(chroot.full(path));
     match write {
         Write::Create { path, data, mode, acl } => {
@@ -287,6 +289,16 @@ fn op_of(write: Write, chroot: &Chroot, acl_of: fn(&str) -> AclList) -> (Op, Str
         Write::Delete { path, version } => (Op::Delete { path: full(&path), version }, path),
         Write::SetAcl { path, acl, version } => (Op::SetAcl { path: full(&path), acl, version }, path),
         Write::Check { path, version } => (Op::Check { path: full(&path), version }, path),
+        Write::CheckCreated { path, version, czxid } => {
+            let op = match ensemble.ensemble_level() >= ClusterLevel::KEEPER_EXTENSIONS {
+                true => {
+                    ExtensionOp::CheckStat { path: full(&path), version, stat: Stat { czxid, ..Stat::ANY } }
+                        .into()
+                }
+                false => Op::Check { path: full(&path), version },
+            };
+            (op, path)
+        }
     }
 }
 
@@ -309,7 +321,7 @@ impl Coordinator for EmbeddedClient {
     }
 
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (Zxid, Vec<Written>)> {
-        let (ops, paths) = writes.into_iter().map(|write| op_of(write, &self.chroot, self.acl_of)).unzip();
+        let (ops, paths) = writes.into_iter().map(|write| op_of(write, self)).unzip();
         Box::pin(self.submit(ops, paths))
     }
 

@@ -81,6 +81,15 @@ pub enum Write {
     },
     /// Fails the multi unless the znode has this version.
     Check { path: String, version: i32 },
+    /// Like `Check`, and also fails with `BadVersion` if the znode was deleted and created again, which resets its version. Below
+    /// [`ClusterLevel::KEEPER_EXTENSIONS`], only the version is compared.
+    CheckCreated {
+        path: String,
+        /// The version that the znode must have, or -1.
+        version: i32,
+        /// The transaction that must have created it.
+        czxid: Zxid,
+    },
 }
 
 /// The result of one write.

@@ -13,9 +13,7 @@ use crate::response::Item;
 use crate::znodes::parent_of;
 use ensemble::{ClusterLevel, Refusal};
 use std::collections::{HashMap, HashSet};
-use tree::{
-    AclList, Create, ExtensionOp, Op, Owner, Perms, RawStat, Refused, Stat, TreeError, ZnodePath, Zxid,
-};
+use tree::{AclList, Create, ExtensionOp, Op, Owner, Perms, RawStat, Refused, Stat, TreeError, ZnodePath};
 
 /// The znodes and bytes after which a transaction ends. Other writes wait while it is validated and applied.
 const BATCH_ZNODES: usize = 512;
@@ -148,20 +146,7 @@ fn precondition(path: &str, current: &Node, level: ClusterLevel) -> Op {
     if level < ClusterLevel::KEEPER_EXTENSIONS {
         return Op::Check { path, version };
     }
-    // Fields that are -1 are not compared.
-    let stat = Stat {
-        czxid,
-        mzxid,
-        version,
-        aversion,
-        ctime_ms: -1,
-        mtime_ms: -1,
-        cversion: -1,
-        ephemeral_owner: -1,
-        data_length: -1,
-        num_children: -1,
-        pzxid: Zxid(-1),
-    };
+    let stat = Stat { czxid, mzxid, version, aversion, ..Stat::ANY };
     ExtensionOp::CheckStat { path, version, stat }.into()
 }
 

@@ -76,6 +76,21 @@ impl RawStat {
 }
 
 impl Stat {
+    /// The expected stat of a [`crate::ExtensionOp::CheckStat`] that compares no field.
+    pub const ANY: Stat = Stat {
+        czxid: Zxid(-1),
+        mzxid: Zxid(-1),
+        ctime_ms: -1,
+        mtime_ms: -1,
+        version: -1,
+        cversion: -1,
+        aversion: -1,
+        ephemeral_owner: -1,
+        data_length: -1,
+        num_children: -1,
+        pzxid: Zxid(-1),
+    };
+
     /// The stat as if `count` of the children had never been created.
     pub fn without_children(self, count: usize) -> Stat {
         let count = i32::try_from(count).unwrap_or(i32::MAX);

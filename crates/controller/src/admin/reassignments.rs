@@ -2,8 +2,8 @@
 //! assignment, and the controller completes it.
 use super::AdminError;
 use crate::controller::Controller;
-use crate::fenced_writes::{Done, FencedSession};
-use crate::layout::{self, TopicAssignment};
+use crate::fenced_writes::{Done, FencedSession, unchanged};
+use crate::layout::{self, ReassignmentRequest, TopicAssignment};
 use crate::reassignment::{Assignment, check_target};
 use crate::view::{ClusterView, PartitionView, TopicView};
 use ensemble::{Coordinator, CoordinatorError, Write};
@@ -156,27 +156,24 @@ impl Controller {
             let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
             let guarded =
                 FencedSession::under_current_controller(coordinator.clone()).await?.ok_or_else(none)?;
-            let request = request_without(&*coordinator, &view, topic, wanted).await?;
-            let mut results = Vec::new();
-            let done = guarded
-                .rewrite_assignment(topic, |assignment| {
-                    for one in wanted {
-                        let validated = validate(&view, assignment, one, may_change_factor);
-                        if let Ok(next) = &validated {
-                            next.clone().put_into(assignment, one.partition);
-                        }
-                        results.push((one.partition, validated));
-                    }
-                    results.iter().any(|(_, validated)| validated.is_ok()).then_some(request)
-                })
-                .await?;
-            if done == Done::Settled {
-                return Ok(results);
-            }
-            if results.is_empty() {
-                // The topic does not exist, or its assignment is unparsable.
+            let Some((mut assignment, version)) = guarded.read_assignment(topic).await? else {
                 let unknown = || Err(AdminError::UnknownTopic(topic.to_string()));
                 return Ok(wanted.iter().map(|one| (one.partition, unknown())).collect());
+            };
+            // Read after the assignment, so that it includes the request that has started a reassignment in it.
+            let request = request_without(&*coordinator, topic, wanted).await?;
+            let mut results = Vec::new();
+            for one in wanted {
+                let validated = validate(&view, &assignment, one, may_change_factor);
+                if let Ok(next) = &validated {
+                    next.clone().put_into(&mut assignment, one.partition);
+                }
+                results.push((one.partition, validated));
+            }
+            if results.iter().all(|(_, validated)| validated.is_err())
+                || guarded.write_assignment(topic, assignment, version, request).await? == Done::Settled
+            {
+                return Ok(results);
             }
             coordinator.sync().await?;
         }
@@ -186,30 +183,30 @@ impl Controller {
     }
 }
 
-/// The write that removes these partitions from a request in `/admin/reassign_partitions`, which would otherwise restart its
-/// reassignments.
+/// The writes that remove these partitions from a request in `/admin/reassign_partitions`, which would otherwise restart its
+/// reassignments. The request is read from the tree, because the view may lack it or show an earlier one.
 async fn request_without(
     coordinator: &dyn Coordinator,
-    view: &ClusterView,
     topic: &str,
     wanted: &[&WantedReassignment],
 ) -> Result<Vec<Write>, CoordinatorError> {
-    let path = layout::REASSIGN_PARTITIONS.to_owned();
-    let Some(request) = &view.reassignment_request else { return Ok(Vec::new()) };
+    let path = layout::REASSIGN_PARTITIONS;
+    let Some((Some(data), stat)) = coordinator.get(path).await? else { return Ok(Vec::new()) };
+    let Ok(mut request) = layout::decode::<ReassignmentRequest>("reassignment request", path, &data) else {
+        // The controller ignores an unparsable request.
+        return Ok(Vec::new());
+    };
     let is_meant = |partition: i32| wanted.iter().any(|one| one.partition == partition);
-    let (gone, kept): (Vec<_>, Vec<_>) =
-        request.iter().cloned().partition(|entry| entry.topic == topic && is_meant(entry.partition));
-    if gone.is_empty() {
+    let count = request.partitions.len();
+    request.partitions.retain(|entry| entry.topic != topic || !is_meant(entry.partition));
+    if request.partitions.len() == count {
         return Ok(Vec::new());
     }
-    let Some((_, stat)) = coordinator.get(&path).await? else { return Ok(Vec::new()) };
-    let version = stat.version;
-    Ok(vec![if kept.is_empty() {
-        Write::Delete { path, version }
-    } else {
-        let data = layout::encode(&layout::ReassignmentRequest { version: 1, partitions: kept });
-        Write::Set { path, data: Some(data), version }
-    }])
+    let write = match request.partitions.is_empty() {
+        true => Write::Delete { path: path.to_owned(), version: -1 },
+        false => Write::Set { path: path.to_owned(), data: Some(layout::encode(&request)), version: -1 },
+    };
+    Ok(vec![unchanged(path, &stat), write])
 }
 
 /// The assignment that a partition gets.

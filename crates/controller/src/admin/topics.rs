@@ -16,7 +16,7 @@ use log::id::{format_id, random_id};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tree::TreeError;
+use tree::{TreeError, Zxid};
 use uuid::Uuid;
 
 /// How often new partitions are written to an assignment that other writes keep changing.
@@ -171,13 +171,17 @@ impl Controller {
         }
         let to_delete = topic.id;
         let coordinator = self.coordinator()?;
-        let is_there = Write::Check { path: layout::topic_path(name), version: -1 };
+        let path = layout::topic_path(name);
+        let is_there = match id.and(view.created_zxids.get(name)) {
+            Some(czxid) => Write::CheckCreated { path, version: -1, czxid: Zxid(*czxid) },
+            None => Write::Check { path, version: -1 },
+        };
         match coordinator.multi(vec![is_there, create(layout::delete_topic_path(name), None)]).await {
             Ok(_) => {}
             Err(error) if error.refused() == Some(TreeError::NodeExists) => {}
             // Another deletion has completed but is not in the view yet. A deletion mark would now delete the next topic of this
             // name.
-            Err(error) if error.refused() == Some(TreeError::NoNode) => {
+            Err(error) if matches!(error.refused(), Some(TreeError::NoNode | TreeError::BadVersion)) => {
                 return Err(unknown());
             }
             Err(error) => return Err(error.into()),

@@ -278,7 +278,10 @@ impl ViewBuilder {
                 Arc::make_mut(&mut self.view.access).set_acls(pattern, data.as_deref());
             }
             Dirty::DeleteTopic(name) => {
-                if self.coordinator.get(&layout::delete_topic_path(name)).await?.is_some() {
+                let path = layout::delete_topic_path(name);
+                let stat = self.coordinator.get(&path).await?.map(|(_, stat)| stat);
+                self.set_request_stat(&path, stat);
+                if stat.is_some() {
                     self.view.deleting.insert(name.as_str().into());
                 } else {
                     self.view.deleting.remove(name.as_str());
@@ -294,11 +297,13 @@ impl ViewBuilder {
             Dirty::PreferredElection => {
                 let path = layout::PREFERRED_ELECTION;
                 let request = self.read::<PreferredElectionRequest>("election request", path).await?;
+                self.set_request_stat(path, request.as_ref().map(|(_, stat)| *stat));
                 self.view.preferred_election = request.map(|(request, _)| request.partitions.into());
             }
             Dirty::ReassignmentRequest => {
                 let path = layout::REASSIGN_PARTITIONS;
                 let request = self.read::<ReassignmentRequest>("reassignment request", path).await?;
+                self.set_request_stat(path, request.as_ref().map(|(_, stat)| *stat));
                 self.view.reassignment_request = request.map(|(request, _)| request.partitions.into());
             }
             Dirty::Placement => {
@@ -327,6 +332,13 @@ impl ViewBuilder {
             }
         }
         Ok(())
+    }
+
+    fn set_request_stat(&mut self, path: &str, stat: Option<tree::Stat>) {
+        match stat {
+            Some(stat) => self.view.request_stats.insert(path.into(), stat),
+            None => self.view.request_stats.remove(path),
+        };
     }
 
     /// Computes the cluster level again if `item` can affect it.

@@ -5,6 +5,7 @@ mod inheritance;
 mod levels;
 mod offline;
 mod recovery;
+mod requests;
 mod single;
 mod topic_check;
 
@@ -487,6 +488,8 @@ struct Held {
     slow_read: Mutex<Option<std::sync::mpsc::Receiver<()>>>,
     /// A sync that begins while this is set never completes, as without a quorum.
     hangs_syncs: Mutex<bool>,
+    /// The next transaction that writes a path with this prefix waits until the sender is dropped.
+    slow_write: Mutex<Option<(&'static str, tokio::sync::oneshot::Receiver<()>)>>,
 }
 
 impl Coordinator for FaultyCoordinator {
@@ -499,7 +502,21 @@ impl Coordinator for FaultyCoordinator {
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (tree::Zxid, Vec<Written>)> {
         let is_state = |write: &Write| matches!(write, Write::Set { path, .. } if path.ends_with("/state"));
         let held = self.held.clone().filter(|_| writes.iter().any(is_state));
+        let writes_to = |prefix: &str| {
+            writes.iter().any(|write| match write {
+                Write::Set { path, .. } | Write::Delete { path, .. } => path.starts_with(prefix),
+                _ => false,
+            })
+        };
+        let slow = self.held.as_ref().and_then(|held| {
+            let (_, release) = held.slow_write.lock().take_if(|(prefix, _)| writes_to(prefix))?;
+            held.reached.notify_one();
+            Some(release)
+        });
         Box::pin(async move {
+            if let Some(release) = slow {
+                let _ = release.await;
+            }
             if let Some(held) = held.filter(|held| *held.holds.borrow()) {
                 held.reached.notify_one();
                 held.holds.subscribe().wait_for(|holds| !holds).await.expect("the test lets go");
