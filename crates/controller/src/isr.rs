@@ -3,8 +3,8 @@
 //!
 //! Invariants: a change applies only to the exact state that it was based on, because the partition epoch is the znode's version.
 //! The leader stays, unless it removes itself after a disk failure; the controller then elects another in-sync replica. A
-//! follower can only remove itself. Changes are independent, so a failed one does not affect the others.
-//! Tested in `crates/controller/tests/brokers`.
+//! follower can only remove itself, or raise the leader epoch if it is outside the ISR. Changes are independent, so a failed one does
+//! not affect the others. Tested in `crates/controller/tests/brokers`.
 use crate::controller::Controller;
 use crate::evidence::{Evidence, IsrTransition, RecordedDeletion};
 use crate::layout::{self, PartitionState};
@@ -30,7 +30,8 @@ pub struct IsrChange {
     pub leader_epoch: i32,
     /// The partition epoch of the state that the change is based on.
     pub partition_epoch: i32,
-    /// The new ISR. It includes the leader, unless that can no longer lead. A follower may only remove itself.
+    /// The new ISR. It includes the leader, unless that can no longer lead. A follower may only remove itself. If it
+    /// is already outside the ISR, the change raises the leader epoch, which fences its earlier fetches.
     pub isr: Vec<i32>,
     /// The broker epochs in the followers' fetches, where present. They identify the incarnations that the leader evaluated
     /// (KIP-903).
@@ -127,7 +128,8 @@ async fn prepare(
     let path = layout::state_path(&change.topic, change.partition);
     let (state, stat) = read_state(coordinator, &path).await?.ok_or(IsrError::Fenced)?;
     let others_stay = state.isr.iter().filter(|id| **id != node_id).eq(&change.isr);
-    let steps_out = state.leader != node_id && state.isr.contains(&node_id) && others_stay;
+    let steps_out = state.leader != node_id && others_stay;
+    let is_removed_replica = steps_out && !state.isr.contains(&node_id);
     if (state.leader != node_id && !steps_out) || state.leader_epoch > change.leader_epoch {
         return Err(IsrError::Fenced);
     }
@@ -169,6 +171,9 @@ async fn prepare(
         next.leader = -1;
         next.leader_epoch = next.leader_epoch.saturating_add(1);
     }
+    if is_removed_replica {
+        next.leader_epoch = next.leader_epoch.saturating_add(1);
+    }
     debug_assert!(
         next.leader < 0 || next.isr.contains(&next.leader) || !state.isr.contains(&state.leader),
         "an ISR change removes the leader: {next:?}"
@@ -176,7 +181,8 @@ async fn prepare(
     Ok(Prepared::Write(Checked { place, path, data: layout::encode(&next), version: stat.version }))
 }
 
-/// The record after a broker has left the ISR because its replica is missing or corrupt. Such a replica is not eligible.
+/// The record after a broker has left the ISR because its replica is missing, corrupt or about to be deleted. Such a replica is
+/// not eligible.
 fn after_resignation(evidence: &Evidence, transition: IsrTransition<'_>, node_id: i32) -> Evidence {
     if !evidence.awaits_reports() {
         return evidence.after(transition, |id| id != node_id && evidence.elr.contains(&id));

@@ -98,7 +98,7 @@ pub(crate) struct FollowerState {
     fetched_ms: Option<u64>,
     /// The last time at which it was fully caught up.
     pub(crate) caught_up_ms: Option<u64>,
-    /// The broker epoch of its last fetch: `None` before the first fetch, and -1 if the request had none.
+    /// The broker epoch of its last fetch: `None` before its first fetch in this leader epoch, and -1 if the request had none.
     pub(crate) broker_epoch: Option<i64>,
 }
 
@@ -203,6 +203,12 @@ impl Leadership {
         self.role.leader == self.node_id
     }
 
+    /// Whether this replica still follows a leader although it is neither assigned nor in the ISR.
+    pub(crate) fn is_removed(&self) -> bool {
+        let Role { leader, replicas, isr, .. } = &self.role;
+        *leader >= 0 && !self.is_leader() && !replicas.contains(&self.node_id) && !isr.contains(&self.node_id)
+    }
+
     /// Applies the controller's decision. An outdated state is ignored, but the assignment has no epoch and is always applied.
     pub(crate) fn take_over(&mut self, mut role: Role, log_end: i64, now_ms: u64) -> RoleChange {
         let old = &self.role;
@@ -269,6 +275,8 @@ impl Leadership {
                     leader_end_at_fetch: log_end,
                     fetched_ms: caught_up_ms,
                     caught_up_ms,
+                    // If it leaves the ISR, it cannot rejoin without a fetch in this epoch.
+                    broker_epoch: None,
                     ..*follower
                 },
             };

@@ -70,8 +70,9 @@ impl Partition {
     }
 
     /// Rechecks whether a follower may join the ISR. A follower with nothing to fetch does not trigger this itself.
+    /// A replica that has failed or was removed repeats its own proposal instead.
     pub(crate) fn reconsider(&self) {
-        if self.log.offline_reason().is_some() {
+        if self.log.offline_reason().is_some() || self.leadership.read().is_removed() {
             return self.propose();
         }
         let may_join = |id, follower: &_| self.peer_brokers.may_join(id, follower);
@@ -202,11 +203,14 @@ impl Partition {
         self.peer_brokers.propose((self.topic.clone(), self.index));
     }
 
-    /// The ISR change to send, if any. A leader with a failed disk removes itself, so that another one is elected.
+    /// The ISR change to send, if any. A leader with a failed disk removes itself, so that another one is elected. A removed
+    /// replica proposes the unchanged ISR, which raises the leader epoch and so allows it to delete its log.
     pub(crate) fn proposal(&self) -> Option<IsrChange> {
         let leadership = self.leadership.read();
         let has_failed = self.log.offline_reason().is_some() || self.leaves_isr_for_repair(&leadership);
+        let is_removed = leadership.is_removed();
         let (isr, broker_epochs) = match has_failed {
+            _ if is_removed => (leadership.role.isr.clone(), BTreeMap::new()),
             // No broker epochs were checked, so only replicas that stayed in the ISR throughout count.
             true => (leadership.successors()?, BTreeMap::new()),
             false => (leadership.proposed()?.to_vec(), leadership.validated_epochs()),
@@ -219,7 +223,7 @@ impl Partition {
             isr,
             broker_epochs,
             settles: !has_failed && leadership.forces_write(),
-            recovered: !has_failed,
+            recovered: !has_failed && !is_removed,
             is_below_min_isr: leadership.proposes_below_min_isr(),
             deletion: leadership.deletion,
         })
@@ -261,7 +265,8 @@ impl Partition {
             }
             Err(IsrError::Unavailable) => {
                 base::mark!("broker.isr_change_has_unknown_outcome");
-                let again = leadership.mark_uncertain(change.leader_epoch, &change.isr);
+                let again =
+                    leadership.mark_uncertain(change.leader_epoch, &change.isr) || leadership.is_removed();
                 drop(leadership);
                 if again || self.is_corrupt() || self.log.offline_reason().is_some() {
                     self.propose();

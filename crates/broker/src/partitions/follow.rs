@@ -107,11 +107,12 @@ impl Partitions {
             let known = topics.get(name).map(|held| held.id).or_else(|| Some(before.topic(name)?.id));
             let Some(id) = known else { continue };
             let wanted = view.topic(name).filter(|wanted| wanted.id == id);
-            let leaves = |index: &i32, _: &mut Hosted| {
+            let leaves = |index: &i32, hosted: &mut Hosted| {
+                let Some(wanted) = wanted else { return true };
                 // A topic never loses a partition. An assignment that omits one was written by hand and will be repaired.
-                wanted.is_none_or(|wanted| {
-                    wanted.partition(*index).is_some_and(|partition| !self.is_ours(partition))
-                })
+                let Some(state) = wanted.partition(*index) else { return false };
+                let is_open = matches!(hosted, Hosted::Online(_));
+                !self.is_ours(state) && (!is_open || self.is_fenced(before.partition(name, *index), state))
             };
             if let Some(held) = topics.get_mut(name) {
                 for (index, hosted) in held.partitions.extract_if(leaves) {
@@ -155,6 +156,14 @@ impl Partitions {
     /// stored state changes: they can be elected until then, and may have the only copy of some records.
     pub(super) fn is_ours(&self, partition: &PartitionView) -> bool {
         partition.replicas.contains(&self.peer_brokers.node_id()) || self.is_leader_or_in_isr(partition)
+    }
+
+    /// Whether a removed replica may delete its log: it has neither fetched nor reported that log in the current leader epoch, and is
+    /// not in the ELR. Until then, it could join the ISR or be elected on the basis of that log if it were assigned again.
+    /// [`Partition::proposal`] requests such a state.
+    fn is_fenced(&self, applied: Option<&PartitionView>, state: &PartitionView) -> bool {
+        applied.is_none_or(|applied| applied.leader_epoch != state.leader_epoch)
+            && !state.evidence.elr.contains(&self.peer_brokers.node_id())
     }
 
     /// Whether this node is the leader or in the ISR, according to the stored state.

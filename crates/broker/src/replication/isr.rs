@@ -21,7 +21,7 @@ pub type UnreportedLogs<'a> = Pin<Box<dyn Future<Output = Vec<ReplicaLog>> + Sen
 /// The store for ISRs, which is the controller's znodes.
 pub trait InSyncReplicas: Send + Sync + 'static {
     /// Changes the ISR of partitions that this broker leads, or removes it from an ISR, by compare-and-set on the partition
-    /// epoch.
+    /// epoch. The unchanged ISR from a broker outside it raises the leader epoch.
     fn alter(&self, changes: Vec<IsrChange>) -> AlteredIsr<'_>;
 
     /// Records all offline replicas of this broker, replacing the previous report.

@@ -464,14 +464,15 @@ impl IsrStub {
     fn alter_one(&self, change: &IsrChange) -> Result<i32, IsrError> {
         let present = self.shared.truth.lock().partition(&change.topic, change.partition).cloned();
         let others = |isr: &[i32]| isr.iter().copied().filter(|id| *id != self.node).collect::<Vec<_>>();
-        let may = |present: &PartitionView| {
-            present.leader == self.node || (present.isr != change.isr && others(&present.isr) == change.isr)
-        };
+        let may = |present: &PartitionView| present.leader == self.node || others(&present.isr) == change.isr;
         let Some(present) = present.filter(may) else { return Err(IsrError::Fenced) };
         if present.leader_epoch != change.leader_epoch || present.partition_epoch != change.partition_epoch {
             return Err(IsrError::Conflict);
         }
         self.shared.change_partition(&change.topic, change.partition as usize, |partition| {
+            if partition.leader != self.node && !partition.isr.contains(&self.node) {
+                partition.leader_epoch += 1;
+            }
             partition.isr = change.isr.clone();
             partition.partition_epoch += 1;
             partition.recovering &= !change.recovered;

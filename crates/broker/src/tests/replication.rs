@@ -499,6 +499,52 @@ async fn a_replica_that_is_reassigned_away_is_removed_and_a_new_one_copies_every
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_removed_replica_keeps_its_log_until_it_has_raised_the_leader_epoch() {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.create(&[1], &[]).await;
+    cluster.produce(1, Acks::All, record("a")).await;
+    // 2 catches up, and the leader's proposal to add it stays pending.
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    let assign = |replicas: &[i32]| {
+        cluster.shared.change_partition("t", 0, |partition| partition.replicas = replicas.to_vec());
+    };
+    assign(&[1, 2]);
+    cluster.settle().await;
+    cluster.until_same(1, 2).await;
+    assign(&[1]);
+    cluster.settle().await;
+    assert_eq!(
+        cluster.broker(2).partition_counts(),
+        (1, 0),
+        "the pending proposal can still add it to the ISR"
+    );
+    assert_eq!(cluster.log_end(2), 1);
+    *cluster.shared.keeper.lock() = IsrOutcome::Kept;
+    cluster.until("2 deletes its log", || cluster.broker(2).partition_counts() == (0, 0)).await;
+    let state = cluster.shared.partition("t");
+    assert_eq!((state.leader, state.leader_epoch, state.isr), (1, 1, vec![1]));
+    assign(&[1, 2]);
+    cluster.until("2 joins", || cluster.isr() == [1, 2]).await;
+    assert_eq!(cluster.log_end(2), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_replica_keeps_its_log_while_it_is_in_the_elr() {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.create(&[1, 2], &[]).await;
+    cluster.produce(1, Acks::All, record("a")).await;
+    cluster.shared.change_partition("t", 0, |partition| {
+        (partition.replicas, partition.isr, partition.evidence.elr) = (vec![1], vec![1], vec![2]);
+        (partition.leader, partition.leader_epoch, partition.partition_epoch) = (-1, 1, 1);
+    });
+    cluster.settle().await;
+    assert_eq!(cluster.broker(2).partition_counts(), (1, 0));
+    cluster.elect(1, &[1]).await;
+    cluster.until("2 deletes its log", || cluster.broker(2).partition_counts() == (0, 0)).await;
+    assert!(cluster.shared.partition("t").evidence.elr.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn consumers_are_sent_to_a_replica_of_their_rack_which_serves_them() {
     let selector = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
     let cluster = TestCluster::start(3, &[("replica.selector.class", selector)]).await;

@@ -40,7 +40,7 @@ async fn a_replica_that_cant_be_served_is_shown_and_not_elected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_may_remove_only_itself_from_the_isr() {
+async fn a_follower_may_only_remove_itself_from_the_isr_or_fence_its_fetches() {
     let cluster = Cluster::start().await;
     let [first, second, _third] = cluster.brokers().await;
     first.create("t", &[0, 1, 2]).await;
@@ -64,6 +64,13 @@ async fn a_follower_may_remove_only_itself_from_the_isr() {
     assert_eq!(left, [Ok(before.partition_epoch + 1)]);
     let state = first.until_partition("t", |partition| partition.isr == [0, 2]).await;
     assert_eq!((state.leader, state.leader_epoch), (0, before.leader_epoch), "the leader stays");
+    // Outside the ISR, the same change fences the follower's fetches and any proposal that is based on them.
+    let fence = IsrChange { partition_epoch: state.partition_epoch, ..change(&[0, 2]) };
+    assert_eq!(second.controller.alter_isr(vec![fence.clone()]).await, [Ok(state.partition_epoch + 1)]);
+    let fenced =
+        first.until_partition("t", |partition| partition.partition_epoch > state.partition_epoch).await;
+    assert_eq!((fenced.leader, fenced.leader_epoch, fenced.isr), (0, before.leader_epoch + 1, vec![0, 2]));
+    assert_eq!(second.controller.alter_isr(vec![fence]).await, [Err(IsrError::Fenced)]);
     cluster.stop().await;
 }
 

@@ -74,6 +74,18 @@ fn a_replica_outside_the_isr_must_fetch_in_the_new_epoch_before_it_is_proposed()
 }
 
 #[test]
+fn a_replica_that_leaves_the_isr_does_not_rejoin_with_a_position_from_an_earlier_epoch() {
+    let mut leadership = leading(&[1, 2], 10);
+    fetch(&mut leadership, 2, 10, 10, 5);
+    leadership.take_over(role(6, 8, &[1, 2]), 10, 6);
+    // 2 was removed and assigned again, and the leader has skipped the view in between.
+    leadership.take_over(role(6, 9, &[1]), 10, 7);
+    assert!(!leadership.propose_expansion(2, 10, alive, before), "2 may have deleted its log");
+    fetch(&mut leadership, 2, 10, 10, 8);
+    assert!(leadership.propose_expansion(2, 10, alive, before));
+}
+
+#[test]
 fn an_unassigned_replica_is_not_proposed_again() {
     let mut leadership = leading(&[1, 2, 3], 10);
     fetch(&mut leadership, 2, 10, 10, 5);
