@@ -201,14 +201,16 @@ impl Simulation {
 
     /// After a fail-back, the old cluster has kept in files what the failover had lost.
     fn check_set_aside(&self, cluster: usize) {
+        let deleted = self.completed_deletions();
         let mut model = self.model.borrow_mut();
         let (mut records, mut znodes) =
             (std::mem::take(&mut model.lost_records), std::mem::take(&mut model.lost_znodes));
         records.retain(|id, expiry_ms| {
             let name = model.history.topics.get(&model.writes[id].topic).map(|it| it.name);
             // A topic that has been deleted since stays as it is on the old cluster.
-            let is_current =
-                name.is_some_and(|it| model.history.current.get(&it) == Some(&model.writes[id].topic));
+            let is_current = name.is_some_and(|it| {
+                model.history.current.get(&it) == Some(&model.writes[id].topic) && !deleted.contains(&it)
+            });
             *expiry_ms > self.hosts.now_ms && is_current && name != model.unlinked
         });
         drop(model);

@@ -405,23 +405,29 @@ impl Simulation {
         if has_failed_over { self.check_fencing() } else { Ok(()) }
     }
 
-    /// Precedes a switch. A DeleteTopics with an unknown outcome has taken effect if the active cluster no longer has the topic.
-    /// The other cluster can still have an outdated copy, as after an acknowledged deletion. This compares IDs, because the
-    /// write-back may already have created the topic again.
+    /// Precedes a switch. The other cluster can still have an outdated copy of such a topic, as after an acknowledged deletion.
     fn note_completed_deletions(&self) {
+        let deleted = self.completed_deletions();
+        self.model.borrow_mut().history.current.retain(|name, _| !deleted.contains(name));
+    }
+
+    /// The topics whose DeleteTopics has an unknown outcome, and has taken effect because the active cluster no longer has them.
+    /// This compares IDs, because the write-back may already have created a topic again.
+    pub(super) fn completed_deletions(&self) -> Vec<TopicName> {
         let controllers = self.hosts.nodes_of(self.active).filter_map(|it| self.serving(it)?.controller());
         let views: Vec<_> = controllers.map(|it| it.view()).collect();
-        let model = &mut *self.model.borrow_mut();
+        let model = self.model.borrow();
         let (topics, topic_ids) = (&model.history.topics, &model.topic_ids);
-        model.history.current.retain(|name, incarnation| {
-            let incarnation = *incarnation;
+        let deleted = model.history.current.iter().filter(|(name, incarnation)| {
+            let incarnation = **incarnation;
             // A topic whose creation has an unknown outcome has no known ID.
             let may_be_deleted =
                 topics[&incarnation].may_be_absent && topic_ids.values().any(|it| *it == incarnation);
             let mut found = views.iter().filter_map(|view| view.topic(name.as_str()));
             let may_exist = views.is_empty() || found.any(|it| topic_ids.get(&it.id) == Some(&incarnation));
-            !may_be_deleted || may_exist
+            may_be_deleted && !may_exist
         });
+        deleted.map(|(name, _)| *name).collect()
     }
 
     /// A topic that the link has left out is an outdated copy, and keeps an earlier promotion's fence. The operator raises its limit,
