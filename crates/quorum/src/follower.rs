@@ -123,7 +123,8 @@ impl Quorum {
             None => longest,
         };
         self.detach(Role::Unattached(Unattached { deadline: step.now.plus(wait), probe: 0 }), step);
-        if place == Some(0) && self.may_campaign() {
+        // An empty log must pass the pre-vote, because voters take its candidacy as evidence that nothing is committed.
+        if place == Some(0) && self.may_campaign() && step.log.end().offset > 0 {
             self.become_candidate(step);
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::follower::Follower;
 use crate::leader::Leader;
-use crate::voters::{ReplicaId, VoterSet};
+use crate::voters::{ReplicaId, Voter, VoterSet};
 use crate::{LogOffset, Millis};
 
 /// The name of a replica's role, for operators.
@@ -71,13 +71,16 @@ impl Election {
     pub(crate) fn won(&self, voters: &VoterSet, now: Millis) -> bool {
         let agrees = |id: &i32| self.granted.contains(id) || self.newcomers.contains(id);
         let is_unanimous = || !voters.is_empty() && voters.iter().all(|voter| agrees(&voter.replica.id));
+        // A removed replica may have an outdated voter set, so it is not elected by replaced disks alone.
+        let may_be_original =
+            |voter: &Voter| self.granted.contains(&voter.replica.id) || voter.replica.directory.is_nil();
         // A slow voter may have data, so each one gets until the deadline to object.
         let is_counted = |id: &i32| agrees(id) || self.rejected.contains(id);
         let is_complete = || self.deadline <= now || voters.iter().all(|voter| is_counted(&voter.replica.id));
         let majority_suffices = !self.needs_all || (self.allows_majority_bootstrap && is_complete());
         (majority_suffices && voters.has_majority(&self.granted))
             || voters.has_majority(&self.converted)
-            || is_unanimous()
+            || (is_unanimous() && voters.iter().any(may_be_original))
     }
 
     /// Whether too few voters remain that have not rejected. An unresponsive former leader is not waited for.

@@ -1,8 +1,9 @@
 //! Servers whose disks differ from those in the log: empty ones, and copies of another server's.
 
-use quorum::{Config, ReplicaId, Voter, VoterSet};
+use quorum::message::{AddVoterRequest, RemoveVoterRequest, Request};
+use quorum::{Config, Event, ReplicaId, Voter, VoterSet};
 use quorum_sim::clusters::Cluster;
-use quorum_sim::replica;
+use quorum_sim::{config, replica};
 use uuid::Uuid;
 
 /// Starts servers with empty disks and these configured voters.
@@ -105,6 +106,40 @@ fn a_servers_own_file_can_remove_its_vote() {
 }
 
 #[test]
+fn a_leader_whose_file_leaves_it_out_stays_while_the_others_need_a_damaged_replica() {
+    let mut cluster = Cluster::new(8);
+    begin(&mut cluster, &[1, 2, 3], &[1, 2, 3]);
+    cluster.run_for(5_000);
+    let leader = cluster.settle();
+    let (damaged, intact) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    cluster.write(leader, 5);
+    cluster.settle();
+    cluster.damage(damaged, 3);
+    // The leader has the longest log, so it is elected again after its restart.
+    cluster.crash(intact);
+    cluster.write(leader, 1);
+    cluster.run_for(100);
+    cluster.crash(leader);
+    cluster.config_mut(leader).voters = cluster.config_mut(leader).voters.without(leader);
+    cluster.start(leader);
+    cluster.start(intact);
+    assert_eq!(cluster.settle(), leader);
+
+    // The corrupt replica sends a fetch, and gets no response.
+    cluster.start(damaged);
+    let epoch = cluster.quorum(leader).epoch();
+    cluster
+        .run_until_holds(20_000, "it knows the leader", |cluster| cluster.quorum(damaged).epoch() == epoch);
+    cluster.cut(leader, damaged);
+    cluster.run_for(5_000);
+    assert_eq!(voters(&cluster, leader), [1, 2, 3]);
+    cluster.join();
+    cluster.run_until_holds(20_000, "the other two are the voters", |cluster| {
+        cluster.leader().is_some_and(|id| id != leader && voters(cluster, id).len() == 2)
+    });
+}
+
+#[test]
 fn three_servers_become_one() {
     let mut cluster = Cluster::new(5);
     begin(&mut cluster, &[1, 2, 3], &[1, 2, 3]);
@@ -185,4 +220,71 @@ fn original_disks_elect_a_leader_before_their_directory_ids_are_recorded() {
         }
         cluster.run_until_holds(20_000, "another node leads", |cluster| cluster.leader().is_some());
     }
+}
+
+/// Bootstraps three nodes, and runs until the leader has recorded the directory ID of one follower. Returns the leader, that
+/// follower, and the other one, which repeats its request only after a backoff.
+fn record_one_follower(cluster: &mut Cluster) -> (i32, i32, i32) {
+    begin(cluster, &[1, 2, 3], &[1, 2, 3]);
+    let unrecorded = |cluster: &Cluster, id: i32| -> Vec<i32> {
+        let replicas = cluster.quorum(id).voters().iter().map(|voter| voter.replica);
+        replicas.filter(|replica| replica.directory.is_nil()).map(|replica| replica.id).collect()
+    };
+    cluster.run_until_holds(20_000, "one directory ID is missing", |cluster| {
+        [1, 2, 3].iter().all(|id| unrecorded(cluster, *id).len() == 1)
+    });
+    let leader = cluster.settle();
+    let last = unrecorded(cluster, leader)[0];
+    (leader, 6 - leader - last, last)
+}
+
+#[test]
+fn a_new_disk_that_a_stopping_leader_names_as_its_successor_is_not_part_of_a_majority() {
+    let mut cluster = Cluster::new(9);
+    let (leader, lagging, replaced) = record_one_follower(&mut cluster);
+    cluster.crash(lagging);
+    cluster.write(leader, 5);
+    cluster.settle();
+    let held = cluster.log(leader).entries.clone();
+    cluster.wipe(replaced, Uuid::from_u128(103));
+    cluster.start(replaced);
+    cluster.step(leader, Event::Shutdown);
+    cluster.run_for(100);
+    cluster.crash(leader);
+    cluster.start(lagging);
+    cluster.run_for(20_000);
+    assert_eq!(cluster.leader(), None);
+    cluster.start(leader);
+    cluster.settle();
+    assert!([1, 2, 3].iter().all(|id| cluster.log(*id).entries.starts_with(&held)));
+}
+
+#[test]
+fn a_removed_voter_is_not_elected_by_a_new_disk_alone() {
+    let mut cluster = Cluster::new(10);
+    for id in [1, 2, 3] {
+        cluster.add(config(id, 2));
+    }
+    let removed = cluster.settle();
+    let remaining = 3 - removed;
+    cluster.send_request(removed, Request::RemoveVoter(RemoveVoterRequest { voter: replica(removed) }));
+    cluster.run_until_holds(20_000, "the other voter leads", |cluster| cluster.leader() == Some(remaining));
+    // After its restart, it does not know that its removal is committed.
+    cluster.crash(removed);
+    cluster.settle();
+    let request = AddVoterRequest { voter: replica(3), endpoints: Vec::new(), timeout_ms: 5_000 };
+    cluster.send_request(remaining, Request::AddVoter(request));
+    cluster.run_until_holds(20_000, "node 3 is a voter", |cluster| voters(cluster, 3) == [remaining, 3]);
+    cluster.write(remaining, 5);
+    cluster.settle();
+    let held = cluster.log(3).entries.clone();
+    cluster.crash(3);
+    cluster.wipe(remaining, Uuid::from_u128(103));
+    cluster.start(remaining);
+    cluster.start(removed);
+    cluster.run_for(20_000);
+    assert_eq!(cluster.leader(), None);
+    cluster.start(3);
+    assert_eq!(cluster.settle(), 3);
+    assert!([1, 2, 3].iter().all(|id| cluster.log(*id).entries.starts_with(&held)));
 }
