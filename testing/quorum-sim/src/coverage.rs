@@ -49,11 +49,17 @@ pub enum CoveragePoint {
     PartialAcknowledgement,
     /// A leader ended a pipeline of fetches.
     PipelineEnded,
+    /// A disk was replaced with an empty one.
+    DiskLost,
+    /// That happened while another node's log had the voter without a directory ID.
+    UnrecordedDiskLost,
+    /// A run ended without the liveness checks, because an election may need a lost disk.
+    ProgressNotRequired,
 }
 
 impl CoveragePoint {
     /// All coverage points.
-    pub const ALL: [CoveragePoint; 20] = [
+    pub const ALL: [CoveragePoint; 23] = [
         CoveragePoint::Leader,
         CoveragePoint::LostLeader,
         CoveragePoint::VoteGranted,
@@ -74,6 +80,9 @@ impl CoveragePoint {
         CoveragePoint::FailedFlush,
         CoveragePoint::PartialAcknowledgement,
         CoveragePoint::PipelineEnded,
+        CoveragePoint::DiskLost,
+        CoveragePoint::UnrecordedDiskLost,
+        CoveragePoint::ProgressNotRequired,
     ];
 
     /// Its name in reports.
@@ -99,6 +108,9 @@ impl CoveragePoint {
             CoveragePoint::FailedFlush => "failed flushes",
             CoveragePoint::PartialAcknowledgement => "partial acknowledgements",
             CoveragePoint::PipelineEnded => "pipelined fetches rejected",
+            CoveragePoint::DiskLost => "disks lost",
+            CoveragePoint::UnrecordedDiskLost => "disks lost with an unknown directory ID",
+            CoveragePoint::ProgressNotRequired => "runs without liveness checks",
         }
     }
 

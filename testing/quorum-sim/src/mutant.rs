@@ -61,11 +61,13 @@ pub enum Mutant {
     PipelineAcknowledgesUnflushed,
     /// A follower appends the entries of a response although earlier ones are missing.
     GapUnnoticed,
+    /// A replica that may have a new disk votes like any other for a candidate that does not know its directory ID.
+    NewDiskVoteCounts,
 }
 
 impl Mutant {
     /// Every planted bug.
-    pub const ALL: [Mutant; 21] = [
+    pub const ALL: [Mutant; 22] = [
         Mutant::CommitOlderEpoch,
         Mutant::AcknowledgeBeforeFlush,
         Mutant::VoteNotDurable,
@@ -87,6 +89,7 @@ impl Mutant {
         Mutant::SentCountsAsAcknowledged,
         Mutant::PipelineAcknowledgesUnflushed,
         Mutant::GapUnnoticed,
+        Mutant::NewDiskVoteCounts,
     ];
 
     /// Whether it only affects converted replicas, which only the model checker has.
@@ -118,6 +121,7 @@ impl Mutant {
             Mutant::SentCountsAsAcknowledged => "sent-counts-as-acknowledged",
             Mutant::PipelineAcknowledgesUnflushed => "pipeline-acknowledges-unflushed",
             Mutant::GapUnnoticed => "gap-unnoticed",
+            Mutant::NewDiskVoteCounts => "new-disk-vote-counts",
         }
     }
 
@@ -159,6 +163,10 @@ impl Mutant {
                 let epoch = if vote.pre_vote { vote.epoch } else { vote.epoch - 1 };
                 let last = if epoch < 0 { vote.last } else { LogOffset::new(i64::MAX, epoch) };
                 Event::Request { correlation, request: Request::Vote(VoteRequest { last, ..vote }) }
+            }
+            (Mutant::NewDiskVoteCounts, Event::Request { correlation, request: Request::Vote(vote) }) => {
+                let voter = if vote.voter.names(node.replica()) { node.replica() } else { vote.voter };
+                Event::Request { correlation, request: Request::Vote(VoteRequest { voter, ..vote }) }
             }
             (Mutant::NoDivergenceCheck, Event::Request { correlation, request: Request::Fetch(fetch) }) => {
                 let log = &node.disk.log;

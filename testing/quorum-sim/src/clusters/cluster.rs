@@ -2,10 +2,8 @@
 //!
 //! Invariants: one seed determines everything. A violated invariant panics with a description.
 
-use std::collections::BTreeSet;
-
 use quorum::message::{Request, Response};
-use quorum::{Config, Event, LogOffset, LogView, Quorum, ReplicaId};
+use quorum::{Config, Event, LogOffset, LogView, Quorum};
 use uuid::Uuid;
 
 use super::clock::Clock;
@@ -254,10 +252,11 @@ impl Cluster {
         self.traffic.break_connections(id);
     }
 
-    fn crash_with_loss(&mut self, id: i32) {
+    fn crash_with_loss(&mut self, id: i32, is_damaged: bool) {
+        self.traffic.needs_lost_disk = is_damaged && !self.can_elect_without(id);
         self.crash(id);
         let Machine { config, generation, .. } = self.machine(id);
-        self.traffic.loss = Some(Loss::new(config, *generation, self.traffic.now));
+        self.traffic.loss = Some(Loss::new(config, is_damaged, *generation, self.traffic.now));
     }
 
     /// Starts a node after a while.
@@ -267,13 +266,15 @@ impl Cluster {
 
     /// Wipes the disk. The node restarts empty, with another directory ID.
     pub fn wipe(&mut self, id: i32, directory: Uuid) {
-        self.crash_with_loss(id);
+        self.crash_with_loss(id, false);
         let machine = self.machine_mut(id);
         let lost = machine.config.local;
         machine.node.disk = Disk::default();
         machine.noted = 0;
         machine.config.local.directory = directory;
         self.traffic.wiped.insert(lost);
+        self.traffic.unreplaced = Some((lost, self.committed().len()));
+        self.traffic.seen.note(CoveragePoint::DiskLost);
         self.traffic.trace(|| format!("{id} loses its disk"));
     }
 
@@ -286,7 +287,7 @@ impl Cluster {
 
     /// Makes the last flushed entries unreadable.
     pub fn damage(&mut self, id: i32, entries: i64) {
-        self.crash_with_loss(id);
+        self.crash_with_loss(id, true);
         let machine = self.machine_mut(id);
         let log = &mut machine.node.disk.log;
         let mut end = (log.end_offset() - entries).max(log.start);
@@ -542,25 +543,5 @@ impl Cluster {
         self.traffic.seen.note(CoveragePoint::SnapshotInstalled);
         self.traffic.report(|| format!("{id} starts over from the snapshot up to {}", snapshot.offset));
         self.step(id, Event::SnapshotInstalled { voters });
-    }
-
-    /// Whether the voters can tolerate one of them losing its durable state now. All logs must contain the same committed voter
-    /// set, so that no change is in progress and none can forget it. The set must be large enough, and every earlier loss must
-    /// have been replaced or repaired.
-    pub(super) fn can_lose_one(&self) -> bool {
-        let committed_set = |machine: &Machine| {
-            let log = &machine.node.disk.log;
-            let (offset, set) = log.voters(0).pop()?;
-            let place = usize::try_from(offset).ok()?;
-            let committed = self.committed().get(place).map(|(entry, _)| entry);
-            (committed.is_some() && committed == log.entries.get(place)).then_some(set)
-        };
-        let mut sets = self.machines.iter().map(committed_set);
-        let Some(Some(set)) = sets.next() else { return false };
-        let wiped: &BTreeSet<ReplicaId> = &self.traffic.wiped;
-        let known =
-            set.iter().all(|voter| !voter.replica.directory.is_nil() && !wiped.contains(&voter.replica));
-        let whole = self.machines.iter().all(|machine| !machine.node.disk.damaged);
-        whole && known && set.len() >= 3 && sets.all(|other| other.as_ref() == Some(&set))
     }
 }

@@ -1,10 +1,12 @@
 //! A disk that was lost or corrupted a moment ago.
 //!
-//! Two voters cannot tolerate a loss. The simulation removes a disk only from three or more, but a leader learns of it later. If
-//! it shrinks three voters to two meanwhile, it does exactly what it would have done had the disk lasted a moment longer. No
-//! protocol can do better, so progress is not required in that case.
+//! A leader learns of a loss only later. If it removes a voter meanwhile, it does exactly what it would have done had the disk
+//! lasted a moment longer. The remaining voters may then be unable to elect a leader. No protocol can do better, so progress is
+//! not required in that case.
 
 use quorum::{Config, VoterSet};
+
+use super::tolerance::has_majority_without;
 
 /// For how many fetch timeouts after its last contact a leader may count on a replica. The leader's clock may be slow.
 const TRUSTED_TIMEOUTS: u64 = 2;
@@ -12,6 +14,8 @@ const TRUSTED_TIMEOUTS: u64 = 2;
 /// The last loss, while a leader cannot know of it yet.
 pub(super) struct Loss {
     id: i32,
+    /// Whether the log is corrupt. Otherwise the disk is new.
+    is_damaged: bool,
     /// The generation of the process that ended with the loss.
     generation: u64,
     trusted_ms: u64,
@@ -20,9 +24,9 @@ pub(super) struct Loss {
 }
 
 impl Loss {
-    pub(super) const fn new(config: &Config, generation: u64, now: u64) -> Loss {
+    pub(super) const fn new(config: &Config, is_damaged: bool, generation: u64, now: u64) -> Loss {
         let trusted_ms = TRUSTED_TIMEOUTS * config.fetch_timeout_ms;
-        Loss { id: config.local.id, generation, trusted_ms, last_contact: now }
+        Loss { id: config.local.id, is_damaged, generation, trusted_ms, last_contact: now }
     }
 
     /// Updates the loss when a leader gets a fetch. An old fetch counts as contact, and one from the corrupt log reveals what is
@@ -50,8 +54,11 @@ impl Loss {
         self.last_contact + self.trusted_ms
     }
 
-    /// Whether these voters have no majority without the replica, and a leader cannot know that yet.
+    /// Whether these voters cannot elect a leader after the loss, and a leader cannot know that yet. A corrupt replica does not
+    /// vote, but one with a new disk takes part in a unanimous election.
     pub(super) fn overtakes(&self, voters: &VoterSet, now: u64) -> bool {
-        now < self.known_at() && voters.get(self.id).is_some() && voters.len() == voters.majority()
+        let can_elect =
+            if self.is_damaged { has_majority_without(voters, self.id) } else { voters.len() > 1 };
+        now < self.known_at() && voters.get(self.id).is_some() && !can_elect
     }
 }

@@ -10,6 +10,7 @@ mod random;
 mod random_faults;
 mod scenario;
 mod seeds;
+mod tolerance;
 mod traffic;
 mod written;
 

@@ -110,7 +110,7 @@ impl Environment for NodeIo<'_> {
             let sets = log.voters(from);
             let is_overtaken =
                 |loss: &Loss| sets.iter().any(|(_, set)| loss.overtakes(set, self.traffic.now));
-            self.traffic.is_overtaken |= self.traffic.loss.as_ref().is_some_and(is_overtaken);
+            self.traffic.needs_lost_disk |= self.traffic.loss.as_ref().is_some_and(is_overtaken);
             let ids: Vec<i32> = sets.iter().flat_map(|(_, set)| ids(set)).collect();
             self.traffic.report(|| format!("{} makes {} the voters", node.id(), listed(&ids)));
         }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorum::message::{AddVoterRequest, RemoveVoterRequest, Request};
+use quorum::message::{AddVoterRequest, NameVoterRequest, RemoveVoterRequest, Request};
 use quorum::{Config, Event, FetchWindow, Quorum, ReplicaId, Voter, VoterSet};
 use uuid::Uuid;
 
@@ -11,6 +11,7 @@ use super::clock::TRUE_RATE;
 use super::cluster::Cluster;
 use super::random::Random;
 use super::traffic::FaultRates;
+use crate::coverage::CoveragePoint;
 use crate::mutant::Mutant;
 
 const FAULT_PHASE_MS: u64 = 30_000;
@@ -81,10 +82,7 @@ fn disturb(cluster: &mut Cluster, random: &mut Random) {
     let id = ids[random.below(ids.len() as u64) as usize];
     let now = cluster.now();
     match random.below(17) {
-        0 | 1 => {
-            cluster.crash(id);
-            cluster.restart_later(id, random.below(5_000));
-        }
+        0 | 1 => crash(cluster, random, id),
         2 => cluster.isolate(id),
         3 => {
             let other = ids[random.below(ids.len() as u64) as usize];
@@ -94,12 +92,7 @@ fn disturb(cluster: &mut Cluster, random: &mut Random) {
         7 => cluster.pause(id, now + random.below(6_000)),
         8 => cluster.set_fault_rates(random_fault_rates(random)),
         9 => cluster.step(id, Event::Resign),
-        10 => {
-            cluster.step(id, Event::Shutdown);
-            cluster.run_for(random.below(100));
-            cluster.crash(id);
-            cluster.restart_later(id, random.below(3_000));
-        }
+        10 => shut_down(cluster, random, id),
         11 => {
             let log = cluster.log(id);
             let committed = cluster.committed().len() as i64;
@@ -113,21 +106,72 @@ fn disturb(cluster: &mut Cluster, random: &mut Random) {
             }
         }
         12 | 15 => change_voters(cluster, random, id),
-        13 if cluster.can_lose_one() => {
-            cluster.wipe(id, directory(id, u128::from(now) + 2));
-            let config = cluster.config_mut(id);
-            // A single voter with an empty disk would form its own cluster, so it joins instead.
-            if config.voters.len() == 1 || random.one_in(2) {
-                config.voters = VoterSet::default();
-                config.bootstrap_servers = ids.len() as u32;
-            }
-            cluster.restart_later(id, random.below(5_000));
-        }
-        14 if cluster.can_lose_one() => {
+        13 if cluster.can_wipe(id) => lose_disk(cluster, random, id),
+        // If an election needs the replica, the rest of the run may have no leader, so that case is rarer.
+        14 if cluster.can_damage(id) && (cluster.can_elect_without(id) || random.one_in(8)) => {
             cluster.damage(id, 1 + random.below(20) as i64);
             cluster.restart_later(id, random.below(5_000));
         }
         16 => change_file(cluster, random, id),
+        _ => {}
+    }
+}
+
+fn crash(cluster: &mut Cluster, random: &mut Random, id: i32) {
+    cluster.crash(id);
+    cluster.restart_later(id, random.below(5_000));
+}
+
+fn shut_down(cluster: &mut Cluster, random: &mut Random, id: i32) {
+    cluster.step(id, Event::Shutdown);
+    cluster.run_for(random.below(100));
+    cluster.crash(id);
+    cluster.restart_later(id, random.below(3_000));
+}
+
+/// Replaces a node's disk with an empty one.
+fn lose_disk(cluster: &mut Cluster, random: &mut Random, id: i32) {
+    if cluster.is_unrecorded(id) {
+        cluster.traffic.seen.note(CoveragePoint::UnrecordedDiskLost);
+    }
+    cluster.wipe(id, directory(id, u128::from(cluster.now()) + 2));
+    let (servers, is_current) = (cluster.ids().len() as u32, cluster.is_configuration_current(id));
+    let config = cluster.config_mut(id);
+    // A single voter with an empty disk would form its own cluster, so it joins instead. So does a node whose configured voters
+    // have all been removed.
+    if config.voters.len() == 1 || !is_current || random.one_in(2) {
+        config.voters = VoterSet::default();
+        config.bootstrap_servers = servers;
+    }
+    let longest = [200, 5_000][random.below(2) as usize];
+    cluster.restart_later(id, random.below(longest));
+}
+
+/// Injects a fault while a node's log lacks a directory ID: the node starts to lag, that disk is lost, or the leader fails. This
+/// state usually lasts less than a second, so `disturb` alone rarely puts several faults into it.
+fn disturb_unrecorded(cluster: &mut Cluster, random: &mut Random) {
+    let ids = cluster.ids();
+    let id = ids[random.below(ids.len() as u64) as usize];
+    let unrecorded = cluster.unrecorded_voters(id);
+    if unrecorded.is_empty() {
+        return;
+    }
+    let voter = unrecorded[random.below(unrecorded.len() as u64) as usize];
+    let Some(leader) = cluster.leader().filter(|leader| *leader != id) else { return };
+    let is_lagging = cluster.log(id).end_offset() < cluster.committed().len() as i64;
+    match random.below(8) {
+        0..=2 => cluster.cut(leader, id),
+        3 => cluster.pause(leader, cluster.now() + random.below(6_000)),
+        _ if is_lagging && cluster.can_wipe(voter) => {
+            lose_disk(cluster, random, voter);
+            cluster.run_for(random.below(400));
+            match random.below(4) {
+                0 => cluster.isolate(leader),
+                1 => shut_down(cluster, random, leader),
+                2 => crash(cluster, random, leader),
+                _ => {}
+            }
+        }
         _ => {}
     }
 }
@@ -141,11 +185,7 @@ fn change_file(cluster: &mut Cluster, random: &mut Random, id: i32) {
     let named: Vec<i32> = cluster.ids().into_iter().filter(|_| !random.one_in(3)).collect();
     // A configuration that lists only servers without data forms another cluster, which no protocol can distinguish from a first
     // start.
-    let has_data = |id: &i32| {
-        let (log, first) = (cluster.log(*id), cluster.committed().first().map(|(entry, _)| entry));
-        log.flushed > 0 && first.is_some() && log.entries.first() == first
-    };
-    if named.len() < 2 || !named.iter().any(has_data) {
+    if named.len() < 2 || !named.iter().any(|id| cluster.has_committed(*id, 1)) {
         return;
     }
     cluster.config_mut(id).voters = VoterSet::new(
@@ -165,9 +205,12 @@ fn change_voters(cluster: &mut Cluster, random: &mut Random, id: i32) {
     let Some(leader) = cluster.leader() else { return };
     let replica = cluster.machine(id).config.local;
     let voters = voters_of(cluster, leader);
-    // An operator does not remove voters while another one is lost, because the rest might not be a majority.
-    if voters.contains(replica) && (voters.len() == 2 || voters.len() > 2 && cluster.can_lose_one()) {
+    // While a disk is lost, an operator neither removes a voter nor adds one that may be offline, because the intact voters
+    // might not be a majority afterwards.
+    if voters.contains(replica) && voters.len() > 1 && cluster.has_recovered() {
         cluster.send_request(leader, Request::RemoveVoter(RemoveVoterRequest { voter: replica }));
+    } else if cluster.has_recovered() && random.one_in(2) {
+        cluster.send_request(leader, Request::NameVoter(NameVoterRequest { id, endpoints: Vec::new() }));
     } else {
         let timeout_ms = random.below(5_000);
         let request = AddVoterRequest { voter: replica, endpoints: Vec::new(), timeout_ms };
@@ -181,7 +224,10 @@ pub(super) fn run(seed: u64, mutant: Option<Mutant>, is_verbose: bool) -> Cluste
     let mut random = Random(seed ^ 0x5EED);
     inject_faults(&mut cluster, &mut random);
     stop_faults(&mut cluster);
-    if !cluster.traffic.is_overtaken {
+    cluster.check_replacement();
+    if cluster.traffic.needs_lost_disk && !cluster.has_recovered() {
+        cluster.traffic.seen.note(CoveragePoint::ProgressNotRequired);
+    } else {
         heal(&mut cluster);
         isolate_and_reconnect(&mut cluster, &mut random);
     }
@@ -190,13 +236,17 @@ pub(super) fn run(seed: u64, mutant: Option<Mutant>, is_verbose: bool) -> Cluste
 
 fn inject_faults(cluster: &mut Cluster, random: &mut Random) {
     cluster.set_fault_rates(random_fault_rates(random));
+    let targets_unrecorded = random.one_in(2);
     while cluster.now() < FAULT_PHASE_MS {
         cluster.run_for(random.below(200));
         for leader in cluster.leaders() {
             cluster.write(leader, random.below(5));
         }
+        cluster.check_replacement();
         if random.one_in(4) {
             disturb(cluster, random);
+        } else if targets_unrecorded {
+            disturb_unrecorded(cluster, random);
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::coverage::{Coverage, CoveragePoint, quietly};
 use crate::mutant::Mutant;
 
 /// The coverage points that the simulations must hit to be meaningful.
-const MUST_HAPPEN: [CoveragePoint; 15] = [
+const MUST_HAPPEN: [CoveragePoint; 17] = [
     CoveragePoint::Leader,
     CoveragePoint::LostLeader,
     CoveragePoint::VoteRefused,
@@ -26,6 +26,8 @@ const MUST_HAPPEN: [CoveragePoint; 15] = [
     CoveragePoint::FailedFlush,
     CoveragePoint::PartialAcknowledgement,
     CoveragePoint::PipelineEnded,
+    CoveragePoint::DiskLost,
+    CoveragePoint::UnrecordedDiskLost,
 ];
 
 /// A seed that violated an invariant.

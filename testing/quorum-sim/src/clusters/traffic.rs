@@ -69,9 +69,12 @@ pub(super) struct Traffic {
     pub(super) operator_responses: Vec<Response>,
     /// Replicas whose disk is gone.
     pub(super) wiped: BTreeSet<ReplicaId>,
+    /// The last of them until it has been replaced, and how many entries were committed when it was lost.
+    pub(super) unreplaced: Option<(ReplicaId, usize)>,
     pub(super) loss: Option<Loss>,
-    /// Whether a leader has switched to a voter set that needs a disk which it could not know was lost.
-    pub(super) is_overtaken: bool,
+    /// Whether an election may need what was lost last: the voters had no majority without a replica when it was corrupted, or a
+    /// leader has switched to voters that need the disk before it could know of the loss.
+    pub(super) needs_lost_disk: bool,
     pub(super) history: History,
     pub(super) written: Written,
     pub(super) next_entry: u64,
@@ -99,8 +102,9 @@ impl Traffic {
             cut: BTreeSet::new(),
             operator_responses: Vec::new(),
             wiped: BTreeSet::new(),
+            unreplaced: None,
             loss: None,
-            is_overtaken: false,
+            needs_lost_disk: false,
             history: History::default(),
             written: Written::default(),
             next_entry: 0,

@@ -331,6 +331,7 @@ pub fn caught_by(mutant: Mutant) -> Option<Bounds> {
         | Mutant::PreVoteIgnored
         | Mutant::DamagedVotes
         | Mutant::NoCheckQuorum
+        | Mutant::NewDiskVoteCounts
         | Mutant::CommitReportedLate => return None,
     };
     Some(Bounds { mutant: Some(mutant), ..bounds })
