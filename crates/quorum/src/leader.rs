@@ -362,7 +362,7 @@ impl Quorum {
     }
 
     fn serve_or_park(&mut self, correlation: u64, request: &FetchRequest, step: &mut Step<'_>) {
-        let response = self.served_fetch(request.fetch_offset, step.log);
+        let response = self.served_fetch(request.replica, request.fetch_offset, step.log);
         let Role::Leader(leader) = &mut self.role else {
             // The acknowledgement committed this leader's own removal, and it resigned.
             return self.reply_fetch_error(correlation, ErrorCode::NotLeaderOrFollower, step);
@@ -400,8 +400,20 @@ impl Quorum {
         }
     }
 
-    fn served_fetch(&self, offset: i64, log: &dyn LogView) -> FetchResponse {
-        let end_offset = log.end().offset;
+    /// The end of the entries that a replica may fetch.
+    ///
+    /// A new disk of a voter cannot be a candidate, and rejects every shorter log. If an election may need its vote, it therefore
+    /// gets only committed entries. It could otherwise keep entries that every candidate has lost, and no leader would be elected
+    /// again. The previous voter set counts while a crash can undo the last one.
+    pub(crate) fn fetch_limit(&self, replica: ReplicaId, log: &dyn LogView) -> i64 {
+        let may_be_needed = !self.voters().contains(replica)
+            && (self.voters().may_need_new_disk(replica)
+                || (self.has_uncommitted_voters() && self.voters.previous().may_need_new_disk(replica)));
+        if may_be_needed { self.high_watermark } else { log.end().offset }
+    }
+
+    fn served_fetch(&self, replica: ReplicaId, offset: i64, log: &dyn LogView) -> FetchResponse {
+        let end_offset = self.fetch_limit(replica, log);
         let records = (end_offset > offset).then_some(RecordRange { base_offset: offset, end_offset });
         FetchResponse { records, ..self.empty_fetch(log) }
     }
@@ -416,23 +428,31 @@ impl Quorum {
 
     /// Completes the parked fetches for which there are new entries or a higher high watermark (KIP-1166).
     pub(crate) fn complete_parked(&mut self, step: &mut Step<'_>) {
-        let end = step.log.end().offset;
         let announced = self.reported_high_watermark();
-        self.respond_to_parked(|parked| end > parked.fetch_offset || announced > parked.high_watermark, step);
+        let has_news =
+            |parked: &Parked, limit: i64| limit > parked.fetch_offset || announced > parked.high_watermark;
+        self.respond_to_parked(has_news, step);
     }
 
     fn expire_parked(&mut self, step: &mut Step<'_>) {
         let now = step.now;
-        self.respond_to_parked(|parked| parked.deadline <= now, step);
+        self.respond_to_parked(|parked, _| parked.deadline <= now, step);
     }
 
-    fn respond_to_parked(&mut self, due: impl Fn(&Parked) -> bool, step: &mut Step<'_>) {
+    /// Responds to the parked fetches that are `due`, given the fetch limit of their replica.
+    fn respond_to_parked(&mut self, due: impl Fn(&Parked, i64) -> bool, step: &mut Step<'_>) {
+        let Role::Leader(leader) = &self.role else { return };
+        let mut served = Vec::new();
+        for (replica, parked) in &leader.parked {
+            if due(parked, self.fetch_limit(*replica, step.log)) {
+                let response = self.served_fetch(*replica, parked.fetch_offset, step.log);
+                step.reply(parked.correlation, Response::Fetch(response));
+                served.push(*replica);
+            }
+        }
         let Role::Leader(leader) = &mut self.role else { return };
-        let ready: Vec<Parked> = leader.parked.values().filter(|parked| due(parked)).cloned().collect();
-        leader.parked.retain(|_, parked| !due(parked));
-        for parked in ready {
-            let response = self.served_fetch(parked.fetch_offset, step.log);
-            step.reply(parked.correlation, Response::Fetch(response));
+        for replica in served {
+            leader.parked.remove(&replica);
         }
     }
 

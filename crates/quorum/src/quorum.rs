@@ -279,8 +279,14 @@ impl Quorum {
     /// Whether this replica was removed by a voter set that may be uncommitted. It may have the longest log, so it must be able
     /// to lead until that set is committed, without counting its own vote.
     fn is_leaving(&self) -> bool {
-        let uncommitted = self.voters.last_offset().is_some_and(|offset| offset >= self.high_watermark);
-        uncommitted && !self.is_voter() && self.voters.previous().contains(self.config.local)
+        self.has_uncommitted_voters()
+            && !self.is_voter()
+            && self.voters.previous().contains(self.config.local)
+    }
+
+    /// Whether the record of the voters in effect may be uncommitted.
+    pub(crate) fn has_uncommitted_voters(&self) -> bool {
+        self.voters.last_offset().is_some_and(|offset| offset >= self.high_watermark)
     }
 
     pub(crate) fn current_leader(&self) -> CurrentLeader {

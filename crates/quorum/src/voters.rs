@@ -107,6 +107,14 @@ impl VoterSet {
         !self.is_empty() && count >= self.majority()
     }
 
+    /// Whether `replica` has a voter's node ID but another directory, and the other voters may be unable to elect a leader without
+    /// it. Those without a directory ID do not count, because they may vote as newcomers.
+    pub(crate) fn may_need_new_disk(&self, replica: ReplicaId) -> bool {
+        let is_other = |voter: &&Voter| voter.replica.id != replica.id && !voter.replica.directory.is_nil();
+        self.get(replica.id).is_some_and(|voter| !voter.replica.names(replica))
+            && self.iter().filter(is_other).count() < self.majority()
+    }
+
     /// This set with `voter` added, or replacing the voter with its ID.
     pub fn with(&self, voter: Voter) -> Self {
         let mut voters = self.voters.clone();

@@ -105,8 +105,8 @@ impl Quorum {
             return;
         }
         let mut pipelines = std::mem::take(&mut leader.pipelines);
-        pipelines.retain(|_, pipeline| {
-            let continues = self.serve_pipeline(pipeline, step);
+        pipelines.retain(|replica, pipeline| {
+            let continues = self.serve_pipeline(*replica, pipeline, step);
             if !continues {
                 self.reject_parked(pipeline, ErrorCode::InvalidFetchSessionEpoch, step);
             }
@@ -118,8 +118,9 @@ impl Quorum {
     }
 
     /// Completes the fetches that are due. Returns false if the pipeline must end.
-    fn serve_pipeline(&self, pipeline: &mut LeaderPipeline, step: &mut Step<'_>) -> bool {
-        let (now, end, high_watermark) = (step.now, step.log.end().offset, self.reported_high_watermark());
+    fn serve_pipeline(&self, replica: ReplicaId, pipeline: &mut LeaderPipeline, step: &mut Step<'_>) -> bool {
+        let (now, high_watermark) = (step.now, self.reported_high_watermark());
+        let end = self.fetch_limit(replica, step.log).max(pipeline.sent_offset);
         pipeline.paced_until.take_if(|until| *until <= now);
         loop {
             let base_offset = pipeline.sent_offset;
@@ -141,7 +142,7 @@ impl Quorum {
             } else {
                 Some(end)
             };
-            let end_offset = read_end.unwrap_or(end);
+            let end_offset = read_end.unwrap_or(end).min(end);
             let records = (end_offset > base_offset).then_some(RecordRange { base_offset, end_offset });
             step.reply(correlation, Response::Fetch(FetchResponse { records, ..self.empty_fetch(step.log) }));
             if read_end.is_none() {

@@ -1,8 +1,8 @@
 //! Servers whose disks differ from those in the log: empty ones, and copies of another server's.
 
 use quorum::message::{AddVoterRequest, RemoveVoterRequest, Request};
-use quorum::{Config, Event, ReplicaId, Voter, VoterSet};
-use quorum_sim::clusters::Cluster;
+use quorum::{Config, Event, FetchWindow, ReplicaId, Voter, VoterSet};
+use quorum_sim::clusters::{Cluster, FaultRates};
 use quorum_sim::{config, replica};
 use uuid::Uuid;
 
@@ -287,4 +287,64 @@ fn a_removed_voter_is_not_elected_by_a_new_disk_alone() {
     cluster.start(3);
     assert_eq!(cluster.settle(), 3);
     assert!([1, 2, 3].iter().all(|id| cluster.log(*id).entries.starts_with(&held)));
+}
+
+/// A follower gets a new disk and catches up. The leader then appends entries, and crashes before it has flushed them. With
+/// `removes_old_disk`, the last of them is a voter set without the old disk.
+fn lose_unflushed_entries_after_a_disk(cluster: &mut Cluster, removes_old_disk: bool) {
+    cluster.run_for(5_000);
+    let leader = cluster.settle();
+    let replaced = 3 - leader;
+    cluster.write(leader, 5);
+    cluster.settle();
+    let flushed = cluster.log(leader).clone();
+    cluster.wipe(replaced, Uuid::from_u128(103));
+    cluster.start(replaced);
+    cluster.run_until_holds(20_000, "the new disk has the committed entries", |cluster| {
+        cluster.log(replaced).flushed == flushed.end_offset()
+    });
+    cluster.run_for(50);
+    assert!(cluster.leader() == Some(leader) && !cluster.quorum(replaced).is_voter());
+
+    // Only the flush that the leader starts here is slow.
+    cluster.set_fault_rates(FaultRates { flush_ms: (10_000, 10_000), ..FaultRates::default() });
+    cluster.write(leader, 3);
+    cluster.set_fault_rates(FaultRates::default());
+    if removes_old_disk {
+        cluster.send_request(leader, Request::RemoveVoter(RemoveVoterRequest { voter: replica(replaced) }));
+    }
+    cluster.run_for(200);
+    assert_eq!(voters(cluster, leader).contains(&replaced), !removes_old_disk);
+    assert_eq!(cluster.log(leader).flushed, flushed.end_offset());
+    cluster.crash(leader);
+    *cluster.log_mut(leader) = flushed;
+    cluster.start(leader);
+}
+
+#[test]
+fn two_voters_elect_a_leader_after_one_loses_its_disk_and_the_other_its_unflushed_entries() {
+    for (size, removes_old_disk) in [(1, false), (1, true), (8, false), (8, true)] {
+        let mut cluster = Cluster::new(11);
+        for id in [1, 2] {
+            cluster.add(Config { fetch_window: FetchWindow { size, interval_ms: 0 }, ..config(id, 2) });
+        }
+        lose_unflushed_entries_after_a_disk(&mut cluster, removes_old_disk);
+        cluster.settle();
+    }
+}
+
+#[test]
+fn a_new_disk_does_not_prevent_an_election_that_needs_a_voter_without_a_directory_id() {
+    let mut cluster = Cluster::new(12);
+    begin(&mut cluster, &[1, 2, 3], &[1, 2, 3]);
+    for id in [1, 2, 3] {
+        cluster.crash(id);
+    }
+    for id in [1, 2] {
+        cluster.config_mut(id).allows_majority_bootstrap = true;
+        cluster.start(id);
+    }
+    lose_unflushed_entries_after_a_disk(&mut cluster, false);
+    cluster.start(3);
+    cluster.settle();
 }
