@@ -14,7 +14,7 @@ use crate::pipeline::FollowerPipeline;
 use crate::quorum::{Quorum, Step};
 use crate::requests::Kind;
 use crate::role::{Role, Unattached};
-use crate::voters::{ReplicaId, VoterSet};
+use crate::voters::{ReplicaId, Voter, VoterSet};
 use crate::{LogOffset, Millis};
 
 /// The number of slots per election timeout in which voters start staggered elections once the leader is gone.
@@ -154,7 +154,12 @@ impl Quorum {
     /// Queries each peer in turn for the leader. Used by a replica that does not start elections.
     pub(crate) fn probe_for_leader(&mut self, step: &mut Step<'_>) {
         let local = self.config.local.id;
-        let voters = self.voters().iter().map(|voter| voter.replica.id).filter(|id| *id != local);
+        // The log may end at an outdated voter set. Without bootstrap servers, only the configured voters can then name the leader.
+        let is_fallback = |voter: &&Voter| {
+            self.config.bootstrap_servers == 0 && self.voters().get(voter.replica.id).is_none()
+        };
+        let voters = self.voters().iter().chain(self.config.voters.iter().filter(is_fallback));
+        let voters = voters.map(|voter| voter.replica.id).filter(|id| *id != local);
         let peers: Vec<Peer> =
             voters.map(Peer::Node).chain((0..self.config.bootstrap_servers).map(Peer::Bootstrap)).collect();
         let Role::Unattached(unattached) = &mut self.role else { return };

@@ -348,3 +348,31 @@ fn a_new_disk_does_not_prevent_an_election_that_needs_a_voter_without_a_director
     cluster.start(3);
     cluster.settle();
 }
+
+#[test]
+fn a_new_disk_finds_the_leader_when_its_partial_log_lists_no_other_voter() {
+    let mut cluster = Cluster::new(13);
+    for id in [1, 2] {
+        cluster.add(config(id, 2));
+    }
+    let replaced = cluster.settle();
+    let other = 3 - replaced;
+    let remove = |id: i32| Request::RemoveVoter(RemoveVoterRequest { voter: replica(id) });
+    let add = AddVoterRequest { voter: replica(other), endpoints: Vec::new(), timeout_ms: 5_000 };
+    cluster.run_for(2_000);
+    cluster.send_request(replaced, remove(other));
+    cluster.run_for(2_000);
+    assert_eq!(voters(&cluster, replaced), [replaced]);
+    let part = cluster.log(replaced).clone();
+    for request in [Request::AddVoter(add), remove(replaced)] {
+        cluster.send_request(replaced, request);
+        cluster.run_for(2_000);
+    }
+    assert_eq!(cluster.settle(), other);
+
+    // The leader does not contact a node that is not a voter.
+    cluster.wipe(replaced, Uuid::from_u128(103));
+    *cluster.log_mut(replaced) = part;
+    cluster.start(replaced);
+    assert_eq!(cluster.settle(), other);
+}
