@@ -69,6 +69,8 @@ impl Quorum {
         if !request.last.covers(step.log.end()) {
             if !request.pre_vote && self.vote.voted_for.is_none() {
                 self.schedule_early_election(step.now);
+            } else if request.pre_vote && self.is_blocking_observer(request, step) {
+                self.become_prospective(step);
             }
             return Ok(false);
         }
@@ -198,6 +200,7 @@ impl Quorum {
             granted,
             newcomers,
             rejected: BTreeSet::new(),
+            by_observer: own.is_none() && !self.is_leaving(),
             needs_all: self.voters.is_configured(),
             allows_majority_bootstrap: self.allows_majority_bootstrap(step.log),
             converted_ensemble,

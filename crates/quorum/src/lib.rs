@@ -30,7 +30,8 @@
 //! ```
 //!
 //! A single voter passes from Unattached to Leader within [`Quorum::start`]. A replica that isn't a voter (an
-//! *observer*) is only ever Unattached, when it polls its peers to find the leader, or Follower. A voter whose log lost
+//! *observer*) is Unattached, when it polls its peers to find the leader, or Follower. It starts an election only if its
+//! removal may be uncommitted, or its uncommitted entries block a candidate that counts it as a voter. A voter whose log lost
 //! flushed entries ([`Start::damaged`]) behaves like an observer until it has them again.
 //!
 //! # One replica per node ID
@@ -77,6 +78,7 @@
 //! high watermark that decreases, passes the log end, or is advanced by an entry of an earlier epoch.
 
 mod action;
+mod blocking_observer;
 mod bootstrap;
 #[cfg(feature = "model")]
 mod canonical;

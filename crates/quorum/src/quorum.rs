@@ -269,16 +269,17 @@ impl Quorum {
 
     /// Whether this replica may request votes.
     pub(crate) fn may_campaign(&self) -> bool {
-        (self.is_voter() || self.is_leaving())
-            && !self.damaged
-            && !self.stopping
-            && self.installing.is_none()
-            && !self.knows_existing_cluster()
+        (self.is_voter() || self.is_leaving() || self.campaigns_as_observer()) && self.can_lead()
+    }
+
+    /// Whether this replica's state allows it to lead, regardless of its membership.
+    pub(crate) fn can_lead(&self) -> bool {
+        !self.damaged && !self.stopping && self.installing.is_none() && !self.knows_existing_cluster()
     }
 
     /// Whether this replica was removed by a voter set that may be uncommitted. It may have the longest log, so it must be able
     /// to lead until that set is committed, without counting its own vote.
-    fn is_leaving(&self) -> bool {
+    pub(crate) fn is_leaving(&self) -> bool {
         self.has_uncommitted_voters()
             && !self.is_voter()
             && self.voters.previous().contains(self.config.local)

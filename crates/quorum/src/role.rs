@@ -56,6 +56,8 @@ pub(crate) struct Election {
     /// election.
     pub(crate) newcomers: BTreeSet<i32>,
     pub(crate) rejected: BTreeSet<i32>,
+    /// Whether the candidate is an observer. See `blocking_observer.rs`.
+    pub(crate) by_observer: bool,
     /// Whether the election must be unanimous because the voters come only from the configuration, and one of them may have data
     /// that the others lack.
     pub(crate) needs_all: bool,
@@ -80,7 +82,7 @@ impl Election {
         let majority_suffices = !self.needs_all || (self.allows_majority_bootstrap && is_complete());
         (majority_suffices && voters.has_majority(&self.granted))
             || voters.has_majority(&self.converted)
-            || (is_unanimous() && voters.iter().any(may_be_original))
+            || (!self.by_observer && is_unanimous() && voters.iter().any(may_be_original))
     }
 
     /// Whether too few voters remain that have not rejected. An unresponsive former leader is not waited for.

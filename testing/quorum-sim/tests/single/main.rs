@@ -6,6 +6,7 @@ mod failover;
 mod follower;
 mod invalid_messages;
 mod newcomers;
+mod observers;
 mod pipelining;
 mod promises;
 mod single_voter;
