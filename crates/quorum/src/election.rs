@@ -154,7 +154,7 @@ impl Quorum {
 
     pub(crate) fn poll_unattached(&mut self, step: &mut Step<'_>) {
         let Role::Unattached(unattached) = &self.role else { return };
-        if self.may_campaign() && !self.lacks_source_entries(step.log.end()) {
+        if self.may_campaign(step.log) && !self.lacks_source_entries(step.log.end()) {
             if unattached.deadline <= step.now || (self.is_only_voter() && !self.is_unconfirmed_only_voter())
             {
                 self.become_prospective(step);
@@ -175,7 +175,7 @@ impl Quorum {
     }
 
     pub(crate) fn become_candidate(&mut self, step: &mut Step<'_>) {
-        debug_assert!(self.may_campaign(), "a corrupt or stopping replica requests votes");
+        debug_assert!(self.may_campaign(step.log), "a corrupt or stopping replica requests votes");
         let Some(epoch) = self.vote.epoch.checked_add(1) else {
             return self.halt(Fatal::EpochsExhausted(self.vote.epoch), step);
         };
@@ -214,7 +214,7 @@ impl Quorum {
             Role::Candidate(election) => (election, false),
             _ => return,
         };
-        if !self.may_campaign() || self.lacks_source_entries(step.log.end()) {
+        if !self.may_campaign(step.log) || self.lacks_source_entries(step.log.end()) {
             let role = self.unattached(step.now, self.config.election_timeout_ms);
             return self.detach(role, step);
         }

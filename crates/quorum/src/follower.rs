@@ -124,7 +124,7 @@ impl Quorum {
         };
         self.detach(Role::Unattached(Unattached { deadline: step.now.plus(wait), probe: 0 }), step);
         // An empty log must pass the pre-vote, because voters take its candidacy as evidence that nothing is committed.
-        if place == Some(0) && self.may_campaign() && step.log.end().offset > 0 {
+        if place == Some(0) && self.may_campaign(step.log) && step.log.end().offset > 0 {
             self.become_candidate(step);
         }
     }
@@ -135,7 +135,7 @@ impl Quorum {
             return;
         }
         if follower.deadline <= step.now {
-            return if self.may_campaign() {
+            return if self.may_campaign(step.log) {
                 self.become_prospective(step);
             } else {
                 let role = self.unattached(step.now, self.config.election_timeout_ms);

@@ -638,7 +638,7 @@ impl Quorum {
             }
             let role = self.unattached(step.now, self.config.election_timeout_ms);
             self.change_role(role, step);
-            if self.may_campaign() {
+            if self.may_campaign(step.log) {
                 self.become_prospective(step);
             }
             return;

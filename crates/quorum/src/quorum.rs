@@ -268,8 +268,10 @@ impl Quorum {
     }
 
     /// Whether this replica may request votes.
-    pub(crate) fn may_campaign(&self) -> bool {
-        (self.is_voter() || self.is_leaving() || self.campaigns_as_observer()) && self.can_lead()
+    pub(crate) fn may_campaign(&self, log: &dyn LogView) -> bool {
+        (self.is_voter() || self.is_leaving() || self.campaigns_as_observer())
+            && self.can_lead()
+            && !self.may_be_outdated_only_voter(log)
     }
 
     /// Whether this replica's state allows it to lead, regardless of its membership.
@@ -512,7 +514,9 @@ impl Quorum {
 
     fn role_deadline(&self, log: &dyn LogView) -> Millis {
         match &self.role {
-            Role::Unattached(unattached) if self.may_campaign() && !self.lacks_source_entries(log.end()) => {
+            Role::Unattached(unattached)
+                if self.may_campaign(log) && !self.lacks_source_entries(log.end()) =>
+            {
                 unattached.deadline
             }
             Role::Unattached(_) => Millis::NEVER,

@@ -9,6 +9,7 @@
 //! Tested in `testing/quorum-sim/tests/single/newcomers.rs` and `crates/ensemble/tests/suite/new_disks.rs`.
 
 use crate::LogOffset;
+use crate::log_view::LogView;
 use crate::quorum::Quorum;
 use crate::vote::VoteState;
 use crate::voters::ReplicaId;
@@ -30,6 +31,16 @@ impl Quorum {
     pub(crate) fn votes_as_newcomer(&self, entry: ReplicaId, last: LogOffset) -> bool {
         let may_be_new_disk = entry.directory.is_nil() && !self.has_acknowledged_entries && last.offset > 0;
         !entry.names(self.config.local) || may_be_new_disk
+    }
+
+    /// Whether this replica may be a new disk that has fetched the log only up to a set with its predecessor as the only voter. Its own
+    /// vote would be a unanimous election. Such a disk has seen a later epoch that another replica began, and waits for a leader.
+    pub(crate) fn may_be_outdated_only_voter(&self, log: &dyn LogView) -> bool {
+        self.is_only_voter()
+            && !self.voters.is_configured()
+            && self.voters().iter().all(|voter| self.votes_as_newcomer(voter.replica, log.end()))
+            && self.vote.epoch > log.end().epoch
+            && self.vote.voted_for != Some(self.config.local)
     }
 
     /// Records a vote for a log that ends at `last`. An empty log passes the pre-vote only if nothing has been committed.

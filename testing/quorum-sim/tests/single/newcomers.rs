@@ -376,3 +376,63 @@ fn a_new_disk_finds_the_leader_when_its_partial_log_lists_no_other_voter() {
     cluster.start(replaced);
     assert_eq!(cluster.settle(), other);
 }
+
+/// Starts voters 1 and 2 and observer 3. The leader removes itself before it has recorded the other voter's directory ID. Returns the
+/// former leader and the remaining voter, which has the record but does not lead yet.
+fn leave_one_unrecorded_voter(cluster: &mut Cluster) -> (i32, i32) {
+    begin(cluster, &[1, 2, 3], &[1, 2]);
+    for id in [1, 2, 3] {
+        cluster.crash(id);
+        cluster.config_mut(id).follows_files = false;
+        cluster.start(id);
+    }
+    cluster.run_until_holds(20_000, "a commit", |cluster| !cluster.committed().is_empty());
+    let leader = cluster.leader().expect("it has committed an entry");
+    let other = 3 - leader;
+    cluster.send_request(leader, Request::RemoveVoter(RemoveVoterRequest { voter: replica(leader) }));
+    cluster.run_until_holds(1_000, "the record is flushed", |cluster| {
+        voters(cluster, other) == [other] && cluster.log(other).flushed == cluster.log(other).end_offset()
+    });
+    assert!(cluster.quorum(other).voters().iter().all(|voter| voter.replica.directory.is_nil()));
+    (leader, other)
+}
+
+#[test]
+fn a_new_disk_does_not_elect_itself_when_its_partial_log_lists_it_as_the_only_voter() {
+    let mut cluster = Cluster::new(14);
+    let (_, replaced) = leave_one_unrecorded_voter(&mut cluster);
+    let part = cluster.log(replaced).clone();
+    cluster.run_for(5_000);
+    for id in [3 - replaced, 3] {
+        let add = AddVoterRequest { voter: replica(id), endpoints: Vec::new(), timeout_ms: 5_000 };
+        cluster.send_request(replaced, Request::AddVoter(add));
+        cluster.run_for(2_000);
+    }
+    assert_eq!(voters(&cluster, replaced), [1, 2, 3]);
+
+    // The new disk finds the leader, fetches a part of the log, and restarts without a connection.
+    cluster.wipe(replaced, Uuid::from_u128(104));
+    let leader = cluster.settle();
+    cluster.start(replaced);
+    cluster.run_until_holds(20_000, "it finds the leader", |cluster| {
+        cluster.quorum(replaced).leader() == Some(leader)
+    });
+    cluster.isolate(replaced);
+    cluster.crash(replaced);
+    *cluster.log_mut(replaced) = part;
+    cluster.start(replaced);
+    cluster.run_for(10_000);
+    assert_eq!(cluster.leaders(), [leader]);
+    cluster.join();
+    cluster.settle();
+}
+
+#[test]
+fn the_only_voter_elects_itself_after_a_restart_although_its_directory_id_is_not_recorded() {
+    let mut cluster = Cluster::new(14);
+    let (former, only) = leave_one_unrecorded_voter(&mut cluster);
+    cluster.crash(former);
+    cluster.crash(only);
+    cluster.start(only);
+    assert_eq!(cluster.settle(), only);
+}
