@@ -70,8 +70,11 @@ impl Cluster {
 
     /// Whether a node may lose flushed entries now.
     pub(super) fn can_damage(&self, id: i32) -> bool {
-        let is_only_voter = |record: &Record<'_>| record.voters.len() == 1 && record.voters.get(id).is_some();
-        self.has_recovered() && !self.current_sets().iter().any(is_only_voter) && self.has_other_copy(id)
+        let current = self.current_sets();
+        let configured = current.is_empty().then_some(&self.machine(id).config.voters);
+        let mut sets = current.iter().map(|record| record.voters).chain(configured);
+        let is_only_voter = sets.any(|voters| voters.len() == 1 && voters.get(id).is_some());
+        self.has_recovered() && !is_only_voter && self.has_other_copy(id)
     }
 
     /// Whether another voter has flushed every committed entry. Two voters may have only one copy: a leader that removes the other
@@ -89,7 +92,7 @@ impl Cluster {
     }
 
     /// Whether a node may lose its disk now.
-    pub(super) fn can_wipe(&self, id: i32) -> bool {
+    pub fn can_wipe(&self, id: i32) -> bool {
         let is_unsafe = |machine: &Machine| {
             self.would_bootstrap_again(machine, id) || self.has_outdated_small_set(machine, id)
         };

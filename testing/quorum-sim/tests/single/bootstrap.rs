@@ -135,3 +135,12 @@ fn a_node_with_a_new_disk_requests_its_vote_from_a_legacy_leader() {
     cluster.step(id, Event::LegacyNodes(vec![leader]));
     cluster.run_until_holds(20_000, "the new disk votes", |cluster| new_disk_votes(cluster, id));
 }
+
+#[test]
+fn the_simulation_keeps_the_disk_of_the_only_configured_voter_before_any_log_has_a_voter_set() {
+    let mut cluster = Cluster::new(1);
+    cluster.add(quorum_sim::config(1, 1));
+    cluster.crash(1);
+    *cluster.log_mut(1) = quorum_sim::VirtualLog::default();
+    assert!(!cluster.can_wipe(1));
+}
