@@ -34,12 +34,13 @@ impl Quorum {
     }
 
     /// Whether this replica may be a new disk that has fetched the log only up to a set with its predecessor as the only voter. Its own
-    /// vote would be a unanimous election. Such a disk has seen a later epoch that another replica began, and waits for a leader.
+    /// vote would be a unanimous election. Such a disk is at least two epochs ahead of its log: its predecessor led one to add a voter,
+    /// and it fetched from the leader of a later one.
     pub(crate) fn may_be_outdated_only_voter(&self, log: &dyn LogView) -> bool {
         self.is_only_voter()
             && !self.voters.is_configured()
             && self.voters().iter().all(|voter| self.votes_as_newcomer(voter.replica, log.end()))
-            && self.vote.epoch > log.end().epoch
+            && self.vote.epoch > log.end().epoch.saturating_add(1)
             && self.vote.voted_for != Some(self.config.local)
     }
 

@@ -1,7 +1,7 @@
 //! Servers whose disks differ from those in the log: empty ones, and copies of another server's.
 
-use quorum::message::{AddVoterRequest, RemoveVoterRequest, Request};
-use quorum::{Config, Event, FetchWindow, ReplicaId, Voter, VoterSet};
+use quorum::message::{AddVoterRequest, RemoveVoterRequest, Request, VoteRequest};
+use quorum::{Config, Event, FetchWindow, LogView, ReplicaId, Voter, VoterSet};
 use quorum_sim::clusters::{Cluster, FaultRates};
 use quorum_sim::{config, replica};
 use uuid::Uuid;
@@ -432,6 +432,21 @@ fn the_only_voter_elects_itself_after_a_restart_although_its_directory_id_is_not
     let mut cluster = Cluster::new(14);
     let (former, only) = leave_one_unrecorded_voter(&mut cluster);
     cluster.crash(former);
+    cluster.crash(only);
+    cluster.start(only);
+    assert_eq!(cluster.settle(), only);
+}
+
+#[test]
+fn the_only_voter_elects_itself_after_a_restart_although_it_has_voted_for_the_removed_leader() {
+    let mut cluster = Cluster::new(14);
+    let (former, only) = leave_one_unrecorded_voter(&mut cluster);
+    cluster.crash(former);
+    let last = cluster.log(only).end();
+    let voter = ReplicaId::of_unknown_directory(only);
+    let vote =
+        VoteRequest { voter, epoch: last.epoch + 1, candidate: replica(former), last, pre_vote: false };
+    cluster.send_request(only, Request::Vote(vote));
     cluster.crash(only);
     cluster.start(only);
     assert_eq!(cluster.settle(), only);
