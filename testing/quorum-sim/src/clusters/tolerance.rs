@@ -148,9 +148,10 @@ impl Cluster {
             !self.has_committed(id, self.committed().len())
                 || self.current_sets().iter().any(|record| entries.get(record.offset) != Some(record.entry))
         };
-        id != wiped
-            && records(entries.iter()).last().is_some_and(|record| needs_only_wiped(record.voters))
-            && is_outdated()
+        // An unflushed set is in effect too, and a crash can return to any set since the last flushed one.
+        let unflushed = records(machine.node.disk.log.entries.iter().skip(entries.len()));
+        let mut sets = records(entries.iter()).last().into_iter().chain(unflushed);
+        id != wiped && sets.any(|record| needs_only_wiped(record.voters)) && is_outdated()
     }
 
     /// Whether a node's configuration lists another voter of each current set, through which it can find the leader.

@@ -451,3 +451,18 @@ fn the_only_voter_elects_itself_after_a_restart_although_it_has_voted_for_the_re
     cluster.start(only);
     assert_eq!(cluster.settle(), only);
 }
+
+#[test]
+fn the_simulation_keeps_a_disk_that_alone_would_elect_a_deposed_leader_by_its_unflushed_voter_set() {
+    let (mut cluster, deposed) = crate::settled(3, 3);
+    cluster.run_for(2_000);
+    let others = crate::others(&cluster, deposed);
+    cluster.isolate(deposed);
+    cluster.pause(deposed, cluster.now() + 60_000);
+    cluster.send_request(deposed, Request::RemoveVoter(RemoveVoterRequest { voter: replica(others[0]) }));
+    cluster.run_for(10_000);
+    assert_ne!(cluster.leader(), Some(deposed));
+    assert!(cluster.log(deposed).flushed < cluster.log(deposed).end_offset());
+    assert!(cluster.can_wipe(others[0]));
+    assert!(!cluster.can_wipe(others[1]));
+}
