@@ -106,7 +106,7 @@ impl VirtualLog {
 
     /// Loses the entries from the batch containing `offset` onwards. A log that would end below its newest snapshot starts after
     /// that snapshot instead.
-    pub(crate) fn lose_from(&mut self, offset: i64) {
+    pub fn lose_from(&mut self, offset: i64) {
         let edge = (0..=offset).rev().find(|offset| self.is_edge(*offset)).unwrap_or(0);
         let snapshot = self.snapshot.map_or(0, |snapshot| snapshot.offset);
         self.truncate_to(edge.max(snapshot));

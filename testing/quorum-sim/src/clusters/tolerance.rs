@@ -144,8 +144,15 @@ impl Cluster {
                 _ => false,
             })
         };
+        // The set before an uncommitted one can elect a leader without this node, and the new disk would vote in that epoch again.
+        let has_missed_election = || {
+            self.node(wiped).durable_epoch() > machine.node.durable_epoch()
+                && records(machine.node.disk.log.entries.iter())
+                    .any(|record| record.offset >= self.committed().len())
+        };
         let is_outdated = || {
             !self.has_committed(id, self.committed().len())
+                || has_missed_election()
                 || self.current_sets().iter().any(|record| entries.get(record.offset) != Some(record.entry))
         };
         // An unflushed set is in effect too, and a crash can return to any set since the last flushed one.

@@ -441,13 +441,19 @@ fn the_only_voter_elects_itself_after_a_restart_although_its_directory_id_is_not
 fn the_only_voter_elects_itself_after_a_restart_although_it_has_voted_for_the_removed_leader() {
     let mut cluster = Cluster::new(14);
     let (former, only) = leave_one_unrecorded_voter(&mut cluster);
+    let with_removal = cluster.log(only).clone();
     cluster.crash(former);
-    let last = cluster.log(only).end();
-    let voter = ReplicaId::of_unknown_directory(only);
+    cluster.crash(only);
+    // It votes before it has the record, and then fetches the record but no entry of the new epoch.
+    cluster.log_mut(only).lose_from(with_removal.end_offset() - 1);
+    cluster.start(only);
+    assert_eq!(voters(&cluster, only), [1, 2]);
+    let (voter, last) = (ReplicaId::of_unknown_directory(only), with_removal.end());
     let vote =
         VoteRequest { voter, epoch: last.epoch + 1, candidate: replica(former), last, pre_vote: false };
     cluster.send_request(only, Request::Vote(vote));
     cluster.crash(only);
+    *cluster.log_mut(only) = with_removal;
     cluster.start(only);
     assert_eq!(cluster.settle(), only);
 }
@@ -464,5 +470,20 @@ fn the_simulation_keeps_a_disk_that_alone_would_elect_a_deposed_leader_by_its_un
     assert_ne!(cluster.leader(), Some(deposed));
     assert!(cluster.log(deposed).flushed < cluster.log(deposed).end_offset());
     assert!(cluster.can_wipe(others[0]));
+    assert!(!cluster.can_wipe(others[1]));
+}
+
+#[test]
+fn the_simulation_keeps_a_disk_that_has_voted_in_an_epoch_that_an_uncommitted_set_of_two_would_elect_again() {
+    let (mut cluster, deposed) = crate::settled(3, 3);
+    cluster.run_for(2_000);
+    let others = crate::others(&cluster, deposed);
+    cluster.isolate(deposed);
+    cluster.send_request(deposed, Request::RemoveVoter(RemoveVoterRequest { voter: replica(others[0]) }));
+    cluster.run_for(100);
+    cluster.crash(deposed);
+    let committed = cluster.committed().len();
+    cluster.run_until_holds(20_000, "a successor", |cluster| cluster.leader().is_some());
+    assert_eq!(cluster.committed().len(), committed);
     assert!(!cluster.can_wipe(others[1]));
 }
