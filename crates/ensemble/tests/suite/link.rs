@@ -93,7 +93,8 @@ async fn a_source_sends_its_recorded_jump_or_a_timeline_that_is_further_ahead() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_uncommitted_jump_is_truncated() {
-    let mut cluster = Cluster::start(3).await;
+    // With shortcuts, a leader that is cut off between two fetches may never append the jump.
+    let mut cluster = Cluster::start_with(3, |config| config.shortcuts = false).await;
     replicate(&cluster, "/before").await;
     let (old, node) = (cluster.leader(), cluster.leader_node());
     cluster.cut_off(old);
