@@ -66,12 +66,17 @@ pub struct TopicCheck {
 }
 
 impl TopicCheck {
+    /// The position in a partition of `__consumer_offsets` before which the source had not deleted a topic; 0 if there is none.
+    pub fn checked_end(&self, linked_generation: i64, partition: i32) -> i64 {
+        let end = usize::try_from(partition).ok().and_then(|it| self.end_offsets.get(it));
+        end.filter(|_| Some(linked_generation) <= self.generation).map_or(0, |it| *it)
+    }
+
     /// The position in a partition of `__consumer_offsets` at which the offsets are known to belong to a topic; 0 if there is none.
     /// `log_end` is the end of the copy of that partition.
     pub fn confirmed_end(&self, linked_generation: i64, partition: i32, log_end: i64) -> i64 {
-        let end = usize::try_from(partition).ok().and_then(|it| self.end_offsets.get(it)).map_or(0, |it| *it);
-        let generation = if log_end >= end { self.generation } else { self.copied_generation };
-        if Some(linked_generation) <= generation { end } else { 0 }
+        let end = self.checked_end(linked_generation, partition);
+        if log_end >= end || Some(linked_generation) <= self.copied_generation { end } else { 0 }
     }
 }
 

@@ -1,13 +1,13 @@
 //! Derives from the commits in a copy of `__consumer_offsets` the offsets from which groups lose nothing. No I/O.
 //!
 //! The current offset is not enough: it can belong to another topic of the same name, or to a transaction whose output was not
-//! copied. The link's [`controller::link::TopicCheck`] identifies the topic. Without one, as below cluster level 5, the time of
+//! copied. The link's [`TopicCheck`] identifies the topic. Without one, as below cluster level 5, the time of
 //! the hold is used.
 //!
 //! Invariant: once the results are appended to the log, the same evidence yields no further change.
 use super::records::{GroupRecord, OffsetValue};
 use crate::transactions::outputs::{OffsetsMarker, Outputs, Sequence, Verdict};
-use controller::link::{HOLD_CONFLICT, HOLD_RECREATED, LinkView, LinkedTopic, OffsetReason};
+use controller::link::{HOLD_CONFLICT, HOLD_RECREATED, LinkView, LinkedTopic, OffsetReason, TopicCheck};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -99,15 +99,21 @@ impl<'a> History<'a> {
         }
     }
 
-    /// The position at which the offsets are known to belong to the copy of a topic; `None` if the link has not checked that.
-    fn confirmed_end(&self, topic: &str) -> Option<i64> {
+    /// The link's last check of a topic, and the generation in which the topic was linked.
+    fn check(&self, topic: &str) -> Option<(&'a TopicCheck, i64)> {
         let linked = self.link.topics.get(topic).filter(|_| self.link.copies_coordinators)?;
         let check = match linked.hold.as_deref() {
             None => &self.link.topic_check,
             Some(HOLD_CONFLICT) => return None,
             Some(_) => &linked.topic_check,
         };
-        Some(check.as_ref()?.confirmed_end(linked.linked_generation, self.partition, self.log_end))
+        Some((check.as_ref()?, linked.linked_generation))
+    }
+
+    /// The position at which the offsets are known to belong to the copy of a topic; `None` if the link has not checked that.
+    fn confirmed_end(&self, topic: &str) -> Option<i64> {
+        self.check(topic)
+            .map(|(check, generation)| check.confirmed_end(generation, self.partition, self.log_end))
     }
 
     /// Applies the record at `position`, which was written at `time_ms`.
@@ -129,7 +135,9 @@ impl<'a> History<'a> {
             }
             (None, _) => {
                 self.staged.values_mut().for_each(|staged| _ = staged.remove(&key));
-                if let Some(end) = self.confirmed_end(&key.1) {
+                if let Some((check, generation)) = self.check(&key.1) {
+                    // The source still had the topic at the check, so its deletion wrote no earlier tombstone.
+                    let end = check.checked_end(generation, self.partition);
                     if position < end {
                         self.keys.remove(&key);
                     } else if self.keys.contains_key(&key) || self.gap_end > 0 {
@@ -333,7 +341,6 @@ impl Commits {
 mod tests {
     use super::*;
     use crate::transactions::outputs::tests::{marker, outputs};
-    use controller::link::TopicCheck;
 
     const HELD_MS: i64 = 1_000_000;
     const DELETED: &str = "deleted";
@@ -476,6 +483,10 @@ mod tests {
             (1, "10", [None, None]),
             (2, "10", [None, Some(-1)]),
             (2, "10 |", [None, None]),
+            // A tombstone before the check is never the topic's own, even if the copy ends there.
+            (2, "10 x", [None, None]),
+            (2, "10 x 20", [None, Some(-1)]),
+            (3, "10 x", [Some(-1), None]),
             (3, "10 |", [None, Some(-1)]),
         ] {
             assert_eq!(checked_outcome(None, linked_generation, log), expected, "{linked_generation}: {log}");
