@@ -221,6 +221,10 @@ fn no_quorum(survey: &Survey) -> Finding {
         step("start", &down).into_iter().chain(step("check the host and network of", &silent)).collect();
     Finding::new(cause::NO_QUORUM, Error, format!("no quorum: {reason}")).advise(match steps.is_empty() {
         true => format!("if this lasts, check the other voters and the log of node {own}"),
+        false if reached >= needed && !survey.needs_all_voters => format!(
+            "leave node {own} running, and {}: a voter that has a new disk or has never caught up counts only if all voters take part",
+            steps.join(" and ")
+        ),
         false => format!("leave node {own} running, and {}", steps.join(" and ")),
     })
 }

@@ -182,9 +182,17 @@ fn the_states_that_an_operator_has_set_are_notices() {
 }
 
 #[test]
+fn a_majority_without_a_leader_is_told_why_it_may_need_all_voters() {
+    assert_eq!(
+        cluster(None, [Up, Up, Down], &[1]).diagnose()[0].to_string(),
+        "no quorum: node 1 reaches 2 of 3 voters, but they have not elected a leader; leave node 1 running, and start node 3: \
+         a voter that has a new disk or has never caught up counts only if all voters take part"
+    );
+}
+
+#[test]
 fn a_first_start_needs_all_voters() {
     let mut facts = cluster(None, [Up, Up, Down], &[1]);
-    assert!(facts.diagnose()[0].summary.ends_with("they have not elected a leader"));
     facts.survey.as_mut().unwrap().needs_all_voters = true;
     assert_eq!(
         facts.diagnose()[0].to_string(),

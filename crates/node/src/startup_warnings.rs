@@ -38,7 +38,9 @@ pub(crate) fn waiting_message(cluster: &ClusterConfig, election_status: &Electio
         true => {
             "The first election requires all servers, because any of them may have data: start the missing servers, or remove their server entries on the other nodes"
         }
-        false => "A majority of the voters is needed: start them",
+        false => {
+            "A majority of the voters is needed: start them. A voter that has a new disk or has never caught up counts only if all voters take part"
+        }
     };
     if election_status.has_data && !election_status.lacks_data {
         text += ". If their data is permanently lost, stop this node and run zoolog recover";
@@ -104,6 +106,8 @@ mod tests {
         let known = ElectionStatus { has_data: true, ..ElectionStatus::default() };
         let text = warning([Silent, Silent], known.clone());
         assert!(text.contains("2@b:9093, 3@c:9093. A majority") && text.contains("zoolog recover"), "{text}");
+        let text = warning([Reachable, Silent], known.clone());
+        assert!(text.contains("has never caught up counts only if all voters take part"), "{text}");
         let text = warning([OtherCluster, Reachable], known);
         assert!(text.contains("2@b:9093 has the data of another cluster"), "{text}");
         let text = warning([Reachable, Reachable], new);
