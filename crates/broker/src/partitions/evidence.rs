@@ -3,9 +3,10 @@
 //!
 //! Invariants: a log is measured after its replica has applied the state without a leader. The zxid of an fsync is written to disk only after
 //! the recovery point that it rests on. Tested in `crates/broker/src/tests/evidence.rs`.
-use super::{Hosted, Partitions};
+use super::Partitions;
 use crate::partition::Partition;
 use crate::replication::InSyncReplicas;
+use crate::znodes::ZNODES_TOPIC;
 use base::Mutex;
 use controller::ReplicaLog;
 use controller::view::{ClusterView, PartitionView};
@@ -134,22 +135,26 @@ impl Partitions {
     }
 
     /// Whether a clean shutdown may count as proof that the replicas here are complete. It may not while a partition still has this broker in
-    /// its ISR or ELR for records that the broker may have lost: the next process would not know of the loss.
+    /// its ISR or ELR for records that the broker may have lost: the next process would not know of the loss. That includes a replica without
+    /// an open log, because the next process opens any directory that it finds, such as the empty one that a failed creation leaves.
     pub(crate) fn can_prove_completeness(&self) -> bool {
-        let (view, node_id) = (self.view(), self.peer_brokers.node_id());
+        // A shutdown can prevent the publication of the last view that was applied to the partitions.
+        let (view, node_id) = (self.peer_brokers.view(), self.peer_brokers.node_id());
         let Some(epoch) = view.brokers.get(&node_id).map(|own| own.epoch) else { return false };
-        let is_uncertain = |state: &PartitionView, hosted: &Hosted| {
-            let Hosted::Online(replica) = hosted else { return false };
+        let is_intact = |name: &str, index: i32| self.get(name, index).is_some_and(|it| !it.is_damaged());
+        let is_uncertain = |name: &str, index: i32, state: &PartitionView| {
             let is_member = state.isr.contains(&node_id);
             let is_outdated = is_member && state.state_zxid < epoch && !state.evidence.awaits_reports();
-            is_outdated
-                || (replica.partition.is_damaged() && (is_member || state.evidence.elr.contains(&node_id)))
+            is_outdated || ((is_member || state.evidence.elr.contains(&node_id)) && !is_intact(name, index))
         };
-        !self.topics.read().iter().any(|(name, topic)| {
-            let mut replicas = topic.partitions.iter();
-            replicas.any(|(index, hosted)| {
-                view.partition(name, *index).is_some_and(|state| is_uncertain(state, hosted))
-            })
-        })
+        let has_uncertain = view.topics.values().filter(|topic| &*topic.name != ZNODES_TOPIC).any(|topic| {
+            (0..).zip(&topic.partitions).any(|(index, state)| is_uncertain(&topic.name, index, state))
+        });
+        // The ISR and the ELR of a partition are unknown while a manually edited assignment omits it.
+        let has_omitted =
+            self.topics.read().iter().any(|(name, topic)| {
+                topic.partitions.keys().any(|index| view.partition(name, *index).is_none())
+            });
+        !has_uncertain && !has_omitted
     }
 }

@@ -308,11 +308,17 @@ impl Partitions {
                     Some(Hosted::Offline(MissingLogReason::Lost)) => self.is_leader_or_in_isr(partition),
                     held => held.is_some(),
                 };
-                if !self.is_ours(partition) || is_held {
+                let is_ours = self.is_ours(partition);
+                let is_in_elr = partition.evidence.elr.contains(&self.peer_brokers.node_id());
+                if is_held || !(is_ours || is_in_elr) {
                     continue;
                 }
                 let name = TopicPartition::new(&*topic.name, index);
                 let is_found = self.dirs.has_found(&name, topic.id);
+                // A removed replica in the ELR keeps its log until it is fenced, also across a restart. It gets no new log.
+                if !is_ours && !is_found {
+                    continue;
+                }
                 let is_lost = !is_found
                     && self.must_have_log_dir(view, partition, &name)
                     && !self.dirs.has_unknown(&name, topic.id);
