@@ -6,6 +6,7 @@ use super::LinkContext;
 use super::data::CONFIRMED_MS;
 use super::driver::SYNC_INTERVAL;
 use super::missing_topics;
+use super::sync::delay_warning;
 use controller::link::{
     DirectClient, LinkRecord, LinkState, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus,
 };
@@ -205,6 +206,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
         status.warnings.extend(link.follows_tree.then(|| super::check::NO_TREE_DEMOTION.to_owned()));
     }
     status.warnings.extend(fenced_topics(view, link));
+    status.warnings.extend(delay_warning(link));
     let metadata_age_ms = reports.iter().filter_map(|(_, it)| it.metadata_age_ms).max();
     status.metadata_age_ms = metadata_age_ms.unwrap_or_else(|| stored_lag_ms(link, now_ms));
     let metadata_lag_ms = metadata_age_ms.filter(|_| link.state.copies()).map_or(0, overdue_ms);

@@ -282,6 +282,10 @@ pub struct LinkedTopic {
     /// ignores it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_compacted: bool,
+    /// Whether the copy keeps more records than the source, because a shorter retention or another `cleanup.policy` waits for the
+    /// delete delay. From cluster level 5 on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_delayed_retention: bool,
     /// Each partition at the source when an operator last released the topic. It outlasts the release, so that every leader
     /// applies the approved deletions. Empty if a fail-back, a demotion or Zoolog 0.3.0 released the topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -3,7 +3,7 @@ use crate::forwarding::{SMALL, alter, end_offset, errors, following, options};
 use crate::requests::TOPIC;
 use bytes::Bytes;
 use controller::admin::{ConfigChanges, ConfigResource, NewTopic};
-use controller::link::{LinkRequest, LinkStatus, PromoteOptions, StartOptions};
+use controller::link::{FailoverReport, LinkRequest, LinkStatus, PromoteOptions, StartOptions};
 use controller::{ClusterLevel, layout};
 use ensemble::link::{Promotion, StoredState, TreeRequest};
 use ensemble::{Coordinator, Identities, Write};
@@ -66,13 +66,17 @@ async fn a_record_is_not_written_back_before_a_longer_retention() {
     tokio::join!(target.stop(), source.stop());
 }
 
+async fn link_status(target: &Node) -> LinkStatus {
+    let json = alter(target, LinkRequest::Status).await.unwrap();
+    layout::decode("status", "", json.as_bytes()).unwrap()
+}
+
 /// Waits until the status says that the copy has the metadata that the original has now.
 async fn wait_for_metadata(target: &Node) {
     let began = Instant::now();
     until(|| async {
         let elapsed_ms = began.elapsed().as_millis() as i64;
-        let json = alter(target, LinkRequest::Status).await.unwrap();
-        let status: LinkStatus = layout::decode("status", "", json.as_bytes()).unwrap();
+        let status = link_status(target).await;
         // The server's clock has a resolution of 1 ms.
         status.exact_metadata_lag_ms.is_some_and(|lag_ms| lag_ms + 1 < elapsed_ms)
     })
@@ -105,6 +109,57 @@ async fn the_lag_of_the_metadata_covers_more_topics_than_one_request_has() {
     wait_for_metadata(&target).await;
     assert_eq!(changed.map(|name| retention_ms(&source, name)), [Some(2 * YEAR_MS); 2]);
     tokio::join!(target.stop(), source.stop());
+}
+
+/// Stops the source and restarts the standby, so that its controller knows only what is stored.
+async fn restart_without_source(source: Node, target: Node) -> Node {
+    source.stop().await;
+    let target = target.restart(SMALL).await;
+    until(|| async { alter(&target, LinkRequest::Failover { dry_run: true }).await.is_ok() }).await;
+    target
+}
+
+async fn fail_over(target: &Node) -> FailoverReport {
+    let json = alter(target, LinkRequest::Failover { dry_run: false }).await.unwrap();
+    layout::decode("report", "", json.as_bytes()).unwrap()
+}
+
+/// The topics in each warning about a delayed retention.
+fn delayed_topics(warnings: &[String]) -> Vec<&str> {
+    let delays = warnings.iter().filter(|it| it.starts_with("a shorter retention"));
+    delays.filter_map(|it| it.rsplit(": ").next()).collect()
+}
+
+#[tokio::test]
+async fn a_new_controller_names_the_topics_with_a_delayed_retention_without_the_source() {
+    let (source, target) = following(&[], None).await;
+    for name in ["released", "reverted"] {
+        source.client().await.create_topic(name, 1).await;
+    }
+    wait_for_metadata(&target).await;
+    for name in [TOPIC, "released", "reverted"] {
+        set_retention(&source, name, 86_400_000).await;
+    }
+    until(|| async {
+        let warnings = link_status(&target).await.warnings;
+        delayed_topics(&warnings).first().is_some_and(|names| names.split(", ").count() == 3)
+    })
+    .await;
+    let path = layout::linked_topic_path(TOPIC);
+    let (_, before) = target.tree.get(&path).await.unwrap().unwrap();
+
+    alter(&target, LinkRequest::Release { topic: "released".to_owned() }).await.unwrap();
+    set_retention(&source, "reverted", YEAR_MS).await;
+    until(|| async { delayed_topics(&link_status(&target).await.warnings) == [TOPIC] }).await;
+    assert_eq!(retention_ms(&target, "released"), Some(86_400_000));
+    let (_, after) = target.tree.get(&path).await.unwrap().unwrap();
+    assert_eq!(after.version, before.version, "a delay that continues causes no write");
+
+    let target = restart_without_source(source, target).await;
+    assert_eq!(delayed_topics(&link_status(&target).await.warnings), [TOPIC]);
+    assert_eq!(delayed_topics(&fail_over(&target).await.warnings), [TOPIC]);
+    assert!(delayed_topics(&link_status(&target).await.warnings).is_empty());
+    target.stop().await;
 }
 
 #[tokio::test]

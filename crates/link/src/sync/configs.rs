@@ -2,8 +2,8 @@
 //!
 //! Invariants: a copy keeps its records at least as long as its source, whatever the defaults of the two clusters. On a standby, a
 //! change that would remove records takes effect only after a delay, because it may be an accident. The part of a change that keeps
-//! more records is never delayed.
-//! Tested in `compat/links/test_following.py` and `compat/links/test_rights.py`.
+//! more records is never delayed. From cluster level 5 on, the topic's entry records a delay before the copy's settings change.
+//! Tested in `compat/links/test_following.py`, `compat/links/test_rights.py` and `crates/kafka/tests/it/link_metadata.rs`.
 use super::replicas::{LOWER_MIN_ISR, lowest_factor};
 use super::translation::{RETENTION_KEYS, SIZE_KEY, keep};
 pub(super) use super::translation::{SourceConfig, translate, unlimited_retention};
@@ -13,9 +13,10 @@ use crate::error_code::check;
 use crate::follower::{ConfigEntry, ConfigOrigin, source_configs};
 pub(super) use crate::follower::{OF_TOPIC, TOPICS_PER_REQUEST};
 use client::kafka::Kafka;
+use controller::ClusterLevel;
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig, validate_topic_config};
-use controller::link::{LinkState, LinkView};
+use controller::link::{LinkState, LinkView, LinkedTopic};
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::MetadataResponse;
@@ -25,6 +26,13 @@ use std::sync::Arc;
 const DELAY_WARNING: &str = "a shorter retention or a new cleanup.policy takes effect after the delete delay, or after `zoolog link \
      release TOPIC`. If you fail over before then, set the retention and policy of these topics, because they keep more records than \
      at the source, possibly without a limit";
+
+/// Names the topics whose entries record a delay. Below cluster level 5, a round returns this warning instead.
+pub(crate) fn delay_warning(link: &LinkView) -> Option<String> {
+    let delayed = link.topics.iter().filter(|(_, it)| link.state.is_mirror() && it.has_delayed_retention);
+    let names = takeover::examples(delayed.map(|(name, _)| name));
+    (!names.is_empty()).then(|| format!("{DELAY_WARNING}: {names}"))
+}
 
 /// Describes resources of one type in one request. The results have the order of `names`.
 pub(super) async fn describe(
@@ -245,25 +253,47 @@ impl TopicConfigs {
         }
         let is_standby = matches!(round.link.state, LinkState::Starting | LinkState::Following);
         let earlier = self.delayed.remove(&topic.name);
+        let mut is_delayed = false;
         if is_standby && removes_more(&topic.config, &TopicConfig::effective(&broker, &wanted).0) {
             let values = RETENTION_KEYS.map(|key| wanted.get(key).cloned());
             let due_ms = earlier
                 .filter(|(it, _)| *it == values)
                 .map_or(now_ms.saturating_add(round.link.delete_delay_ms), |(_, due_ms)| due_ms);
             self.delayed.insert(topic.name.clone(), (values, due_ms));
-            if now_ms < due_ms {
-                wanted = during_delay(&broker, &topic.overrides, wanted);
+            is_delayed = now_ms < due_ms;
+        }
+        if is_delayed {
+            wanted = during_delay(&broker, &topic.overrides, wanted);
+            if controller.view().level >= ClusterLevel::VERIFIED_LINKS {
+                Box::pin(round.record_delay(topic, true)).await?;
+            } else {
                 warnings.push(DELAY_WARNING.to_owned());
             }
         }
         if wanted != *topic.overrides {
             round.replace_config(ConfigResource::Topic(topic.name.to_string()), &wanted).await?;
         }
+        if !is_delayed {
+            Box::pin(round.record_delay(topic, false)).await?;
+        }
         Ok(warnings)
     }
 }
 
 impl Round<'_> {
+    /// Sets [`LinkedTopic::has_delayed_retention`] if it has another value.
+    async fn record_delay(&self, topic: &TopicView, has_delayed_retention: bool) -> Result<()> {
+        let controller = &self.context.controller;
+        // The round may have changed the entry since it began.
+        let Some(link) = controller.view().link.clone() else { return Ok(()) };
+        let Some(entry) = link.topics.get(&topic.name) else { return Ok(()) };
+        if entry.has_delayed_retention == has_delayed_retention {
+            return Ok(());
+        }
+        let entry = LinkedTopic { has_delayed_retention, ..LinkedTopic::clone(entry) };
+        Ok(controller.update_linked_topics(self.link, &[(topic.name.clone(), Some(entry))]).await?)
+    }
+
     /// In a fail-back, removes the fence of the earlier promotion from all selected topics, including those that are not copied.
     pub(super) async fn remove_size_fence(&self) -> Result<()> {
         if !self.link.is_failback {

@@ -28,7 +28,7 @@ mod topics;
 pub(crate) mod translation;
 pub(crate) mod uncopied;
 
-pub(crate) use configs::{readable as readable_configs, source_keeps_less};
+pub(crate) use configs::{delay_warning, readable as readable_configs, source_keeps_less};
 pub use differences::{MetadataComparison, MetadataDifference, MetadataKind, compare_metadata};
 pub(crate) use offsets::unchanged_topics;
 pub(crate) use replicas::{is_weaker_guarantee, lowest_factor};
