@@ -1,8 +1,8 @@
 //! Tracks the selected topics and partitions that the source has and this cluster lacks, for the status and a failover's report.
 //!
-//! Invariants: a round lists a topic before it tries to create it, so an interrupted round omits none. A list can be outdated, so
-//! it is compared with the view before use.
-//! Tested in `testing/sim/regressions/failover-with-a-topic-that-cannot-be-created.steps`.
+//! Invariants: a round lists a topic before it tries to create it, so an interrupted round omits none. A release lists a topic
+//! before it deletes the copy. A list can be outdated, so it is compared with the view before use.
+//! Tested in `testing/sim/regressions/failover-with-a-topic-that-cannot-be-created.steps` and `crates/kafka/tests/it/link_metadata.rs`.
 use crate::sync::selects_name;
 use controller::ClusterView;
 use controller::link::{LinkView, MissingTopic, MissingTopics, PartitionStatus};
@@ -21,12 +21,12 @@ pub(crate) fn is_missing(view: &ClusterView, link: &LinkView, name: &str, source
     copied_partitions(view, link, name).is_none_or(|count| count < source_partitions)
 }
 
-/// The listed topics that are still missing. Held topics are reported separately.
+/// The listed topics that are still missing. A held topic is reported separately, unless an interrupted release has deleted its copy.
 pub(crate) fn remaining(view: &ClusterView, link: &LinkView, mut listed: MissingTopics) -> MissingTopics {
     listed.retain(|name, it| {
         link.state.is_mirror()
             && selects_name(link, name)
-            && !link.holds(name)
+            && (!link.holds(name) || view.topic(name).is_none())
             && is_missing(view, link, name, it.source_partitions)
     });
     listed
@@ -39,7 +39,7 @@ pub(crate) fn failed(topics: &MissingTopics) -> impl Iterator<Item = (&String, &
 
 /// The part of a list that the link's record keeps for the next controller.
 pub(crate) fn to_store(topics: &MissingTopics) -> MissingTopics {
-    let stored = failed(topics).take(STORED_MAX).map(|(name, it)| {
+    let stored = topics.iter().take(STORED_MAX).map(|(name, it)| {
         let error = it.error.as_ref().map(|error| error.chars().take(ERROR_CHARS_MAX).collect());
         (name.clone(), MissingTopic { source_partitions: it.source_partitions, error })
     });
@@ -73,4 +73,23 @@ pub(crate) fn partitions(
         }));
     }
     partitions
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use controller::link::{HOLD_RECREATED, LinkedTopic};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_released_topic_stays_stored_although_its_creation_has_not_failed() {
+        let (view, mut link) = (ClusterView::default(), LinkView::default());
+        let released = MissingTopic { source_partitions: 2, error: None };
+        let listed = MissingTopics::from([("t".to_owned(), released)]);
+        assert_eq!(to_store(&remaining(&view, &link, listed.clone())), listed);
+        // The release has deleted the copy, but not its entry.
+        let held = LinkedTopic { hold: Some(HOLD_RECREATED.to_owned()), ..Default::default() };
+        link.topics.insert("t".into(), Arc::new(held));
+        assert_eq!(to_store(&remaining(&view, &link, listed.clone())), listed);
+    }
 }

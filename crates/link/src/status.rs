@@ -217,7 +217,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     };
     let has_polled_metadata = reports.iter().any(|(_, it)| it.has_polled_metadata);
     let listed = reports.iter().find_map(|(_, it)| it.missing_topics.as_ref());
-    // The link's record has only the topics whose creation has failed. A controller of an earlier version never reports a list.
+    // The link's record lacks the topics that are new at the source. A controller of an earlier version never reports a list.
     let may_lack_topics =
         listed.is_none() && link.state.copies() && view.level >= ClusterLevel::VERIFIED_LINKS;
     status.link.missing_topics =

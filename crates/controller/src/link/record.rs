@@ -120,7 +120,7 @@ pub struct LinkRecord {
     /// The last stored check of the topics that are not held. From cluster level 5 on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic_check: Option<TopicCheck>,
-    /// Topics that the link has failed to create or to extend. From cluster level 5 on. The status has the controller's current list.
+    /// Topics that the link still has to create or to extend. From cluster level 5 on. The status has the controller's current list.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub missing_topics: MissingTopics,
     /// For the topics of both clusters that a fail-back has left out: the offset below which each partition has the same records in

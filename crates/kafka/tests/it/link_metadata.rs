@@ -163,6 +163,34 @@ async fn a_new_controller_names_the_topics_with_a_delayed_retention_without_the_
 }
 
 #[tokio::test]
+async fn a_new_controller_names_a_released_topic_without_the_source() {
+    let (source, target) = following(&[], None).await;
+    let new = NewTopic { name: TOPIC.to_owned(), partitions: 2, replication_factor: 1, ..Default::default() };
+    // The recent deletion delays the creation of the copy. If that still precedes the pause, the steps are repeated.
+    while topic_id(&target, TOPIC).is_some() {
+        alter(&target, LinkRequest::Resume).await.unwrap();
+        source.controller.delete_topic(TOPIC, None, 30_000).await.unwrap();
+        source.controller.create_topic(&new, false, 30_000).await.unwrap();
+        let id = topic_id(&source, TOPIC);
+        wait_until(|| source.broker.applied().borrow().topic(TOPIC).map(|it| it.id) == id).await;
+        wait_until(|| target.controller.view().link.as_ref().unwrap().holds(TOPIC)).await;
+        alter(&target, LinkRequest::Release { topic: TOPIC.to_owned() }).await.unwrap();
+        alter(&target, LinkRequest::Pause).await.unwrap();
+    }
+
+    let target = restart_without_source(source, target).await;
+    let missing = link_status(&target).await.link.missing_topics;
+    assert_eq!(missing.get(TOPIC).map(|it| it.source_partitions), Some(2));
+    let report = fail_over(&target).await;
+    let incomplete = report.incomplete_partitions.iter().filter(|it| it.topic == TOPIC);
+    assert_eq!(incomplete.map(|it| it.partition).collect::<Vec<_>>(), [0, 1]);
+    assert!(
+        report.warnings.iter().any(|it| it.contains(&format!("partitions of the source's topic {TOPIC}")))
+    );
+    target.stop().await;
+}
+
+#[tokio::test]
 async fn a_demotion_accepts_a_topic_whose_creation_at_the_source_was_already_in_progress() {
     let (source, target) = following(&[], None).await;
     alter(&target, LinkRequest::Promote(PromoteOptions { quiet_ms: 0, ..Default::default() })).await.unwrap();

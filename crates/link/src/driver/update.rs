@@ -102,7 +102,7 @@ impl Driver {
         if obstacles.is_empty() { Ok(()) } else { Err(obstacles.join("; ").into()) }
     }
 
-    /// Stores the topics that the last round has failed to create, so that another controller can report them without the source.
+    /// Stores the topics that are still missing after a round, so that another controller can report them without the source.
     pub(super) async fn store_missing_topics(&self, link: &LinkView) -> Result<Arc<LinkView>> {
         let (link, view) = (self.current(link)?, self.context.controller.view());
         let listed = self.runtime.driver_status.lock().missing_topics.clone();
@@ -113,9 +113,10 @@ impl Driver {
         // The text of an error can differ in every round, so it causes no write.
         let is_stored = topics.len() == link.missing_topics.len()
             && topics.iter().all(|(name, topic)| {
-                link.missing_topics
-                    .get(name)
-                    .is_some_and(|it| it.source_partitions == topic.source_partitions)
+                link.missing_topics.get(name).is_some_and(|it| {
+                    it.source_partitions == topic.source_partitions
+                        && it.error.is_some() == topic.error.is_some()
+                })
             });
         if is_stored { Ok(link) } else { self.change(&link, |it| it.missing_topics = topics).await }
     }

@@ -6,9 +6,10 @@
 use super::configs::{self, SourceConfig, TOPICS_PER_REQUEST};
 use super::{Report, Result, Round, SyncError, TIMEOUT_MS, concurrently};
 use crate::error_code::check;
-use crate::missing_topics::is_missing;
+use crate::missing_topics::{is_missing, to_store};
 use base::Mutex;
 use client::kafka::{Isolation, OffsetSpec};
+use controller::ClusterLevel;
 use controller::admin::NewTopic;
 use controller::config::ConfigMap;
 use controller::link::{
@@ -205,7 +206,7 @@ impl Round<'_> {
     }
 
     /// Deletes a held topic, which the next round copies again if the source has it. Any other topic may follow the
-    /// truncations and deletions that the source has made so far. A topic that will be copied again is listed as missing in `status`.
+    /// truncations and deletions that the source has made so far. A topic that will be copied again is first listed as missing.
     pub(super) async fn release(
         &self,
         name: &str,
@@ -216,6 +217,7 @@ impl Round<'_> {
         let (Some(entry), Some(local)) = (self.link.topics.get(name), view.topic(name)) else {
             return Err(SyncError::Refused(format!("the link does not copy a topic named {name}")));
         };
+        let mut updated_link = None;
         let entry = match entry.hold {
             _ if is_deselected(self.link, name) => None,
             None => {
@@ -235,12 +237,7 @@ impl Round<'_> {
             Some(_) => {
                 let found = self.find(name).await?;
                 if let Some(topic) = &found {
-                    // The list lacks the topic if the last round began the hold, or if this controller has not run a round yet.
-                    let missing = MissingTopic { source_partitions: topic.partitions.len(), error: None };
-                    let mut status = status.lock();
-                    let listed =
-                        status.missing_topics.get_or_insert_with(|| self.link.missing_topics.clone());
-                    listed.insert(name.to_owned(), missing);
+                    updated_link = self.list_released_topic(name, topic.partitions.len(), status).await?;
                 }
                 found.map(|topic| entry_for(local, Some(entry), &topic)).filter(|entry| entry.hold.is_none())
             }
@@ -248,7 +245,32 @@ impl Round<'_> {
         if entry.is_none() {
             controller.delete_topic(name, Some(local.id), TIMEOUT_MS).await?;
         }
-        Ok(controller.update_linked_topics(self.link, &[(name.into(), entry)]).await?)
+        let link = updated_link.as_deref().unwrap_or(self.link);
+        Ok(controller.update_linked_topics(link, &[(name.into(), entry)]).await?)
+    }
+
+    /// Lists a held topic as missing in `status`, and from cluster level 5 on in the link's record. Returns the link if that has changed.
+    async fn list_released_topic(
+        &self,
+        name: &str,
+        source_partitions: usize,
+        status: &Mutex<NodeStatus>,
+    ) -> Result<Option<Arc<LinkView>>> {
+        let (controller, missing) =
+            (&self.context.controller, MissingTopic { source_partitions, error: None });
+        // The list lacks the topic if the last round began the hold, or if this controller has not run a round yet.
+        status
+            .lock()
+            .missing_topics
+            .get_or_insert_with(|| self.link.missing_topics.clone())
+            .insert(name.to_owned(), missing.clone());
+        if controller.view().level < ClusterLevel::VERIFIED_LINKS {
+            return Ok(None);
+        }
+        let mut record = self.link.record.clone();
+        record.missing_topics.insert(name.to_owned(), missing);
+        record.missing_topics = to_store(&record.missing_topics);
+        Ok(Some(controller.update_link(self.link, &record).await?))
     }
 
     /// Unlike the list of all topics, this distinguishes a deleted topic from a forbidden one.
