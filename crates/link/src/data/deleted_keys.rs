@@ -11,13 +11,17 @@
 //! compacted log that it keeps. Records cannot be inserted into a log, so a copy that lacks a value is reported until the source
 //! replaces or deletes that value, or a release copies the partition again.
 //!
+//! A node compares one partition at a time, which bounds the memory. A check holds no lock while it waits for its partition to catch up.
+//!
 //! Invariants: the tree lists a partition before its copy passes an unchecked gap, and until no ISR member has a deleted key. No removal is
 //! pending when diverging records are set aside, because the source may then have its keys again. Removals need cluster level 5: an
 //! older leader would not cancel them, and an older controller would delete them in a finalization.
-//! Tested in `compat/links/test_deleted_keys.py` and `testing/sim/regressions/fail-back-lacks-keys-that-a-failover-kept.steps`.
+//! Tested in `compat/links/test_deleted_keys.py`, `crates/kafka/tests/it/link_deleted_keys.rs` and
+//! `testing/sim/regressions/fail-back-lacks-keys-that-a-failover-kept.steps`.
 use super::DataLink;
 use super::comparison::is_failback_release;
-use super::replica::{AbsentKeys, Assigned, Problem, Progress, Replica};
+use super::replica::{AbsentKeys, Assigned, Key, Problem, Progress, Replica};
+use super::waiting_keys::{SharedKeys, WaitingKeys};
 use super::worker::{THROTTLE_BURST_MS, throttle_rate};
 use crate::check::optional;
 use crate::follower::{CompactionSettings, REQUEST_TIMEOUT, compaction_settings, may_miss_tombstones};
@@ -28,7 +32,10 @@ use controller::admin::AdminError;
 use controller::link::{KeyRemoval, LinkView};
 use controller::view::OFFSETS_TOPIC;
 use controller::{ClusterLevel, Controller};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,11 +54,42 @@ const ABSENT_WARNING: &str = "these copies lack keys that the source has, as aft
 /// The first pause before such a copy is compared again. It is short, because compaction during a check can cause a false result.
 const ABSENT_RETRY_MIN_MS: i64 = 5_000;
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The pause after a failed check, which has read the source's log.
-const RETRY_BACKOFF: Duration = Duration::from_secs(10);
+/// The pause after a failed check of a partition, which has read the source's log.
+const RETRY_BACKOFF_MS: i64 = 10_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Longer than [`POLL_INTERVAL`], because all partitions of a node can wait for their high watermarks at once.
+const COMMIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The most keys that waiting checks keep during the comparison of another partition, at about 50 bytes each.
+const WAITING_KEYS_MAX: usize = 50_000;
+/// How long a comparison waits for other checks to store their keys, if they have more than that.
+const WAITING_KEYS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of the requests that read the two logs.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The locks that the checks of a node share. Each is granted in the order of the requests for it.
+#[derive(Default)]
+struct CheckLocks {
+    /// Held during a request for an offset of the source, so that the checks do not open one connection each.
+    offset_request: tokio::sync::Mutex<()>,
+    /// Held during a comparison.
+    comparison: tokio::sync::Mutex<WaitingKeys>,
+}
+
+/// The result of a partition's last check, if that has failed.
+struct FailedCheck {
+    reason: String,
+    retry_ms: i64,
+}
+
+/// The partition and the time of its last unchecked gap, if the copy has been complete since then.
+fn due_check(replica: &Arc<Replica>) -> Option<(Assigned, i64)> {
+    let progress = replica.progress.lock();
+    let gap_ms = progress.unchecked_gap_ms.filter(|at_ms| progress.complete_ms >= Some(*at_ms))?;
+    Some((
+        Assigned { replica: replica.clone(), conditions: progress.compared?, may_be_compacted: true },
+        gap_ms,
+    ))
+}
 
 fn list_entry(partition: &Partition) -> String {
     format!("{}-{}", log::id::format_id(partition.topic_id()), partition.index())
@@ -226,30 +264,38 @@ impl DataLink {
         Ok(())
     }
 
-    /// Checks one partition at a time, which bounds the memory.
+    /// Runs the due checks concurrently, at most one for each partition.
     pub(super) async fn run_key_checks(&self) {
+        let locks = &CheckLocks::default();
+        let mut checks = FuturesUnordered::new();
+        let (mut running, mut failures) = (BTreeSet::<Key>::new(), BTreeMap::<Key, FailedCheck>::new());
         loop {
-            tokio::time::sleep(INTERVAL).await;
-            let mut failure = None;
-            for replica in self.led_replicas().1.iter() {
-                let due = {
-                    let progress = replica.progress.lock();
-                    let gap_ms =
-                        progress.unchecked_gap_ms.filter(|at_ms| progress.complete_ms >= Some(*at_ms));
-                    progress.compared.zip(gap_ms)
-                };
-                let Some((conditions, gap_ms)) = due else { continue };
-                let assigned = Assigned { replica: replica.clone(), conditions, may_be_compacted: true };
-                if let Err(Problem::Transient(reason) | Problem::Stopped(reason)) =
-                    Box::pin(self.check_keys(&assigned, gap_ms)).await
-                {
-                    failure = Some(format!("{}: {reason}", replica.partition));
+            let now_ms = self.now_ms();
+            for (assigned, gap_ms) in self.led_replicas().1.iter().filter_map(due_check) {
+                let key = assigned.key();
+                if failures.get(&key).is_none_or(|it| it.retry_ms <= now_ms) && running.insert(key) {
+                    checks.push(async move {
+                        let result = Box::pin(self.check_keys(&assigned, gap_ms, locks)).await;
+                        (assigned, result)
+                    });
                 }
             }
-            let has_failed = failure.is_some();
-            self.set_error("removing deleted keys", failure);
-            if has_failed {
-                tokio::time::sleep(RETRY_BACKOFF).await;
+            failures.retain(|key, it| now_ms < it.retry_ms || running.contains(key));
+            self.set_error("removing deleted keys", failures.values().next().map(|it| it.reason.clone()));
+            let mut interval = pin!(tokio::time::sleep(INTERVAL));
+            loop {
+                let (assigned, result) = tokio::select! {
+                    biased;
+                    () = &mut interval => break,
+                    Some(ended) = checks.next() => ended,
+                };
+                running.remove(&assigned.key());
+                failures.remove(&assigned.key());
+                if let Err(Problem::Transient(reason) | Problem::Stopped(reason)) = result {
+                    let reason = format!("{}: {reason}", assigned.partition);
+                    let retry_ms = self.now_ms() + RETRY_BACKOFF_MS;
+                    failures.insert(assigned.key(), FailedCheck { reason, retry_ms });
+                }
             }
         }
     }
@@ -295,7 +341,7 @@ impl DataLink {
             if !self.is_copied(assigned) {
                 return Err(transient("the copy was interrupted"));
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(COMMIT_POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -317,42 +363,42 @@ impl DataLink {
 
     /// Whether a transaction stays open in the copy although it has ended at the source. Otherwise the copy's last stable offset is
     /// beyond all gaps when this returns.
-    async fn lacks_marker(&self, assigned: &Assigned, source: &Kafka) -> Result<bool, Problem> {
+    async fn lacks_marker(
+        &self,
+        assigned: &Assigned,
+        source: &Kafka,
+        locks: &CheckLocks,
+    ) -> Result<bool, Problem> {
         let (partition, log) = (&assigned.partition, assigned.partition.log());
         if log.last_stable_offset() >= partition.high_watermark() {
             return Ok(false);
         }
-        let (index, mut ends) = (partition.index(), [0; 2]);
-        for (end, isolation) in ends.iter_mut().zip([Isolation::Committed, Isolation::Uncommitted]) {
-            let offsets = source.offsets(partition.topic(), &[index], OffsetSpec::End, isolation).await;
-            *end = offsets.map_err(transient)?.get(&index).copied().unwrap_or(0);
-        }
-        let [stable, high_watermark] = ends;
+        let offset = |spec: OffsetSpec, isolation: Isolation| async move {
+            let (index, _requesting) = (partition.index(), locks.offset_request.lock().await);
+            let offsets = source.offsets(partition.topic(), &[index], spec, isolation).await;
+            offsets.map(|it| it.get(&index).copied().unwrap_or(0)).map_err(transient)
+        };
+        let stable = offset(OffsetSpec::End, Isolation::Committed).await?;
+        let high_watermark = offset(OffsetSpec::End, Isolation::Uncommitted).await?;
         self.wait_for_commit(assigned, high_watermark).await?;
         // The copy keeps records that the source has deleted for the delete delay, and with them their transactions.
-        let starts =
-            source.offsets(partition.topic(), &[index], OffsetSpec::Start, Isolation::Uncommitted).await;
-        let start = starts.map_err(transient)?.get(&index).copied().unwrap_or(0);
+        let start = offset(OffsetSpec::Start, Isolation::Uncommitted).await?;
         Ok((start..stable).contains(&log.last_stable_offset()))
     }
 
-    async fn check_keys(&self, assigned: &Assigned, gap_ms: i64) -> Result<(), Problem> {
-        let (partition, end) = (&assigned.partition, assigned.position().end_offset);
+    async fn check_keys(&self, assigned: &Assigned, gap_ms: i64, locks: &CheckLocks) -> Result<(), Problem> {
+        let partition = &assigned.partition;
         let may_remove = || self.view().level >= ClusterLevel::VERIFIED_LINKS;
         if may_remove() {
             assigned.progress.lock().awaits_upgrade = false;
         }
         let awaits_upgrade = assigned.progress.lock().awaits_upgrade;
-        if awaits_upgrade
-            || self.has_recent_difference(assigned)
-            || !self.may_check(assigned)
-            || !self.has_removed_keys(assigned).await?
-        {
+        if awaits_upgrade || self.has_recent_difference(assigned) || !self.may_check(assigned) {
             return Ok(());
         }
         let source = self.source.kafka().with_timeout(READ_TIMEOUT);
-        self.wait_for_commit(assigned, end).await?;
-        let lacks_marker = self.lacks_marker(assigned, &source).await?;
+        self.wait_for_commit(assigned, assigned.position().end_offset).await?;
+        let lacks_marker = self.lacks_marker(assigned, &source, locks).await?;
         assigned.progress.lock().lacks_marker = lacks_marker;
         if lacks_marker {
             base::mark!("link.marker_missed");
@@ -363,6 +409,16 @@ impl DataLink {
                 partition.topic()
             )));
         }
+        let stable = partition.log().last_stable_offset();
+        let mut waiting_keys = locks.comparison.lock().await;
+        // A release may have truncated the log during other comparisons. A reopened transaction would hide the gaps after it.
+        if !self.may_check(assigned)
+            || partition.log().last_stable_offset() < stable
+            || !self.has_removed_keys(assigned).await?
+        {
+            return Ok(());
+        }
+        waiting_keys.reduce_to(WAITING_KEYS_MAX, WAITING_KEYS_TIMEOUT).await;
         let is_known_compacted = Box::pin(self.is_known_compacted(partition)).await?;
         let local = self.local.clone().with_timeout(READ_TIMEOUT);
         let check = RecordCheck {
@@ -374,7 +430,8 @@ impl DataLink {
             was_written_back: self.link().is_some_and(|link| link.may_mirror_written_back_records()),
             pace: self,
         };
-        let found = check.missing_keys(partition.log_start_offset()..end, is_known_compacted).await;
+        let offsets = partition.log_start_offset()..partition.high_watermark();
+        let found = Box::pin(check.missing_keys(offsets, is_known_compacted)).await;
         let MissingKeys { deleted: keys, has_unexplained, has_source_only } =
             found.map_err(transient)?.ok_or_else(|| {
                 transient("the two logs have different records; run `zoolog link verify --full`")
@@ -397,22 +454,13 @@ impl DataLink {
             assigned.progress.lock().awaits_upgrade = true;
             return Ok(());
         }
-        // A key that the source writes and compacts faster than the check reads also appears to be deleted. Removing its earlier
-        // records is safe only when the copy has the later value.
-        if !keys.is_empty() && !self.wait_for_latest_values(assigned).await {
-            return Ok(());
+        if !keys.is_empty() {
+            let keys = waiting_keys.add(keys);
+            drop(waiting_keys);
+            // There may be more keys than these, so the partition is checked again.
+            return self.store_removals(assigned, &keys).await;
         }
         let _changing = self.unchecked_list.lock().await;
-        if !keys.is_empty() {
-            let Some(link) = self.link().filter(|_| self.may_check(assigned)) else { return Ok(()) };
-            // There may be more keys than one check returns, so the partition is checked again.
-            let random = self.broker.world().random.u64();
-            let added = self.controller.add_key_removals(&link, assigned.key(), &keys, random).await;
-            return match added.map_err(transient)? {
-                0 => Err(transient("too many deleted keys wait for replicas that are not in sync")),
-                _ => Ok(()),
-            };
-        }
         if let Some(link) = self.link()
             && self.is_copied(assigned)
             && assigned.progress.lock().unchecked_gap_ms == Some(gap_ms)
@@ -425,6 +473,24 @@ impl DataLink {
             assigned.progress.lock().unchecked_gap_ms = None;
         }
         Ok(())
+    }
+
+    /// Stores the keys in the tree when the copy has caught up, unless copying is interrupted first.
+    async fn store_removals(&self, assigned: &Assigned, keys: &SharedKeys) -> Result<(), Problem> {
+        // A key that the source writes and compacts faster than the check reads also appears to be deleted. Removing its earlier
+        // records is safe only when the copy has the later value.
+        if !self.wait_for_latest_values(assigned).await {
+            return Ok(());
+        }
+        let _changing = self.unchecked_list.lock().await;
+        let keys = keys.lock().await;
+        let Some(link) = self.link().filter(|_| self.may_check(assigned)) else { return Ok(()) };
+        let random = self.broker.world().random.u64();
+        let added = self.controller.add_key_removals(&link, assigned.key(), &keys, random).await;
+        match added.map_err(transient)? {
+            0 => Err(transient("too many deleted keys wait for replicas that are not in sync")),
+            _ => Ok(()),
+        }
     }
 
     /// Whether the partition still follows the source under the conditions in which its check began.

@@ -21,6 +21,7 @@ mod pipeline;
 mod producer_epochs;
 mod replica;
 mod truncation;
+mod waiting_keys;
 mod worker;
 mod write_back;
 
