@@ -183,6 +183,10 @@ impl Driver {
             }
             Action::AbortTransactions => self.abort_transactions(&link, &mut run.obstacle).await,
             Action::FindCut => run.cut = self.find_cut(&source, run).await?,
+            Action::RepeatOffsetPoll if link.topics.values().any(|it| it.is_released) => {
+                self.sync.copy_offsets(&source, &link).await?
+            }
+            Action::RepeatOffsetPoll => {}
             Action::StoreCut => self.store_cut(&link, std::mem::take(&mut run.cut)).await?,
             Action::ChooseEpochFloor => {
                 run.observed.epoch_floor = self.runtime.epoch_floor_above(link.leader_epoch_floor)?;
@@ -238,6 +242,7 @@ fn obstacle_of(action: Action) -> &'static str {
             "the source has not received the group offsets"
         }
         Action::FindCut => "the source has not reported its end offsets",
+        Action::RepeatOffsetPoll => "the source's group offsets have not been copied",
         Action::RequireQuietSource => "a node has not reported its direct clients",
         Action::CutTree => "the znodes have not been copied completely",
         _ => "the cut has not been stored",

@@ -217,6 +217,15 @@ impl MetadataSync {
         Ok(report.warnings())
     }
 
+    /// Copies only the polled offsets. Unlike a whole round, it works with a fenced source.
+    pub(crate) async fn copy_offsets(&self, source: &Kafka, link: &LinkView) -> Result<(), String> {
+        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+        let metadata = source.call_any(&request).await.map_err(|error| error.to_string())?;
+        let (round, mut report) = (Round { context: &self.context, source, link }, Report::default());
+        round.copy_offsets(&metadata, &mut report).await;
+        if report.errors.is_empty() { Ok(()) } else { Err(examples(report.errors)) }
+    }
+
     /// Repeats local changes at the source, and returns warnings about those that it does not get. ACLs, quotas and group
     /// configuration are included only if `is_complete`.
     pub async fn write_back(

@@ -97,7 +97,7 @@ fn decide(record: &LinkRecord, event: Event, observed: &Observation) -> Result<T
             // A delayed request can have begun a transaction that has no records yet. And only the complete copy shows the last
             // writes of direct clients, which a node looks for before it confirms.
             fenced
-                .and([FindCut])
+                .and([FindCut, RepeatOffsetPoll])
                 .and((!can_keep_transactions(record)).then_some(RequireNoTransactions))
                 .and([Confirm, RequireQuietSource, StoreCut, CutTree])
                 .then(Event::PromotionCut)

@@ -101,6 +101,8 @@ pub(crate) enum Action {
     AbortTransactions,
     /// Waits until all partitions have the same end offsets in both clusters.
     FindCut,
+    /// Polls the group offsets again if a topic is released, because a truncation may have lowered them since the last poll.
+    RepeatOffsetPoll,
     StoreCut,
     ChooseEpochFloor,
     /// Moves the groups of `--local-groups` to the topic that has them in this state.
