@@ -49,7 +49,7 @@ pub(super) struct Process {
     tamper: Arc<Tamper>,
     kafka_connections: BTreeMap<(usize, u64), mpsc::UnboundedSender<Bytes>>,
     /// The simulator's time at the start.
-    started_ms: u64,
+    pub(super) started_ms: u64,
     drift_per_mille: i64,
     /// How far the ledger has read this process's log.
     pub(super) followed: Option<i64>,

@@ -350,6 +350,7 @@ impl Simulation {
             return skipped();
         }
         self.settle(0)?;
+        let may_win = has_same_address && !self.has_claimed_bucket();
         let medium = Arc::new(Mutex::new(self.hosts.all[0].medium.lock().clone()));
         medium.lock().process_ended();
         let (mut settings, hosts) = (self.hosts.plan.settings.clone(), &mut self.hosts);
@@ -370,7 +371,21 @@ impl Simulation {
             now_ms: hosts.now_ms,
         }));
         self.wait(DETECTION_MS)?;
+        let original = self.hosts.all[0].process.as_ref().and_then(|it| it.ensemble());
+        let problems = original.map(|it| it.world().problems.list()).unwrap_or_default();
+        if may_win && problems.iter().any(|it| it.kind == "bucket_not_owned") {
+            (self.clone, self.clusters[0].may_need_take_over) = (None, true);
+            return Ok("the clone has claimed the bucket first, and is stopped".to_owned());
+        }
         done(0)
+    }
+
+    /// Whether the original has written a mark or a heartbeat since its start. Until then, a clone with its address is its equal.
+    fn has_claimed_bucket(&self) -> bool {
+        let Some(process) = &self.hosts.all[0].process else { return false };
+        self.hosts.buckets[0].objects().iter().any(|(key, (_, written_ms))| {
+            (key == "heartbeat" || key.starts_with("marks/")) && *written_ms >= process.started_ms
+        })
     }
 
     pub(super) fn delete_topic_on_clone(&mut self, name: TopicName) -> Outcome {
