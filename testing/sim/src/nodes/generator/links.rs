@@ -361,6 +361,9 @@ impl Simulation {
             // Each cluster has its own records and cleanup policy in a topic that the link does not select.
             let topics = model.history.topics.values_mut();
             topics.filter(|it| Some(it.name) == unlinked).for_each(|it| it.uncompacted_from = None);
+            if was_active {
+                model.forget_unlinked_tombstones(self.clusters[1 - self.active].activated_ms);
+            }
         }
         self.link.is_of_one_history &= accepted_loss.is_none();
         let KnownLink { is_of_one_history, offsets_copied_ms, .. } = self.link;

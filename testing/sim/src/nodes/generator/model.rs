@@ -396,6 +396,18 @@ impl Model {
         later.filter(move |(_, other)| self.writes[other].key == self.writes[&id].key)
     }
 
+    /// Forgets the tombstones that a topic outside the link has received since `since_ms`. The former source has its own records at
+    /// their offsets, or gaps where it has compacted those.
+    pub(super) fn forget_unlinked_tombstones(&mut self, since_ms: u64) {
+        let topics = self.history.topics.values_mut().filter(|it| Some(it.name) == self.unlinked);
+        for partition in topics.flat_map(|it| &mut it.partitions) {
+            partition.records.retain(|_, id| {
+                let write = &self.writes[id];
+                !write.is_tombstone || write.acknowledged_ms.is_some_and(|at_ms| at_ms < since_ms)
+            });
+        }
+    }
+
     /// Whether a record was deleted on request, by retention or by a fault.
     pub(super) fn may_be_deleted(
         &self,
