@@ -401,10 +401,9 @@ impl Model {
     pub(super) fn forget_unlinked_tombstones(&mut self, since_ms: u64) {
         let topics = self.history.topics.values_mut().filter(|it| Some(it.name) == self.unlinked);
         for partition in topics.flat_map(|it| &mut it.partitions) {
-            partition.records.retain(|_, id| {
-                let write = &self.writes[id];
-                !write.is_tombstone || write.acknowledged_ms.is_some_and(|at_ms| at_ms < since_ms)
-            });
+            partition
+                .records
+                .retain(|_, id| !self.writes[id].is_tombstone || self.writes[id].sent_ms < since_ms);
         }
     }
 
