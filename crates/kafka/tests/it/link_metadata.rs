@@ -164,7 +164,7 @@ async fn a_new_controller_names_the_topics_with_a_delayed_retention_without_the_
 
 #[tokio::test]
 async fn a_new_controller_names_a_released_topic_without_the_source() {
-    let (source, target) = following(&[], None).await;
+    let (source, target) = following(&[("log.segment.delete.delay.ms", "0")], None).await;
     let new = NewTopic { name: TOPIC.to_owned(), partitions: 2, replication_factor: 1, ..Default::default() };
     // The recent deletion delays the creation of the copy. If that still precedes the pause, the steps are repeated.
     while topic_id(&target, TOPIC).is_some() {
@@ -177,6 +177,9 @@ async fn a_new_controller_names_a_released_topic_without_the_source() {
         alter(&target, LinkRequest::Release { topic: TOPIC.to_owned() }).await.unwrap();
         alter(&target, LinkRequest::Pause).await.unwrap();
     }
+    // The task that removes the copy's directory holds the lock of the data directory, which the restart in this process needs.
+    let entries = || std::fs::read_dir(target.dir.path()).unwrap().map(|it| it.unwrap().file_name());
+    wait_until(|| !entries().any(|name| name.to_string_lossy().starts_with(&format!("{TOPIC}-")))).await;
 
     let target = restart_without_source(source, target).await;
     let missing = link_status(&target).await.link.missing_topics;
