@@ -238,7 +238,7 @@ pub(super) struct ShareGroup {
     pub(super) is_configured: bool,
     /// Whether a switch below cluster level 5 can have left start offsets that only a request that names the partitions returns.
     pub(super) has_unlisted_offsets: bool,
-    /// The records for which an accept was sent.
+    /// The records for which an accept was sent, or that were deleted on request when the group passed them.
     pub(super) accepted: BTreeSet<WriteId>,
     /// Those whose accept the active cluster has confirmed.
     pub(super) confirmed: BTreeSet<WriteId>,

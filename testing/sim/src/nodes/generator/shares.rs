@@ -102,6 +102,8 @@ impl Client {
             let batches = entries(data.records.to_bytes());
             let ids: BTreeMap<i64, WriteId> =
                 batches.iter().filter_map(|it| Some((it.offset, it.id()?))).collect();
+            let first = data.acquired_records.first().map_or(i64::MAX, |it| it.first_offset);
+            self.model.borrow_mut().pass_deleted_records(topic_id, index, first);
             for offset in data.acquired_records.iter().flat_map(|it| it.first_offset..=it.last_offset) {
                 let verdict = match ids.get(&offset) {
                     None => GAP,
@@ -152,6 +154,15 @@ impl Client {
 }
 
 impl Model {
+    /// A fetch passes the records of a DeleteRecords below the first one that it acquires. They stay passed if a failover brings them back.
+    fn pass_deleted_records(&mut self, topic_id: Uuid, index: usize, first_acquired: i64) {
+        let topic = self.topic_ids.get(&topic_id).and_then(|it| self.history.topics.get(it));
+        if let Some(partition) = topic.and_then(|it| it.partitions.get(index)) {
+            let deleted = partition.records.range(..partition.deleted_below.min(first_acquired));
+            self.share_group.accepted.extend(deleted.map(|(_, id)| *id));
+        }
+    }
+
     /// A fetch has rewound the group if it was beyond the records that an unclean election has kept.
     fn end_share_rewind(&mut self, topic_id: Uuid, index: usize) {
         let topic = self.topic_ids.get(&topic_id).and_then(|it| self.history.topics.get_mut(it));
