@@ -194,7 +194,9 @@ impl RemoteLog {
         let Some((payload, _)) = znodes::read::<PartitionPayload>(coordinator, &path).await? else {
             return Ok(None);
         };
-        let PartitionPayload { state, gap_epochs, replaced_history } = payload;
+        let PartitionPayload { state, mut gap_epochs, replaced_history } = payload;
+        // The epochs after a deleted gap can be gone with their segments, and its last epoch would appear to include them.
+        gap_epochs.retain(|it| state.offsets.is_some_and(|offsets| offsets.start < it.end));
         let mut log = RemoteLog { state, gap_epochs, replaced_history, ..RemoteLog::empty(self.partition) };
         let names = coordinator.children(&path).await?.unwrap_or_default();
         for id in names.iter().filter_map(|name| SegmentId::parse(name)).collect::<BTreeSet<_>>() {

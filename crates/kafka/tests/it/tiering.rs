@@ -955,6 +955,30 @@ async fn a_leader_knows_where_an_epoch_ends_within_a_gap() {
 }
 
 #[tokio::test]
+async fn a_deleted_gap_does_not_hide_the_epochs_after_it() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 1).await;
+    let node = node.restart(&bucket.settings()).await;
+    until(async || list_offset(&node, -1).await == Ok(2)).await;
+    segments(&node, 1).await;
+    let log = offload(&node).await;
+    let last_epoch = log.epoch_at(3).unwrap();
+    // A read-only leader does not close the gap.
+    let settings = [bucket.settings(), vec![("remote.log.storage.read.only", "true")]].concat();
+    let node = node.restart(&settings).await;
+    until(async || list_offset(&node, -1).await == Ok(4)).await;
+    fs::remove_file(bucket.path(&log.partition.log_key(log.segments[0].id))).unwrap();
+    node.controller.drop_remote_segments(log.partition, &[log.segments[0].id]).await.unwrap();
+    delete_records(&node, 4).await;
+    until(async || list_offset(&node, -2).await == Ok(4)).await;
+    // With an earlier epoch, a follower would set its last committed records aside and report a loss.
+    let end = partition(&node).epoch_end(last_epoch, -1).unwrap();
+    assert_eq!((end.leader_epoch, end.end_offset), (last_epoch, 4));
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn the_only_replica_replaces_a_corrupt_segment_with_the_uploaded_one() {
     let bucket = Bucket::new();
     let node = bucket.node().await;
