@@ -6,6 +6,9 @@
 //! producer even if it is empty. Records of aborted transactions are removed and do not supersede other records. It never touches
 //! the active segment, offsets at or after the last stable offset, or records younger than `min.compaction.lag.ms`.
 //!
+//! Invariant: a delete horizon counts only if a cleaning of this log has set it. A batch can arrive with the horizon of a leader or
+//! a source, while this log still serves the records that the tombstone or marker applies to.
+//!
 //! Crash safety: results are written as `.cleaned` files, which a restart discards. They are fsynced and renamed to `.swap`,
 //! after which a restart completes the swap.
 mod deleted_keys;
@@ -89,6 +92,8 @@ pub struct Cleaned {
 /// Decides which records to retain while segments are rewritten.
 struct RetentionFilter {
     map: OffsetMap,
+    /// The first offset that no earlier cleaning has covered.
+    first_dirty: i64,
     /// The time from which new delete horizons count.
     now_ms: i64,
     /// Delete horizons up to this time have passed.
@@ -166,6 +171,7 @@ impl Log {
         let transactions = Transactions::new(self.collect_aborted(0, first_uncleanable, true)?);
         let mut filter = RetentionFilter {
             map: self.build_map(dirty, &transactions, dedupe_bytes, truncations)?,
+            first_dirty: dirty.first_dirty,
             transactions,
             now_ms: self.world.clock.wall_ms(),
             expiry_ms: if dirty.ignores_delete_horizons { i64::MIN } else { self.world.clock.expiry_ms() },
@@ -526,9 +532,9 @@ impl RetentionFilter {
         if kept.is_empty() {
             return Ok(self.emptied(&header));
         }
-        let horizon = match header.delete_horizon_ms() {
-            None if tombstones => Some(self.now_ms.saturating_add(self.delete_retention_ms)),
-            horizon => horizon,
+        let horizon = match self.own_horizon(&header) {
+            None if tombstones => Some(self.new_horizon()),
+            _ => header.delete_horizon_ms(),
         };
         if kept.len() as u64 == seen && horizon == header.delete_horizon_ms() {
             return Ok(Some(batch.clone()));
@@ -544,23 +550,35 @@ impl RetentionFilter {
         }
         let is_last =
             self.producers.get(&header.producer_id) == Some(&LastOfProducer::Marker(header.producer_epoch));
-        if MarkerOutcome::of(&batch).is_none() || self.transactions.note_marker(&header) || is_last {
+        if MarkerOutcome::of(&batch).is_none() {
             return Ok(Some(batch));
         }
-        match header.delete_horizon_ms() {
-            Some(horizon) if self.expiry_ms < horizon => Ok(Some(batch)),
-            Some(_) => {
+        let is_needed = self.transactions.note_marker(&header) || is_last;
+        let horizon = match self.own_horizon(&header) {
+            // A copied horizon is renewed and not removed, because it shows that the batch is not the original one.
+            _ if is_needed => header.delete_horizon_ms().map(|_| self.new_horizon()),
+            Some(horizon) if horizon <= self.expiry_ms => {
                 self.removed += 1;
-                Ok(self.emptied(&header))
+                return Ok(self.emptied(&header));
             }
-            None => {
-                let mut scratch = Scratch::new();
-                let records: Result<Vec<_>, _> = batch.records(&mut scratch).and_then(Iterator::collect);
-                let horizon = self.now_ms.saturating_add(self.delete_retention_ms);
-                let rebuilt = rebuild(&header, &records.map_err(|fault| fault.to_string())?, Some(horizon));
-                rebuilt.map(Some).map_err(|error| error.to_string())
-            }
+            horizon => horizon.or(Some(self.new_horizon())),
+        };
+        if horizon == header.delete_horizon_ms() {
+            return Ok(Some(batch));
         }
+        let mut scratch = Scratch::new();
+        let records: Result<Vec<_>, _> = batch.records(&mut scratch).and_then(Iterator::collect);
+        let rebuilt = rebuild(&header, &records.map_err(|fault| fault.to_string())?, horizon);
+        rebuilt.map(Some).map_err(|error| error.to_string())
+    }
+
+    fn new_horizon(&self) -> i64 {
+        self.now_ms.saturating_add(self.delete_retention_ms)
+    }
+
+    /// The delete horizon of a batch, if an earlier cleaning of this log has set it.
+    fn own_horizon(&self, header: &BatchHeader) -> Option<i64> {
+        header.delete_horizon_ms().filter(|_| header.last_offset() < self.first_dirty)
     }
 
     fn keeps(&self, header: &BatchHeader, record: &RecordView<'_>) -> bool {
@@ -570,8 +588,8 @@ impl RetentionFilter {
         // Records without a key are dropped. They may have been written before the topic became compacted.
         let Some(key) = record.key else { return false };
         let latest = self.map.get(key).is_none_or(|newest| record.offset >= newest);
-        let lasting = record.value.is_some()
-            || header.delete_horizon_ms().is_none_or(|horizon| self.expiry_ms < horizon);
+        let lasting =
+            record.value.is_some() || self.own_horizon(header).is_none_or(|horizon| self.expiry_ms < horizon);
         latest && lasting
     }
 

@@ -48,6 +48,14 @@ fn clean(log: &Log) -> Cleaned {
     log.clean(&dirty, DEDUPE_BYTES).expect("clean")
 }
 
+/// Compacts a new record in a closed segment, as the broker does after a cleaning that has ended at `first_dirty`.
+fn clean_next(log: &Log, first_dirty: &mut i64) {
+    put(log, u8::MAX, Some(0));
+    log.roll().expect("roll");
+    let dirty = log.cleanable(Some(*first_dirty)).expect("cleanable");
+    *first_dirty = log.clean(&dirty, DEDUPE_BYTES).expect("clean").first_dirty;
+}
+
 /// (offset, key, value) of all records.
 fn records(log: &Log) -> Vec<(i64, u8, Option<u8>)> {
     let mut found = Vec::new();
@@ -164,18 +172,37 @@ fn kafka_2_21_tombstones_stay_until_their_horizon() {
     put(&log, 2, Some(2));
     put(&log, 3, Some(3));
     put(&log, 3, Some(3));
-    clean(&log);
+    let mut first_dirty = clean(&log).first_dirty;
     let tombstone = |log: &Log| records(log).contains(&(1, 1, None));
     assert!(tombstone(&log) && !records(&log).contains(&(0, 1, Some(1))));
     let horizon = batches(&log).iter().find_map(|batch| batch.header().delete_horizon_ms());
     assert_eq!(horizon, Some(NOW + 1000), "the first cleaning sets it (KIP-534)");
     bench.advance(999);
-    clean(&log);
+    clean_next(&log, &mut first_dirty);
     assert!(tombstone(&log));
     bench.advance(1);
-    clean(&log);
+    clean_next(&log, &mut first_dirty);
     assert!(!tombstone(&log));
     assert!(records(&log).contains(&(2, 2, Some(2))));
+}
+
+#[test]
+fn a_copied_tombstone_outlasts_its_value_although_its_horizon_has_passed() {
+    let bench = bench(1 << 20);
+    let log = bench.open();
+    put(&log, 1, Some(1));
+    let mut builder = BatchBuilder::new(1).leader_epoch(0).delete_horizon(NOW - 1);
+    builder.append(NOW - 2000, Some(&[1]), None, &[]).unwrap();
+    log.append_with_offsets(&[builder.build().unwrap()]).unwrap();
+    let mut first_dirty = 0;
+    let mut remaining_after = |ms| {
+        bench.advance(ms);
+        clean_next(&log, &mut first_dirty);
+        records(&log).into_iter().filter(|(_, key, _)| *key == 1).collect::<Vec<_>>()
+    };
+    assert_eq!(remaining_after(0), [(1, 1, None)], "a consumer may just have read the value");
+    assert_eq!(remaining_after(999), [(1, 1, None)]);
+    assert_eq!(remaining_after(1), []);
 }
 
 #[test]

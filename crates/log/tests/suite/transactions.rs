@@ -318,12 +318,60 @@ fn compacted() -> Bench {
     Bench { config: LogConfig { cleanup, delete_retention_ms: 1000, ..base.config.clone() }, ..base }
 }
 
-/// Compacts the whole log. Returns the offsets of the remaining records, including markers.
-fn clean(log: &Log) -> Vec<i64> {
-    log.roll().expect("roll");
-    commit_all(log);
-    log.clean(&log.cleanable(None).expect("cleanable"), 1 << 20).expect("clean");
-    crate::common::contents(log, 0).into_iter().map(|(offset, _)| offset).collect()
+/// Compacts a log repeatedly as the broker does, each time from the end of the previous cleaning.
+struct Cleaner<'a> {
+    log: &'a Log,
+    first_dirty: i64,
+    ignores_delete_horizons: bool,
+}
+
+impl Cleaner<'_> {
+    fn new(log: &Log) -> Cleaner<'_> {
+        Cleaner { log, first_dirty: 0, ignores_delete_horizons: false }
+    }
+
+    /// Adds a record, which makes the log dirty. Returns the offsets of the other records that remain, including markers.
+    fn clean(&mut self) -> Vec<i64> {
+        let added = write_plain(self.log, u8::MAX);
+        self.log.roll().expect("roll");
+        commit_all(self.log);
+        let mut dirty = self.log.cleanable(Some(self.first_dirty)).expect("cleanable");
+        dirty.ignores_delete_horizons = self.ignores_delete_horizons;
+        self.first_dirty = self.log.clean(&dirty, 1 << 20).expect("clean").first_dirty;
+        let offsets = crate::common::contents(self.log, 0).into_iter().map(|(offset, _)| offset);
+        offsets.filter(|offset| *offset != added).collect()
+    }
+}
+
+#[test]
+fn a_copied_marker_outlasts_its_records_although_its_horizon_has_passed() {
+    let (source_bench, bench) = (compacted(), compacted());
+    let (source, copy) = (source_bench.open(), bench.open());
+    let replicate = || {
+        let limits = ReadLimits { max_bytes: 1 << 20, at_least_one: true, until: i64::MAX };
+        while copy.log_end_offset() < source.log_end_offset() {
+            let bytes = source.read(copy.log_end_offset(), limits).expect("read").into_bytes();
+            let batches: Vec<Batch> = Batch::iter(bytes).map(|batch| batch.expect("whole")).collect();
+            copy.append_with_offsets(&batches).expect("copied");
+        }
+    };
+    write(&source, 1, 1);
+    replicate();
+    let abort = end(&source, 1, false, true);
+    let last = end(&source, 1, false, true);
+    // The first cleaning removes the record, and the second sets the marker's horizon.
+    let mut cleaner = Cleaner::new(&source);
+    cleaner.clean();
+    cleaner.clean();
+    replicate();
+    bench.advance(5000);
+
+    let mut cleaner = Cleaner::new(&copy);
+    assert_eq!(cleaner.clean(), [abort, last]);
+    bench.advance(999);
+    assert_eq!(cleaner.clean(), [abort, last], "a consumer may just have read the aborted record");
+    bench.advance(1);
+    assert_eq!(cleaner.clean(), [last]);
 }
 
 #[test]
@@ -336,29 +384,27 @@ fn aborted_records_supersede_nothing_and_markers_are_eventually_removed() {
     let abort = end(&log, 1, false, true);
     let last = end(&log, 1, false, true);
     let plain = write_plain(&log, 2);
-    assert_eq!(clean(&log), [committed, commit, abort, last, plain]);
+    let mut cleaner = Cleaner::new(&log);
+    assert_eq!(cleaner.clean(), [committed, commit, abort, last, plain]);
     bench.advance(5000);
-    assert_eq!(clean(&log), [committed, commit, abort, last, plain], "its time begins without data");
+    assert_eq!(cleaner.clean(), [committed, commit, abort, last, plain], "its time begins without data");
     assert_eq!(log.aborted_between(0, 9).expect("a list").len(), 1);
     bench.advance(999);
-    assert!(clean(&log).contains(&abort));
+    assert!(cleaner.clean().contains(&abort));
     bench.advance(1);
-    let dirty = log::Cleanable { ignores_delete_horizons: true, ..log.cleanable(None).expect("cleanable") };
-    assert_eq!(
-        log.clean(&dirty, 1 << 20).expect("clean").records_removed,
-        0,
-        "another replica lacks the marker"
-    );
-    assert_eq!(clean(&log), [committed, commit, last, plain], "the producer's last marker stays");
+    cleaner.ignores_delete_horizons = true;
+    assert_eq!(cleaner.clean(), [committed, commit, abort, last, plain], "another replica lacks the marker");
+    cleaner.ignores_delete_horizons = false;
+    assert_eq!(cleaner.clean(), [committed, commit, last, plain], "the producer's last marker stays");
     assert_eq!(log.aborted_between(0, 9).expect("a list"), []);
     let newer = write_plain(&log, 1);
     bench.advance(bench.config.producer_id_expiration_ms);
     log.expire_producers();
     for _ in 0..2 {
-        clean(&log);
+        cleaner.clean();
         bench.advance(1000);
     }
-    assert_eq!(clean(&log), [plain, newer]);
+    assert_eq!(cleaner.clean(), [plain, newer]);
 }
 
 #[test]
@@ -366,7 +412,7 @@ fn compaction_stops_at_an_open_transaction() {
     let bench = compacted();
     let log = bench.open();
     let offsets = [write_plain(&log, 1), write(&log, 1, 1), write_plain(&log, 1)];
-    assert_eq!(clean(&log), offsets);
+    assert_eq!(Cleaner::new(&log).clean(), offsets);
 }
 
 #[test]

@@ -63,6 +63,8 @@ struct Model {
     high_watermark: i64,
     start: i64,
     is_compacted: bool,
+    /// The cleaner's checkpoint.
+    first_dirty: i64,
 }
 
 impl Model {
@@ -167,6 +169,7 @@ fn run(bench: &Bench, model: &mut Model, log: Log, step: Step) -> Log {
             let end =
                 log.truncate_to(share(model.high_watermark, log.log_end_offset(), part)).expect("truncated");
             model.entries.truncate(end as usize);
+            model.first_dirty = model.first_dirty.min(end);
         }
         Step::Delete(part) => {
             model.start =
@@ -176,7 +179,8 @@ fn run(bench: &Bench, model: &mut Model, log: Log, step: Step) -> Log {
         Step::Flush => drop(log.flush().expect("flush")),
         Step::Compact(keys) if bench.config.cleanup.compact => {
             bench.advance(600);
-            log.clean(&log.cleanable(None).expect("cleanable"), keys * 64).expect("clean");
+            let dirty = log.cleanable(Some(model.first_dirty)).expect("cleanable");
+            model.first_dirty = log.clean(&dirty, keys * 64).expect("clean").first_dirty;
             model.is_compacted = true;
         }
         Step::Compact(_) => {}
