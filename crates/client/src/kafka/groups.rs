@@ -69,16 +69,18 @@ pub struct Committed {
 }
 
 impl Kafka {
-    /// All groups, by their names.
+    /// The groups that have a coordinator, by their names.
     pub async fn groups(&self) -> Result<Vec<ListedGroup>, Error> {
-        self.with_retries(|| async {
-            let brokers = self.fetch_metadata(Some(&[]), false).await?.brokers.into_iter();
-            let lists = brokers.map(|broker| async move { self.at(broker.address).groups(broker.id).await });
-            let mut groups = try_join_all(lists).await?.concat();
-            groups.sort_by(|one, other| one.name.cmp(&other.name));
-            Ok(groups)
-        })
-        .await
+        self.with_retries(|| self.list_groups()).await
+    }
+
+    /// Asks each broker once.
+    pub(super) async fn list_groups(&self) -> Result<Vec<ListedGroup>, Error> {
+        let brokers = self.fetch_metadata(Some(&[]), false).await?.brokers.into_iter();
+        let lists = brokers.map(|broker| async move { self.at(broker.address).groups(broker.id).await });
+        let mut groups = try_join_all(lists).await?.concat();
+        groups.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(groups)
     }
 
     /// A group with its members.

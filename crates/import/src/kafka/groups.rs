@@ -23,7 +23,7 @@ pub(super) async fn fetch(
     left: &mut Vec<String>,
 ) -> Result<Groups> {
     let (mut groups, mut active, mut shared) = (Groups::new(), Vec::new(), Vec::new());
-    for group in kafka.groups().await? {
+    for group in kafka.all_groups().await? {
         if group.kind == "share" {
             shared.push(group.name);
             continue;

@@ -46,7 +46,7 @@ pub(crate) fn end_offset(node: &Node, topic: &str) -> i64 {
 }
 
 /// A node with two records, a committed offset and both coordinators.
-async fn populated() -> Node {
+pub(crate) async fn populated() -> Node {
     let node = Node::with(SMALL).await;
     let mut client = node.client().await;
     client.create_topic(TOPIC, 1).await;

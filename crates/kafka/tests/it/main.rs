@@ -16,6 +16,7 @@ mod from_files;
 mod groups;
 mod hostile;
 mod isolation;
+mod link_coordinators;
 mod link_deleted_keys;
 mod link_gaps;
 mod link_metadata;

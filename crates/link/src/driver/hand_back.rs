@@ -1,6 +1,6 @@
 //! Returns groups to the source's coordinators, whose state dates from the promotion.
 use client::Error;
-use client::kafka::{Committed, Kafka};
+use client::kafka::{Committed, Kafka, ListedGroup};
 use controller::link::LinkView;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use kafka_wire::messages::leave_group::MemberIdentity;
@@ -34,8 +34,13 @@ async fn linked_offsets(
 }
 
 /// Removes the members that the source remembers from before the promotion, because only an empty group accepts offsets.
-pub(super) async fn remove_members(local: &Kafka, source: &Kafka, link: &LinkView) -> Result<(), Error> {
-    for_each(local.groups().await?, |group| async move {
+pub(super) async fn remove_members(
+    local: &Kafka,
+    source: &Kafka,
+    link: &LinkView,
+    groups: Vec<ListedGroup>,
+) -> Result<(), Error> {
+    for_each(groups, |group| async move {
         match linked_offsets(local, link, &group.name).await?.is_empty() {
             true => Ok(()),
             false => empty_group(source, &group.name).await,
@@ -74,8 +79,13 @@ async fn empty_group(source: &Kafka, name: &str) -> Result<(), Error> {
 }
 
 /// Commits this cluster's group offsets at the source.
-pub(super) async fn commit_offsets(local: &Kafka, source: &Kafka, link: &LinkView) -> Result<(), Error> {
-    for_each(local.groups().await?, |group| async move {
+pub(super) async fn commit_offsets(
+    local: &Kafka,
+    source: &Kafka,
+    link: &LinkView,
+    groups: Vec<ListedGroup>,
+) -> Result<(), Error> {
+    for_each(groups, |group| async move {
         let offsets = linked_offsets(local, link, &group.name).await?;
         if offsets.is_empty() || source.commit(&group.name, &offsets).await.is_ok() {
             return Ok(());

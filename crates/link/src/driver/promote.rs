@@ -4,7 +4,7 @@ use super::{Driver, Result, SYNC_INTERVAL, listed};
 use crate::{missing_topics, status};
 use client::kafka::{Kafka, check};
 use controller::link::{DirectClient, LinkStatus, LinkView};
-use controller::view::is_internal_topic;
+use controller::view::{TRANSACTIONS_TOPIC, is_internal_topic};
 use kafka_wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
 use std::sync::Arc;
 use std::time::Duration;
@@ -144,6 +144,9 @@ async fn open_transactions(source: &Kafka, link: &LinkView) -> Result<Vec<String
             ids = described.into_iter().map(|it| it.transactional_id).collect();
         }
         open.extend(ids.into_iter().map(String::from));
+    }
+    if open.is_empty() {
+        source.require_leaders(TRANSACTIONS_TOPIC).await?;
     }
     Ok(open)
 }

@@ -46,7 +46,7 @@ impl Run {
     }
 
     /// The time limit of requests whose failure need not cancel the switch. It leaves time for the later actions.
-    fn half_of_remaining_pause(&self) -> Instant {
+    pub(super) fn half_of_remaining_pause(&self) -> Instant {
         let now = Instant::now();
         now + self.deadline.map_or(self.pause_limit(), |it| it.saturating_duration_since(now)) / 2
     }
@@ -193,9 +193,13 @@ impl Driver {
             }
             Action::MoveLocalGroups => crate::local_groups::settle(&self.context, &link).await?,
             Action::RemoveGroupMembers => {
-                hand_back::remove_members(&self.context.local, &source, &link).await?
+                let groups = self.groups_to_hand_back(run).await?;
+                hand_back::remove_members(&self.context.local, &source, &link, groups).await?
             }
-            Action::CommitOffsets => hand_back::commit_offsets(&self.context.local, &source, &link).await?,
+            Action::CommitOffsets => {
+                let groups = self.groups_to_hand_back(run).await?;
+                hand_back::commit_offsets(&self.context.local, &source, &link, groups).await?
+            }
             Action::WriteBackShareOffsets => {
                 let (limit, accepts_loss) = (run.half_of_remaining_pause(), run.options.accept_data_loss);
                 let written =

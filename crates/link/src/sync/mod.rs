@@ -219,7 +219,7 @@ impl MetadataSync {
 
     /// Copies only the polled offsets. Unlike a whole round, it works with a fenced source.
     pub(crate) async fn copy_offsets(&self, source: &Kafka, link: &LinkView) -> Result<(), String> {
-        let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+        let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         let metadata = source.call_any(&request).await.map_err(|error| error.to_string())?;
         let (round, mut report) = (Round { context: &self.context, source, link }, Report::default());
         round.copy_offsets(&metadata, &mut report).await;

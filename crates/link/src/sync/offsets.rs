@@ -42,6 +42,12 @@ impl Round<'_> {
         report: &mut Report,
     ) -> GroupPartitions {
         let (mut polled, mut listed) = (Polled::default(), GroupPartitions::new());
+        if let Err(error) = require_coordinators(metadata) {
+            match self.link.copies_coordinators {
+                true => report.warn_of_share_offsets(SHARE_OFFSETS_FAILED, error),
+                false => report.add("group offsets", Err(error)),
+            }
+        }
         for broker in &metadata.brokers {
             let address = broker_address(broker);
             if !self.link.copies_coordinators {
@@ -259,6 +265,20 @@ impl Round<'_> {
             return Ok(());
         }
         local.commit(&group, &offsets).await.map_err(|error| refusal(&group, &error))
+    }
+}
+
+/// Fails if ListGroups omits some of the source's groups, which it does without an error. The source's metadata shows that only if
+/// the link may describe the topic.
+fn require_coordinators(metadata: &MetadataResponse) -> Result<()> {
+    let topics = metadata.topics.iter().filter(|it| it.name.as_deref() == Some(OFFSETS_TOPIC));
+    let is_listed = |id: i32| metadata.brokers.iter().any(|it| it.node_id == id);
+    match topics.flat_map(|it| &it.partitions).find(|it| !is_listed(it.leader_id)) {
+        Some(it) => Err(SyncError::Refused(format!(
+            "{OFFSETS_TOPIC}-{} has no leader at the source",
+            it.partition_index
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -109,7 +109,7 @@ impl Round<'_> {
 
     /// Whether a group has an offset above 0 in the source's topic. Only the groups that the link may describe count.
     async fn has_offsets_at_source(&self, topic: &str) -> Result<bool> {
-        let groups = optional(self.source.groups().await)?.unwrap_or_default();
+        let groups = optional(self.source.all_groups().await)?.unwrap_or_default();
         let reads: Vec<_> = groups.iter().map(|group| self.has_offset_at_source(group, topic)).collect();
         let found = concurrently(reads).await.into_iter().collect::<Result<Vec<bool>>>()?;
         Ok(found.contains(&true))
