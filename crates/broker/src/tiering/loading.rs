@@ -19,7 +19,7 @@ const AHEAD_CHUNKS: usize = 20;
 const AHEAD_SEGMENTS: usize = 8;
 
 impl Tier {
-    /// A cached index. After a miss it is loaded if the cache and the quota allow.
+    /// A cached index. After a miss it is loaded if the quota allows, as soon as the cache has room.
     pub(super) fn index(
         self: &Arc<Tier>,
         id: PartitionId,
@@ -31,6 +31,9 @@ impl Tier {
         if cached.is_none() && self.service.admit(cache, key, 0, need) {
             let tier = self.clone();
             base::spawn(async move {
+                if !tier.wait_to_load(&tier.service.indexes, key).await {
+                    return;
+                }
                 let size =
                     |index: &SegmentIndex| size_of_val(&index.chunks[..]) + size_of_val(&index.aborted[..]);
                 let loaded =
@@ -103,6 +106,10 @@ impl Tier {
         }
         let tier = self.clone();
         base::spawn(async move {
+            // Only the request of a reader is queued, and it has one chunk.
+            if !tier.wait_to_load(&tier.service.chunks, key(&run[0])).await {
+                return;
+            }
             let request = tier.service.store.chunks(id, segment, &run, |chunk, result| {
                 let result = result.inspect(|_| tier.fetches.bytes.add(chunk.bytes.into()));
                 let loaded = result.and_then(|bytes| {
@@ -114,6 +121,15 @@ impl Tier {
             });
             request.await;
         });
+    }
+
+    /// Waits for the memory of a queued request. False if it is no longer needed, as after the deletion of its segment.
+    async fn wait_to_load<T>(&self, cache: &Cache<T>, key: Key) -> bool {
+        let (_, segment, _) = key;
+        let is_listed = || {
+            self.log.load().segments_after(segment.end_offset - 1).first().is_some_and(|it| it.id == segment)
+        };
+        cache.wait_for_memory(key, || self.service.now_ms(), is_listed).await
     }
 
     /// Stores a value with its size, or for a while an error.
@@ -142,7 +158,7 @@ impl Tier {
 }
 
 impl Tiering {
-    /// Reserves cache memory and `remote.log.manager.fetch.max.bytes.per.second` for a new entry.
+    /// Reserves cache memory, or a place in its queue, and `remote.log.manager.fetch.max.bytes.per.second` for a new entry.
     fn admit<T>(&self, cache: &Cache<T>, key: Key, bytes: usize, need: Need) -> bool {
         let (rate, now) = (self.setting(|it| it.fetch_bytes_per_second), self.now_ms());
         let is_admitted =
