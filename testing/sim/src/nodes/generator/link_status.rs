@@ -116,7 +116,11 @@ impl Simulation {
             };
             let is_waiting = status.as_ref().is_some_and(waits_for_operator);
             self.link.has_accident = is_waiting;
-            self.end_drains_for_link(status.as_ref().map_or(&[], |it| &it.errors))?;
+            let errors: &[String] = status.as_ref().map_or(&[], |it| &it.errors);
+            if errors.iter().any(|it| self.awaits_killed_member(cluster, began_ms, it)) {
+                end_ms = self.hosts.now_ms + TIMEOUT_MS;
+            }
+            self.end_drains_for_link(errors)?;
             if must_catch_up && !is_waiting && status.as_ref().is_some_and(reports_absent_keys) {
                 self.release_copy_without_keys(cluster)?;
             }

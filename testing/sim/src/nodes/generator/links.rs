@@ -145,8 +145,10 @@ impl Simulation {
             if !is_repeated || self.has_effect(action, cluster) {
                 return Ok(outcome);
             }
+            let awaits_timeout = self.awaits_lost_request(cluster, began_ms)
+                || self.awaits_killed_member(cluster, began_ms, &outcome);
             match attempt {
-                _ if attempt > ATTEMPTS_WITH_FAULTS && self.awaits_lost_request(cluster, began_ms) => {
+                _ if attempt > ATTEMPTS_WITH_FAULTS && awaits_timeout => {
                     attempt -= 1;
                     self.wait(500)?
                 }

@@ -27,6 +27,8 @@ const FAULTS_MS: u64 = 4_000;
 const TIMEOUT_MS: u64 = 60_000;
 /// A member whose heartbeats have failed for this long may have lost its session.
 const SESSION_MS: u64 = 50_000;
+/// The session timeout of a member in a setup with `long-sessions`.
+const LONG_SESSION_MS: u64 = 60_000;
 /// The transactional ID for each transaction version.
 const TRANSACTIONAL_IDS: [&str; 2] = ["long-v1", "long-v2"];
 
@@ -378,6 +380,14 @@ impl Simulation {
             }
         }
         Ok(())
+    }
+
+    /// Whether an error of a fail-back names the member that a failover has killed, and its session may still last.
+    /// `began_ms` is when the operator began to wait.
+    pub(super) fn awaits_killed_member(&self, cluster: usize, began_ms: u64, error: &str) -> bool {
+        !self.clusters[cluster].abandoned_topics.is_empty()
+            && self.hosts.now_ms < began_ms + LONG_SESSION_MS
+            && error.contains(&format!("group {} also has members", Group::Member.as_str()))
     }
 
     /// Moves them once the status permits it. During faults, a status can get no response, or show a partition or the tree as stopped.
