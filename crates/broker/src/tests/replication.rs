@@ -390,6 +390,32 @@ async fn a_position_sent_before_the_leader_knew_the_followers_epoch_counts_after
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_gets_the_high_watermark_again_after_a_response_that_it_does_not_adopt() {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.create(&[1, 2], &[]).await;
+    cluster.stop_node(2).await;
+    cluster.elect(1, &[1]).await;
+    cluster.produce(1, Acks::All, record("a")).await;
+    let view = cluster.broker(1).applied().borrow().clone();
+    let epoch = view.partition("t", 0).expect("it is there").leader_epoch;
+    let mut request = consumer_fetch(5, "", true);
+    request.replica = Some(Replica { id: 2, epoch: view.brokers[&2].epoch });
+    request.session_epoch = 0;
+    (request.partitions[0].current_leader_epoch, request.partitions[0].last_fetched_epoch) = (epoch, epoch);
+    let diverged = cluster.broker(1).fetch(request.clone()).await;
+    assert_eq!(diverged.partitions[0].diverging, Some((epoch, 1)));
+    let high_watermarks = async |request| -> Vec<i64> {
+        cluster.broker(1).fetch(request).await.partitions.iter().map(|it| it.high_watermark).collect()
+    };
+    (request.session_id, request.session_epoch) = (diverged.session_id, 1);
+    request.partitions[0].fetch_offset = 1;
+    assert_eq!(high_watermarks(request.clone()).await, [1], "after a truncation");
+    cluster.elect(1, &[1]).await;
+    (request.session_epoch, request.partitions[0].current_leader_epoch) = (2, epoch + 1);
+    assert_eq!(high_watermarks(request).await, [1], "in a new leader epoch");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_partition_that_a_follower_requested_before_the_leader_had_it_is_found_afterwards() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.stop_node(2).await;

@@ -39,7 +39,7 @@ const IDLE_MS: u64 = 120_000;
 const SESSION_PARTITIONS_MAX: usize = 200_000;
 /// How long a request that overtook its predecessor waits for it. A fetcher's two in-flight requests use separate connections.
 const OVERTAKEN_WAIT: Duration = Duration::from_millis(100);
-/// The reported offsets of a partition that is new to the session, or whose last read failed.
+/// The reported offsets of a partition that is new to the session, or whose follower has not adopted the last ones.
 const UNREPORTED: (i64, i64) = (-1, -1);
 
 /// The sessions of all brokers that fetch from this one.
@@ -332,6 +332,10 @@ impl Session {
         if let Some(index) = known
             && let Some(slot) = self.slots.get_mut(index).and_then(Option::as_mut)
         {
+            // The follower ignores responses of an earlier leader epoch.
+            if request.current_leader_epoch != slot.request.current_leader_epoch {
+                slot.reported = UNREPORTED;
+            }
             slot.request = request;
             slot.source = source;
             slot.fresh = true;
@@ -463,8 +467,9 @@ impl Session {
             if !news {
                 continue;
             }
-            // After an error, all offsets are sent to the follower again.
-            let reported = if result.error == ErrorCode::NONE { now } else { UNREPORTED };
+            // After an error or a divergence, the follower does not adopt the offsets, so they are sent again.
+            let is_adopted = result.error == ErrorCode::NONE && result.diverging.is_none();
+            let reported = if is_adopted { now } else { UNREPORTED };
             let is_deferred = response.defers_high_watermarks && slot.reported.1 == now.1;
             response.size += result.records.len();
             response.is_due |=

@@ -151,6 +151,9 @@ impl State {
         else {
             return;
         };
+        if followed.resume_ms.is_some() {
+            return;
+        }
         let Some(first_ms) = first_pause_ms else {
             followed.failures = 0;
             return;
@@ -643,9 +646,10 @@ impl FetchLoop {
                 let followed = {
                     let mut state = self.shared().state.lock();
                     let followed = state.followed.get_mut(&key);
-                    // Ignore data that was requested in another epoch or before a pause.
+                    // Ignore data that was requested in another epoch or before a pause, unless the leader would not repeat it.
                     let followed = followed.filter(|followed| {
-                        followed.leader_epoch == requested.leader_epoch && followed.resume_ms.is_none()
+                        followed.leader_epoch == requested.leader_epoch
+                            && (followed.resume_ms.is_none() || has_only_offsets(data))
                     });
                     followed.and_then(|followed| {
                         let requested = if is_pipelined {
@@ -758,6 +762,13 @@ impl FetchLoop {
         let rest = Duration::from_millis(pause.saturating_sub(PAUSE_MIN_MS));
         let _early = tokio::time::timeout(rest, self.shared().urgent.notified()).await;
     }
+}
+
+/// Whether the leader only reports a new high watermark or log start offset, which it does once in a session.
+fn has_only_offsets(data: &PartitionData) -> bool {
+    data.error_code == ErrorCode::NONE
+        && data.diverging_epoch.end_offset < 0
+        && data.records.as_ref().is_none_or(Records::is_empty)
 }
 
 fn record_bytes(response: &FetchResponse) -> usize {
