@@ -41,16 +41,20 @@ impl Kind {
         match (self, event) {
             (Kind::Share(group), event) => group.handle(&event, context, effects),
             (Kind::Classic(classic), event) => classic.handle(event, context, effects),
-            (Kind::Consumer(group), Event::Loaded | Event::Due) => {
+            (Kind::Consumer(group), event @ (Event::Loaded | Event::Due)) => {
                 let mut draft = Draft::of(&mut **group);
+                if matches!(event, Event::Loaded) {
+                    draft.remove_lost_members(context);
+                }
                 draft.tick(id, context);
                 record_consumers(id, draft, context, effects);
             }
             (Kind::Streams(group), event @ (Event::Loaded | Event::Due)) => {
-                if matches!(event, Event::Loaded) {
-                    group.loaded();
-                }
                 let mut draft = Draft::of(&mut **group);
+                if matches!(event, Event::Loaded) {
+                    draft.loaded();
+                    draft.remove_lost_members();
+                }
                 draft.tick(id, context);
                 effects.records.extend(
                     draft.finish().into_iter().map(|record| GroupRecord::Streams(id.clone(), record)),

@@ -1,7 +1,7 @@
 //! The state of a consumer group, and the validation of its offset requests.
 use super::TopicId;
 use super::record::{ConsumerRecord, Epoch, Matches, Profile};
-use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, SourceIds, Tally, Timers, put, topics_hash};
+use crate::groups::modern::{Assignments, Recorded, SourceIds, Tally, Timers, put, topics_hash};
 use controller::ClusterView;
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
@@ -137,7 +137,7 @@ impl ConsumerGroup {
     }
 
     pub(super) fn epoch(&self) -> i32 {
-        self.epoch.as_ref().map_or(FIRST_EPOCH, |epoch| epoch.epoch)
+        self.epoch.as_ref().map_or_else(|| self.assignments.highest_epoch(), |epoch| epoch.epoch)
     }
 
     /// The state that clients see.

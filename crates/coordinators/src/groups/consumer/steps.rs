@@ -172,6 +172,15 @@ impl Draft<'_, ConsumerGroup> {
         self.epoch.as_ref().is_none_or(|epoch| epoch.metadata_hash != self.topics_hash(context.view))
     }
 
+    /// Frees the partitions of members whose record is lost. No timer would.
+    pub(crate) fn remove_lost_members(&mut self, context: &Context<'_>) {
+        let lost = self.assignments.holders_without_member(&self.members);
+        lost.iter().for_each(|id| self.remove(id));
+        if !lost.is_empty() {
+            self.raise_epoch(context);
+        }
+    }
+
     /// Starts the timers of members that have none, and removes the members whose timers have expired.
     pub(crate) fn tick(&mut self, group_id: &str, context: &Context<'_>) {
         for id in self.timers.take_changed() {

@@ -87,12 +87,23 @@ impl<K: Ord + Clone> Assignments<K> {
         self.epoch.as_ref().map_or(FIRST_EPOCH, |epoch| epoch.assignment_epoch)
     }
 
+    /// The epoch of a group without an epoch record. If compaction has replaced that record with one that a failover or an
+    /// unclean election has lost, the next epoch must still be new to the target and to the members.
+    pub(crate) fn highest_epoch(&self) -> i32 {
+        self.holdings.values().map(|holding| holding.epoch).fold(self.epoch(), i32::max)
+    }
+
     pub(crate) fn target(&self, member: &str) -> Arc<Target<K>> {
         self.targets.get(member).cloned().unwrap_or_default()
     }
 
     pub(crate) fn holding(&self, member: &str) -> Arc<CurrentAssignment<K>> {
         self.holdings.get(member).cloned().unwrap_or_default()
+    }
+
+    /// The IDs that have a current assignment but are no members, because their member record was compacted and lost.
+    pub(crate) fn holders_without_member<V>(&self, members: &BTreeMap<Str, V>) -> Vec<Str> {
+        self.holdings.keys().filter(|id| !members.contains_key(*id)).cloned().collect()
     }
 
     /// The other members that own a unit or are revoking it.

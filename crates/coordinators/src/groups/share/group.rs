@@ -89,6 +89,11 @@ pub(crate) fn apply(entry: &mut Entry, record: ShareRecord, now: Now) {
 }
 
 impl PersistedGroup {
+    /// The group epoch, unless compaction has replaced its record with one that a failover or an unclean election has lost.
+    fn highest_epoch(&self) -> i32 {
+        self.currents.values().map(|current| current.epoch).fold(self.epoch.max(self.target_epoch), i32::max)
+    }
+
     fn apply(&mut self, record: ShareRecord) {
         fn set<T>(by_member: &mut BTreeMap<Arc<str>, T>, member: Arc<str>, value: Option<T>) {
             match value {
@@ -140,7 +145,7 @@ impl ShareGroup {
 
     /// Emits the record of the next epoch and returns that epoch.
     pub(super) fn record_epoch(&self, hash: i64, effects: &mut Effects<Entry>) -> i32 {
-        let epoch = self.persisted.epoch.saturating_add(1);
+        let epoch = self.persisted.highest_epoch().saturating_add(1);
         self.record(ShareRecord::Epoch(Some((epoch, hash))), effects);
         epoch
     }
@@ -186,7 +191,7 @@ impl ShareGroup {
         if !state_tasks.is_empty() {
             // A new state epoch fences earlier resets, and the leaders that still use the previous start offset. The group's epoch
             // can be below the stored one, because a cluster link or a loss can replace the group without its states.
-            state_tasks.state_epoch = self.persisted.epoch.max(stored_epoch).saturating_add(1);
+            state_tasks.state_epoch = self.persisted.highest_epoch().max(stored_epoch).saturating_add(1);
             self.record(ShareRecord::Epoch(Some((state_tasks.state_epoch, self.persisted.hash))), effects);
             self.record_topics(topics, effects);
             self.begin_state_tasks(context);

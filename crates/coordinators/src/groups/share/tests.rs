@@ -155,6 +155,25 @@ fn a_partition_is_assigned_once_the_group_has_a_state_in_it() {
 }
 
 #[test]
+fn a_group_whose_epoch_record_is_lost_assigns_a_new_subscription() {
+    let mut bench = Bench::new();
+    bench.reads("a", 0);
+    bench.finish_state_tasks();
+    let (epoch, _) = bench.reads("a", 0);
+    let copied = bench.log.len();
+    bench.beat("a", -1, &[]).unwrap();
+    let lost = bench.log.split_off(copied);
+    bench.log.retain(|record| lost.iter().all(|it| it.key != record.key));
+    let mut bench = bench.loaded(0, true);
+    bench.beat("b", 0, &["u"]).unwrap();
+    bench.finish_state_tasks();
+    bench.wait(1000);
+    let reply = bench.beat("b", 0, &["u"]).unwrap();
+    assert!(reply.epoch > epoch);
+    assert_eq!(reply.assignment.unwrap().into_keys().collect::<Vec<_>>(), [Uuid::from_u128(2)]);
+}
+
+#[test]
 fn a_copied_group_forgets_the_partitions_that_this_cluster_lacks() {
     let mut bench = Bench::new();
     bench.reads("a", 0);

@@ -4,7 +4,7 @@ use super::plan::Plan;
 use super::record::{Epoch, Profile, StreamsRecord, Topology};
 use super::topology::{inputs, topics};
 use super::{Role, TaskKey};
-use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, SourceIds, Timers, put, topics_hash};
+use crate::groups::modern::{Assignments, Recorded, SourceIds, Timers, put, topics_hash};
 use crate::machine::Context;
 use controller::ClusterView;
 use kafka_wire::ErrorCode;
@@ -96,7 +96,7 @@ impl StreamsGroup {
     }
 
     pub(super) fn epoch(&self) -> i32 {
-        self.epoch.as_ref().map_or(FIRST_EPOCH, |epoch| epoch.epoch)
+        self.epoch.as_ref().map_or_else(|| self.assignments.highest_epoch(), |epoch| epoch.epoch)
     }
 
     pub(super) fn subtopologies(&self) -> &[Subtopology] {

@@ -310,6 +310,15 @@ impl Draft<'_, StreamsGroup> {
         self.write(StreamsRecord::Epoch(Some(epoch)));
     }
 
+    /// Frees the tasks of members whose record is lost. No timer would.
+    pub(crate) fn remove_lost_members(&mut self) {
+        let lost = self.assignments.holders_without_member(&self.members);
+        lost.iter().for_each(|id| self.remove(id));
+        if !lost.is_empty() {
+            self.raise_epoch();
+        }
+    }
+
     /// Starts the timers of members that have none, and removes the members whose timers have expired.
     pub(crate) fn tick(&mut self, group_id: &str, context: &Context<'_>) {
         self.is_gathering(group_id, context);

@@ -2,6 +2,7 @@
 mod consumer;
 mod conversion;
 mod local_retention;
+mod lost_records;
 mod random;
 mod source_ids;
 mod streams;
