@@ -188,6 +188,8 @@ pub struct History {
     pub writers: Vec<log::WriterSpan>,
     /// With a diverging epoch: the leader's node went back to an older state, so it may lack acknowledged records.
     pub is_leader_reverted: bool,
+    /// With records: the leader's [expired end](log::Log::expired_end) if that is beyond the fetch offset, otherwise 0.
+    pub expired_end: i64,
 }
 
 #[derive(Clone, Debug, PartialEq)]

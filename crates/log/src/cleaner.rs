@@ -13,9 +13,11 @@
 //! after which a restart completes the swap.
 mod deleted_keys;
 mod evidence;
+mod expired_end;
 mod transactions;
 
 pub use deleted_keys::DeletedKeys;
+pub(crate) use expired_end::parse_expired_end;
 
 use crate::aborted::Aborted;
 use crate::batch::Batch;
@@ -102,6 +104,8 @@ struct RetentionFilter {
     producers: HashMap<i64, LastOfProducer>,
     transactions: Transactions,
     removed: u64,
+    /// The offset after the last tombstone or marker that was removed because it has expired.
+    expired_end: i64,
 }
 
 /// The batch from which an active producer's state is restored.
@@ -178,6 +182,7 @@ impl Log {
             delete_retention_ms: config.delete_retention_ms,
             producers: self.active_producers(),
             removed: 0,
+            expired_end: 0,
         };
         let end = filter.map.latest() + 1;
         let mut cleaned =
@@ -192,10 +197,11 @@ impl Log {
         for group in groups {
             cleaned.bytes_before += group.iter().map(|segment| segment.size()).sum::<u64>();
             let mut retain = |segment: &Segment, position, batch| filter.filter(segment, position, batch);
-            let Some(size) = self.clean_group(&group, &mut retain, &config, truncations)? else {
+            let result = self.rewrite_or_discard(&group, &mut retain, &config, truncations)?;
+            if !self.replace_group(&group, &result, filter.expired_end, &config, truncations)? {
                 return Ok(cleaned);
-            };
-            cleaned.bytes_after += size;
+            }
+            cleaned.bytes_after += result.size();
         }
         cleaned.first_dirty = end;
         cleaned.records_removed = filter.removed;
@@ -364,29 +370,42 @@ impl Log {
         kinds.into_iter().try_for_each(|kind| self.remove_file(&path(kind)))
     }
 
-    /// Rewrites a group into one segment and swaps it in; `None` if the group changed meanwhile.
-    fn clean_group(
+    /// As [`Log::rewrite`], but leaves no files after an error.
+    fn rewrite_or_discard(
         &self,
         group: &[Arc<Segment>],
         filter: &mut BatchFilter<'_>,
         config: &LogConfig,
         truncations: u64,
-    ) -> Result<Option<u64>, LogError> {
+    ) -> Result<Segment, LogError> {
+        let result = self.rewrite(group, filter, config, truncations);
+        if result.is_err() {
+            // Free the space if the disk is full, or the next write to every other log would fail.
+            self.remove_result(group[0].base_offset)?;
+        }
+        result
+    }
+
+    /// Swaps a rewritten group in, which lacks expired records up to `expired_end`. Returns false if the group changed meanwhile.
+    fn replace_group(
+        &self,
+        group: &[Arc<Segment>],
+        result: &Segment,
+        expired_end: i64,
+        config: &LogConfig,
+        truncations: u64,
+    ) -> Result<bool, LogError> {
         let base = group[0].base_offset;
-        let result = match self.rewrite(group, filter, config, truncations) {
-            Ok(result) => result,
-            Err(error) => {
-                // Free the space if the disk is full, or the next write to every other log would fail.
-                self.remove_result(base)?;
-                return Err(error);
-            }
-        };
         let checksum = result.extended_offset_checksum();
         let mut writer = self.writer.lock();
         if writer.truncations != truncations || !group.iter().all(|segment| self.is_current(segment)) {
             base::mark!("log.compaction_is_outdated");
             self.remove_result(base)?;
-            return Ok(None);
+            return Ok(false);
+        }
+        if let Err(error) = self.change_expired_end(&mut writer, |before| before.max(expired_end)) {
+            self.remove_result(base)?;
+            return Err(error);
         }
         let end = group.last().map_or(base, |last| self.end_offset_of(last));
         debug_assert!(
@@ -396,8 +415,8 @@ impl Log {
         self.allow_gaps_below(&mut writer, end)?;
         // The file may be missing because the disk was full. Recovery needs it to accept the gaps.
         self.create_extent_marker(&mut writer)?;
-        self.swap(&mut writer, group, &result, checksum, config).map_err(|error| self.fail(error))?;
-        Ok(Some(result.size()))
+        self.swap(&mut writer, group, result, checksum, config).map_err(|error| self.fail(error))?;
+        Ok(true)
     }
 
     /// Whether the segment has been neither deleted nor replaced.
@@ -559,6 +578,7 @@ impl RetentionFilter {
             _ if is_needed => header.delete_horizon_ms().map(|_| self.new_horizon()),
             Some(horizon) if horizon <= self.expiry_ms => {
                 self.removed += 1;
+                self.expired_end = header.next_offset();
                 return Ok(self.emptied(&header));
             }
             horizon => horizon.or(Some(self.new_horizon())),
@@ -581,7 +601,7 @@ impl RetentionFilter {
         header.delete_horizon_ms().filter(|_| header.last_offset() < self.first_dirty)
     }
 
-    fn keeps(&self, header: &BatchHeader, record: &RecordView<'_>) -> bool {
+    fn keeps(&mut self, header: &BatchHeader, record: &RecordView<'_>) -> bool {
         if record.offset > self.map.latest() {
             return true;
         }
@@ -590,6 +610,9 @@ impl RetentionFilter {
         let latest = self.map.get(key).is_none_or(|newest| record.offset >= newest);
         let lasting =
             record.value.is_some() || self.own_horizon(header).is_none_or(|horizon| self.expiry_ms < horizon);
+        if latest && !lasting {
+            self.expired_end = record.offset + 1;
+        }
         latest && lasting
     }
 

@@ -5,6 +5,7 @@
 //! result was complete when the process stopped: it is swapped in first, because the log is unreadable until then.)
 //! Tested in `crates/log/tests/suite/damage.rs`.
 use crate::batch::Batch;
+use crate::cleaner::parse_expired_end;
 use crate::epoch_check::EpochComparison;
 use crate::epoch_recovery::EpochRecovery;
 use crate::epochs::{EpochStart, LeaderEpochs};
@@ -117,6 +118,8 @@ pub struct Examined {
     pub(crate) writers: WriterSpans,
     pub(crate) uploaded_end: Option<UploadedEnd>,
     pub(crate) extent_markers: Vec<Extent>,
+    /// See [`Log::expired_end`].
+    pub(crate) expired_end: i64,
     /// The base offsets of the indexes without a segment.
     pub(crate) orphaned_indexes: BTreeSet<i64>,
 }
@@ -191,6 +194,7 @@ impl Log {
             writers: WriterSpans::default(),
             uploaded_end: None,
             extent_markers: Vec::new(),
+            expired_end: 0,
             orphaned_indexes: BTreeSet::new(),
         };
         if names.iter().any(|(_, name)| name.ends_with(SWAP_SUFFIX)) {
@@ -389,6 +393,7 @@ impl Examined {
                     self.segment_ends.extend(SegmentEnd::parse(name));
                     self.offset_checksums.extend(OffsetChecksum::parse(name));
                     self.extent_markers.extend(Extent::parse(name));
+                    self.expired_end = self.expired_end.max(parse_expired_end(name).unwrap_or(0));
                     Notice::restore(world, dir, name);
                 }
             }

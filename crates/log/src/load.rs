@@ -192,6 +192,7 @@ impl Examined {
             offset_checksums,
             writers,
             uploaded_end,
+            expired_end,
             has_corrupt_epochs,
             epoch_recovery,
             ..
@@ -237,6 +238,7 @@ impl Examined {
             epochs_unsaved: AtomicBool::new(false),
             writers: RwLock::new(writers),
             uploaded_end: RwLock::new(uploaded_end),
+            expired_end: AtomicI64::new(expired_end),
             contiguous_from: AtomicI64::new(i64::MAX),
             tail: Mutex::new(TailCache::new(options.tail.clone(), log_end)),
             log_start: AtomicI64::new(log_start),

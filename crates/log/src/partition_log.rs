@@ -121,6 +121,8 @@ pub struct Log {
     pub(crate) uploaded_end: RwLock<Option<UploadedEnd>>,
     /// A gap between segments is corruption from this offset on.
     pub(crate) contiguous_from: AtomicI64,
+    /// See [`Log::expired_end`]. It changes under the append lock.
+    pub(crate) expired_end: AtomicI64,
     pub(crate) tail: Mutex<TailCache>,
     pub(crate) log_start: AtomicI64,
     pub(crate) log_end: AtomicI64,

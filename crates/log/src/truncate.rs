@@ -110,6 +110,7 @@ impl Log {
         debug_assert!(self.epochs.read().latest().is_none_or(|last| last.start_offset < end));
         writer.cut_to = writer.cut_to.min(end);
         self.change_extent(writer, |extent| Extent { contiguous: extent.contiguous.min(end), ..extent })?;
+        self.change_expired_end(writer, |before| before.min(end))?;
         self.load_producers(writer)
     }
 
@@ -182,6 +183,7 @@ impl Log {
         self.tail.lock().reset(offset);
         writer.cut_to = writer.cut_to.min(offset);
         self.change_extent(writer, |_| Extent::starting_at(offset))?;
+        self.change_expired_end(writer, |_| 0)?;
         writer.producers.clear();
         self.last_aborted.store(-1, Ordering::Release);
         self.update_first_unstable(writer);

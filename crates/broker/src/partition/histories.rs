@@ -20,13 +20,13 @@ impl Partition {
     /// Records that this process appends the records of a new leader epoch, which a mirror does not.
     pub(super) fn start_epoch(&self, leadership: &Leadership) -> Result<(), LogError> {
         if leadership.terms.link == LinkMode::Mirror {
-            return Ok(());
+            return self.limit_expired_end();
         }
         let epoch = leadership.role.leader_epoch;
         self.log.start_epoch(epoch)?;
         let (start_offset, writer_id) = (self.log.log_end_offset(), self.peer_brokers.writer_id);
         self.log.add_writers([WriterSpan { start_offset, epoch, writer_id }]);
-        Ok(())
+        self.limit_expired_end()
     }
 
     /// Samples of the records below `end`, for a leader that has not compared them yet.

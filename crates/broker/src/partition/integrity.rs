@@ -1,7 +1,7 @@
 //! What a replica knows about whether its log has everything that it once had.
 use super::Partition;
 use controller::evidence::LogExtent;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 /// The facts that a replica reports when a partition compares logs.
 pub(super) struct Integrity {
@@ -13,6 +13,8 @@ pub(super) struct Integrity {
     former_end: AtomicI64,
     /// Whether a leader has compared the recent epochs of the log with its own since it was opened.
     pub(super) was_compared: AtomicBool,
+    /// The leader whose expired end this process last adopted, or -1.
+    pub(super) copied_leader: AtomicI32,
     /// Whether it has acknowledged records without a lease, or served a client while its whole ISR fetched from it after the lease
     /// had expired, and the quorum has not had it in the ISR since.
     served_without_lease: AtomicBool,
@@ -25,6 +27,7 @@ impl Default for Integrity {
             flushed_zxid: AtomicI64::new(-1),
             former_end: AtomicI64::new(-1),
             was_compared: AtomicBool::new(false),
+            copied_leader: AtomicI32::new(-1),
             served_without_lease: AtomicBool::new(false),
         }
     }

@@ -12,6 +12,7 @@
 mod blocked;
 mod confirmation;
 mod deletion;
+mod expired_end;
 mod following;
 mod histories;
 mod integrity;

@@ -332,6 +332,7 @@ impl Partition {
                 }
                 if size > 0 && matches!(reader, Reader::Replica(_)) {
                     self.add_writers(request, &mut read);
+                    self.add_expired_end(request, &mut read);
                 }
                 Ok((read, log_end))
             }

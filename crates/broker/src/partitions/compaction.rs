@@ -3,7 +3,7 @@
 //! Invariants: the dirtiest eligible log is compacted first. An uncleanable log is skipped until the next
 //! start and blocks no other. The cleaner offset is written before the next compaction starts, so a crash
 //! repeats at most one. A checkpointed high watermark covers the records that a compaction uses. Tombstones and markers
-//! expire only while all replicas are in the ISR.
+//! expire only while all replicas are in the ISR and the log is not being moved to another directory.
 //! Tested in `crates/broker/src/tests/compaction.rs`, `crates/broker/src/tests/partitions.rs` and
 //! `crates/broker/src/tests/histories.rs`.
 use super::log_dirs::LogDirectory;
@@ -112,6 +112,8 @@ impl Partitions {
         // so its members have that range. Without the lease, it may be out of date.
         dirty.ignores_delete_horizons =
             !(self.lease().holds() && replica.partition.has_all_replicas_in_isr());
+        // The same applies to the copy in another log directory.
+        dirty.ignores_delete_horizons |= self.moves.contains(log.partition());
         let limit = replica.partition.compaction_limit();
         // A busy mirror can always have a closed segment beyond its limit.
         if limit > dirty.first_dirty && replica.partition.link_mode() == LinkMode::Mirror {

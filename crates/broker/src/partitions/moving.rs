@@ -241,6 +241,7 @@ impl Partitions {
                 return Ok(false);
             }
             copy.log.set_uploaded_end(source.uploaded_end())?;
+            copy.log.set_expired_end(source.expired_end())?;
             copy.log.close()?;
             self.give_name(to, copy.log.dir(), &place).map(|()| true)
         })?;
@@ -284,6 +285,13 @@ impl Partitions {
             self.world.disk.rename(place, copy).map_err(failed)?;
         }
         settled
+    }
+}
+
+impl Moves {
+    /// Whether a replica is being moved, or waits for that.
+    pub(super) fn contains(&self, name: &TopicPartition) -> bool {
+        self.wanted.lock().contains_key(name)
     }
 }
 

@@ -52,7 +52,8 @@ pub fn take_histories(partitions: &mut [FetchedPartition]) -> Vec<PartitionHisto
         writer_id,
     };
     let take = |partition: &mut FetchedPartition| {
-        let History { conflict_offset, writers, is_leader_reverted } = *partition.history.take()?;
+        let History { conflict_offset, writers, is_leader_reverted, expired_end } =
+            *partition.history.take()?;
         let TopicKey::Id(topic_id) = partition.topic else { return None };
         Some(PartitionHistory {
             topic_id,
@@ -60,6 +61,7 @@ pub fn take_histories(partitions: &mut [FetchedPartition]) -> Vec<PartitionHisto
             conflict_offset: conflict_offset.unwrap_or(-1),
             writers: writers.into_iter().map(encode).collect(),
             is_leader_reverted,
+            expired_end,
         })
     };
     partitions.iter_mut().filter_map(take).collect()
@@ -75,7 +77,8 @@ pub(super) fn decode_histories(fields: &[PartitionHistory]) -> BTreeMap<Key, His
     for field in fields {
         let conflict_offset = Some(field.conflict_offset).filter(|offset| *offset >= 0);
         let writers = field.writers.iter().map(span).collect();
-        let history = History { conflict_offset, writers, is_leader_reverted: field.is_leader_reverted };
+        let PartitionHistory { is_leader_reverted, expired_end, .. } = *field;
+        let history = History { conflict_offset, writers, is_leader_reverted, expired_end };
         histories.insert((field.topic_id, field.partition), history);
     }
     histories

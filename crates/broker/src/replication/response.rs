@@ -49,7 +49,16 @@ pub(super) fn take_data(
                 high_watermark: data.high_watermark,
                 log_start: data.log_start_offset,
             };
-            partition.copy(copied).map(|_| ())
+            let expired_end = history.map_or(0, |history| history.expired_end);
+            let is_accepted = match copied.batches.is_empty() {
+                true => Ok(true),
+                false => partition.accepts_expired_end(epoch, requested.offset, expired_end),
+            };
+            match is_accepted {
+                Ok(true) => partition.copy(copied).map(|_| ()),
+                Ok(false) => return Err("the replica may lack expired tombstones or markers".to_owned()),
+                Err(error) => Err(error),
+            }
         }
         ErrorCode::OFFSET_OUT_OF_RANGE if data.log_start_offset >= 0 && diverging_end >= 0 => {
             let restarted =

@@ -105,6 +105,7 @@ messages! {
         conflict_offset: i64 [17+] = -1;
         writers: Vec<WriterSpan> [17+];
         is_leader_reverted: bool [17+] tag 0 [17+], ignorable;
+        expired_end: i64 [17+] tag 1 [17+], ignorable;
     }
 
     WriterSpan {

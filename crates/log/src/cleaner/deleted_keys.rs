@@ -40,7 +40,9 @@ impl Log {
                 self.roll()?;
                 self.flush_rolled()?;
             }
-            if self.clean_group(&[segment], &mut filter, &config, truncations)?.is_none() {
+            let group = [segment];
+            let result = self.rewrite_or_discard(&group, &mut filter, &config, truncations)?;
+            if !self.replace_group(&group, &result, 0, &config, truncations)? {
                 return Ok(false);
             }
         }
