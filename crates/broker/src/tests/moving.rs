@@ -1,9 +1,10 @@
 //! Moving replicas between the directories of `log.dirs` while they are written and read.
 use super::cluster::{TestCluster, record};
-use super::{Node, Setup, batch};
+use super::{Node, Setup, WALL_START_MS, batch, empty_view};
 use crate::requests::Acks;
 use crate::{ErrorCode, LogDirDescription};
 use controller::view::PartitionView;
+use log::BatchBuilder;
 use std::path::Path;
 use std::time::Duration;
 
@@ -68,6 +69,36 @@ async fn a_replica_moves_while_it_is_written() {
     let log = node.broker.partition_for_test("t", 0).log().clone();
     assert!(log.dir().ends_with("data1/t-0"));
     assert_eq!((log.log_start_offset(), log.log_end_offset()), (33, after + 1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn no_tombstone_expires_during_a_move_and_the_copy_keeps_the_expired_end() {
+    const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+    let mut setup = Setup::new(&[(RATE, "1"), ("log.cleaner.backoff.ms", "3600000")]);
+    setup.dirs = 2;
+    let compacted =
+        [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), ("delete.retention.ms", "0")];
+    setup.cluster.put("t", 1, &compacted);
+    let node = setup.start().await;
+    let log = || node.broker.partition_for_test("t", 0).log().clone();
+    let put_and_compact = async |key: &str, value: Option<&str>| {
+        let mut builder = BatchBuilder::new(0);
+        builder.append(WALL_START_MS, Some(key.as_bytes()), value.map(str::as_bytes), &[]).unwrap();
+        assert_eq!(node.produce(builder.build().unwrap().to_bytes()).await.error, ErrorCode::NONE);
+        log().roll().unwrap();
+        node.broker.partitions().clean_all_due(1 << 20);
+        log().expired_end()
+    };
+    put_and_compact("kept", Some(&"x".repeat(100_000))).await;
+    put_and_compact("first", None).await;
+    assert_eq!(put_and_compact("second", None).await, 2);
+    assert_eq!(node.broker.move_replica("t", 0, &path(&node, 1)), Ok(()));
+    assert_eq!(put_and_compact("other", Some("value")).await, 2, "the copy may lack the second tombstone");
+    node.cluster.change(|view| view.broker_config = empty_view(&[]).broker_config);
+    while replicas(&node.broker.describe_log_dirs(&|_, _| true)[1]) != (1, 0) {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    assert_eq!(log().expired_end(), 2);
 }
 
 #[tokio::test]

@@ -85,6 +85,33 @@ fn batches(log: &Log) -> Vec<Batch> {
     all
 }
 
+#[test]
+fn the_expired_end_follows_removed_tombstones_and_truncations_and_survives_a_crash() {
+    let bench = bench(1 << 20);
+    let files =
+        || bench.files().into_iter().filter(|it| it.starts_with(".zoolog_expired_")).collect::<Vec<_>>();
+    let (log, mut first_dirty) = (bench.open(), 0);
+    for (key, value) in [(1, Some(0)), (1, None), (2, None)] {
+        put(&log, key, value);
+    }
+    clean_next(&log, &mut first_dirty);
+    assert_eq!((log.expired_end(), files().len()), (0, 0), "only a superseded record is gone");
+    put(&log, 2, Some(1));
+    bench.advance(1000);
+    clean_next(&log, &mut first_dirty);
+    assert_eq!(log.expired_end(), 2, "no replica needs the superseded tombstone at offset 2");
+    drop(log);
+
+    let log = bench.open();
+    assert_eq!(log.expired_end(), 2);
+    std::fs::remove_file(bench.log_path().join(".zoolog_expired_2")).expect("the file");
+    log.set_expired_end(100).expect("a new file");
+    log.truncate_to(5).expect("truncate");
+    assert_eq!(files(), [".zoolog_expired_5"]);
+    log.truncate_fully_and_start_at(9).expect("truncate");
+    assert_eq!((log.expired_end(), files().len()), (0, 0));
+}
+
 /// Key 1 is deleted after offset 4 and written again, and key 2 is deleted after offset 5.
 fn log_with_missed_tombstones(bench: &Bench) -> (Log, log::DeletedKeys) {
     let log = bench.open();

@@ -370,8 +370,10 @@ fn a_copied_marker_outlasts_its_records_although_its_horizon_has_passed() {
     assert_eq!(cleaner.clean(), [abort, last]);
     bench.advance(999);
     assert_eq!(cleaner.clean(), [abort, last], "a consumer may just have read the aborted record");
+    assert_eq!(copy.expired_end(), 0);
     bench.advance(1);
     assert_eq!(cleaner.clean(), [last]);
+    assert_eq!(copy.expired_end(), abort + 1);
 }
 
 #[test]
