@@ -81,7 +81,7 @@ impl Round<'_> {
         }
         let mut entries: Vec<(Arc<str>, Option<LinkedTopic>)> = Vec::new();
         for (name, entry) in self.link.topics.iter().filter(|(name, _)| !selected.contains_key(&***name)) {
-            let reason = if is_deselected(self.link, name) { DESELECTED } else { DELETED };
+            let reason = hold_if_absent(entry.hold.as_deref(), is_deselected(self.link, name));
             let held = LinkedTopic { hold: Some(reason.to_owned()), ..(**entry).clone() };
             entries.push((name.clone(), (!super::is_deleted(&view, name)).then_some(held)));
         }
@@ -295,6 +295,16 @@ pub(crate) fn selects_name(link: &LinkView, name: &str) -> bool {
     }
 }
 
+/// The hold of a topic that the source does not list or the filter does not select. A deselection replaces no other hold, because
+/// selecting the topic again ends it. Nothing replaces a conflict, because that topic was never a copy.
+fn hold_if_absent(earlier: Option<&str>, is_deselected: bool) -> &str {
+    match earlier {
+        Some(CONFLICT) => CONFLICT,
+        _ if is_deselected => earlier.unwrap_or(DESELECTED),
+        _ => DELETED,
+    }
+}
+
 /// The link's entry for a topic that both clusters have.
 fn entry_for(local: &TopicView, known: Option<&LinkedTopic>, source: &MetadataResponseTopic) -> LinkedTopic {
     let source_id = Some(source.topic_id).filter(|id| !id.is_nil()).map(format_id);
@@ -312,4 +322,22 @@ fn entry_for(local: &TopicView, known: Option<&LinkedTopic>, source: &MetadataRe
         entry.source_id = entry.source_id.or(source_id);
     }
     entry
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_absent_topic_keeps_the_evidence_that_it_is_not_the_sources() {
+        for (earlier, if_deselected, if_deleted) in [
+            (None, DESELECTED, DELETED),
+            (Some(DESELECTED), DESELECTED, DELETED),
+            (Some(DELETED), DELETED, DELETED),
+            (Some(RECREATED), RECREATED, DELETED),
+            (Some(CONFLICT), CONFLICT, CONFLICT),
+        ] {
+            assert_eq!([true, false].map(|it| hold_if_absent(earlier, it)), [if_deselected, if_deleted]);
+        }
+    }
 }
