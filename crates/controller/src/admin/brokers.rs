@@ -63,7 +63,9 @@ impl Controller {
         let mut usage = Usage::default();
         usage.disks = self.shared.balancer.disks.lock().clone();
         usage.bucket_errors = self.shared.balancer.bucket_errors.lock().clone();
-        let wanted = replacements(self.view(), usage, id);
+        let view = self.view();
+        let mut wanted = adopted_moves(&view, id);
+        wanted.extend(replacements(view, usage, id));
         for moved in self.alter_partition_reassignments(wanted, false, timeout_ms).await? {
             moved.result?;
         }
@@ -112,6 +114,21 @@ fn states_without(view: &ClusterView, gone: i32) -> Vec<NextState> {
         }
     }
     states
+}
+
+/// The balancer's running moves away from a broker, as manual reassignments. The balancer would cancel them when their reason ends,
+/// as a drain does with the broker's state, and the broker would remain a replica.
+fn adopted_moves(view: &ClusterView, gone: i32) -> Vec<WantedReassignment> {
+    let mut wanted = Vec::new();
+    for topic in view.reassignable_topics() {
+        for (partition, state) in (0..).zip(&topic.partitions) {
+            if state.move_reason.is_some() && state.removing.contains(&gone) {
+                let replicas = Some(state.target_replicas());
+                wanted.push(WantedReassignment { topic: topic.name.clone(), partition, replicas });
+            }
+        }
+    }
+    wanted
 }
 
 /// The reassignments that replace a broker. A partition is left unchanged if it has no other in-sync replica or no spare broker.
