@@ -182,6 +182,9 @@ impl<'a> Scope<'a> {
         self.compare_batches(&mut survey).await;
         let (mut differences, mut not_compared) = (survey.differences, Vec::new());
         let is_mirror = self.relation == Relation::Mirror;
+        if is_mirror {
+            differences.extend(self.verify_failback(&survey.pairs, Instant::now() + catch_up).await);
+        }
         if is_mirror && !job.options.full {
             differences.extend(self.verify_key_checks(&survey.pairs, Instant::now() + catch_up).await);
         }
@@ -288,6 +291,21 @@ impl<'a> Scope<'a> {
             found.differences.retain(|it| messages.contains(&it.message));
         }
         Ok(found)
+    }
+
+    /// Waits until a fail-back has finished with every topic. Until then consumers may be refused, even if the offsets are equal.
+    async fn verify_failback(&self, pairs: &[Pair], deadline: Instant) -> Vec<Difference> {
+        const UNFINISHED: &str = "the fail-back of this topic has not finished; see `zoolog link status`";
+        loop {
+            let link = self.context.controller.view().link.clone();
+            let is_unfinished =
+                |pair: &&Pair| link.as_ref().is_some_and(|link| link.is_failing_back(&pair.target.topic));
+            let lag = |pair: &Pair| difference(Kind::Lag, &pair.target, None, UNFINISHED.to_owned());
+            let differences: Vec<Difference> = pairs.iter().filter(is_unfinished).map(lag).collect();
+            if differences.is_empty() || !may_retry(deadline).await {
+                return differences;
+            }
+        }
     }
 
     /// Waits until the link has checked the copies that may have missed tombstones. Their offsets and outer batches show no difference.
