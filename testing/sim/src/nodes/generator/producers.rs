@@ -141,7 +141,9 @@ impl Client {
         };
         let result = &response.responses[0].partition_responses[0];
         self.model.borrow_mut().acknowledge(id, index, result.base_offset, self.now_ms());
-        let error_ms = result.log_append_time_ms.abs_diff(timestamp);
+        // Any attempt may have appended the record.
+        let nearest_ms = result.log_append_time_ms.clamp(timestamp, EPOCH_MS + self.now_ms() as i64);
+        let error_ms = result.log_append_time_ms.abs_diff(nearest_ms);
         let error_ms_max = TIMESTAMP_ERROR_MS_MAX + self.model.borrow().clock_error_ms;
         if name == TopicName::Stamped && result.log_append_time_ms >= 0 && error_ms > error_ms_max {
             self.report_timestamp(format!("stamps {name}-{index} with a time that is {error_ms} ms off"));
