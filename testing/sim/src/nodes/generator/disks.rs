@@ -2,13 +2,15 @@
 //!
 //! Invariant: one node of a cluster at a time loses data, and only if the others have it and the cluster level has the ELR.
 use super::execute::{Outcome, done, skipped};
+use super::model::WriteId;
 use super::simulation::{Ended, Simulation};
-use super::steps::DiskFault;
+use super::steps::{DiskFault, TopicName};
 use crate::nodes::bit_flips;
 use crate::nodes::damage;
 use crate::nodes::disk::Latency;
 use crate::nodes::node::DATA;
 use controller::ClusterLevel;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 const SLOW_MS: u64 = 30;
@@ -31,6 +33,24 @@ impl Simulation {
         model.destroyed.append(&mut model.endangered);
         model.forget_losses();
         self.stray_topics.clear();
+    }
+
+    /// A record whose object is lost has no copy left if only this disk has it. A replica on a new disk does not fetch uploaded records.
+    fn give_up_last_copies_on(&mut self, node: usize) {
+        let mut ids: BTreeSet<WriteId> = self.model.borrow().object_lost_ms.keys().copied().collect();
+        if ids.is_empty() {
+            return;
+        }
+        let stored = |node: usize| -> BTreeSet<WriteId> {
+            let logs = self.stored_batches(node, TopicName::Tiered, false).into_values();
+            logs.flat_map(BTreeMap::into_values).filter_map(|it| it.id()).collect()
+        };
+        let cluster = node / self.setup.nodes;
+        let mut elsewhere: BTreeSet<WriteId> = self.records_in_bucket(cluster).into_iter().collect();
+        elsewhere.extend(self.hosts.nodes_of(cluster).filter(|it| *it != node).flat_map(stored));
+        let here = stored(node);
+        ids.retain(|id| here.contains(id) && !elsewhere.contains(id));
+        self.model.borrow_mut().destroyed.append(&mut ids);
     }
 
     pub(super) fn break_disk(&mut self, node: usize, fault: DiskFault) -> Outcome {
@@ -77,6 +97,7 @@ impl Simulation {
         self.settle(cluster)?;
         self.disturb(cluster);
         self.give_up_single_copies();
+        self.give_up_last_copies_on(node);
         damage(self)?;
         self.start_nodes(&[node])?;
         self.wait(JOIN_MS)?;
