@@ -515,7 +515,9 @@ impl Simulation {
             model.local_groups[cluster].committed.clear();
         }
         let unlinked = TopicName::ALL.into_iter().find(|it| record.topic_filter == Some(topic_filter(*it)));
-        link.has_accident |= std::mem::replace(&mut model.unlinked, unlinked) != unlinked;
+        if std::mem::replace(&mut model.unlinked, unlinked) != unlinked {
+            (link.has_accident, model.unlinked_since_ms) = (true, None);
+        }
     }
 
     /// No transactional producer of the old cluster can write after a failover.

@@ -295,6 +295,8 @@ pub(super) struct Model {
     pub(super) replaced_locks: Vec<(String, Znode)>,
     /// The topic that the link's `--topics` does not select.
     pub(super) unlinked: Option<TopicName>,
+    /// Since when the clusters have had their own records in that topic, if a switch has shown that.
+    pub(super) unlinked_since_ms: Option<u64>,
     /// The topic that a fail-back with copied offsets has left out at cluster level 5, until the next switch or restore.
     pub(super) left_out: Option<TopicName>,
     /// The groups that an application has used at the active cluster.
@@ -397,8 +399,9 @@ impl Model {
     }
 
     /// Forgets the tombstones that a topic outside the link has received since `since_ms`. The former source has its own records at
-    /// their offsets, or gaps where it has compacted those.
+    /// their offsets, or gaps where it has compacted those. A switch back makes earlier ones known again, so the first such time applies.
     pub(super) fn forget_unlinked_tombstones(&mut self, since_ms: u64) {
+        let since_ms = *self.unlinked_since_ms.get_or_insert(since_ms);
         let topics = self.history.topics.values_mut().filter(|it| Some(it.name) == self.unlinked);
         for partition in topics.flat_map(|it| &mut it.partitions) {
             partition
