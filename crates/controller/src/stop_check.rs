@@ -17,8 +17,8 @@ const LISTED_MAX: usize = 100;
 pub struct QuorumHealth {
     pub voters: BTreeSet<i32>,
     pub observers: BTreeSet<i32>,
-    /// The voters and observers that have not caught up recently.
-    pub lagging: BTreeSet<i32>,
+    /// The voters and observers that have caught up recently. A leader does not know an observer that has never fetched from it.
+    pub caught_up: BTreeSet<i32>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -59,7 +59,7 @@ impl StopCheck {
         let mut check =
             StopCheck { node, safe: false, reasons: Vec::new(), permanent: true, partitions: Vec::new() };
         let voters = quorum.voters.len();
-        let remaining = quorum.voters.difference(&quorum.lagging).filter(|id| **id != node).count();
+        let remaining = quorum.voters.intersection(&quorum.caught_up).filter(|id| **id != node).count();
         if quorum.voters.contains(&node) && remaining <= voters / 2 {
             check.reasons.push(format!(
                 "the quorum would lose its majority: {remaining} of {voters} voters would remain"
@@ -68,14 +68,14 @@ impl StopCheck {
             check.permanent = remaining + 1 == voters && quorum.observers.is_empty();
         }
         if let Some(view) = view.filter(|view| view.brokers.contains_key(&node)) {
-            check.add_partitions(view, &quorum.lagging);
+            check.add_partitions(view, &quorum.caught_up);
         }
         check.safe = check.reasons.is_empty();
         check.permanent &= !check.safe;
         check
     }
 
-    fn add_partitions(&mut self, view: &ClusterView, lagging: &BTreeSet<i32>) {
+    fn add_partitions(&mut self, view: &ClusterView, caught_up: &BTreeSet<i32>) {
         let (node, context) = (self.node, ElectionContext { view, leaving: &BTreeSet::new() });
         let (mut offline, mut below_min_isr) = (0, 0);
         for topic in view.reassignable_topics() {
@@ -87,7 +87,7 @@ impl StopCheck {
                 }
                 // A crashed broker stays in the ISR until its session expires. The quorum notices it sooner.
                 let members = context.members(partition);
-                let remaining = members.iter().filter(|id| **id != node && !lagging.contains(id)).count();
+                let remaining = members.iter().filter(|id| **id != node && caught_up.contains(id)).count();
                 match remaining {
                     0 => offline += 1,
                     _ if remaining < min_isr => below_min_isr += 1,

@@ -18,23 +18,24 @@ pub async fn quorum_health(ensemble: &Ensemble, peers: Option<&Peers>) -> Option
     Some(health(&quorum::describe_znode_log(ensemble, peers).await?, CAUGHT_UP_WITHIN))
 }
 
-/// Counts a replica as lagging unless it was caught up `within` that time before the leader's response.
+/// Counts only the replicas that were caught up `within` that time before the leader's response.
 fn health(quorum: &DescribeQuorumResponsePartitionData, within: Duration) -> QuorumHealth {
     // The leader is caught up at the time of the response, by its own clock.
     let now_ms = quorum.current_voters.iter().map(|voter| voter.last_caught_up_timestamp).max().unwrap_or(0);
     let is_current = |at_ms: i64| at_ms >= 0 && now_ms - at_ms <= within.as_millis() as i64;
-    let mut health = QuorumHealth::default();
+    // A leader that is being removed from the voters is in neither list.
+    let mut health = QuorumHealth { caught_up: [quorum.leader_id].into(), ..Default::default() };
     for voter in &quorum.current_voters {
         health.voters.insert(voter.replica_id);
-        if voter.replica_id != quorum.leader_id && !is_current(voter.last_caught_up_timestamp) {
-            health.lagging.insert(voter.replica_id);
+        if is_current(voter.last_caught_up_timestamp) {
+            health.caught_up.insert(voter.replica_id);
         }
     }
     // After a disk replacement, a node is listed with both its old and its new directory.
-    for id in quorum.observers.iter().map(|it| it.replica_id).filter(|id| !health.voters.contains(id)) {
-        health.observers.insert(id);
-        if !quorum.observers.iter().any(|it| it.replica_id == id && is_current(it.last_caught_up_timestamp)) {
-            health.lagging.insert(id);
+    for observer in quorum.observers.iter().filter(|it| !health.voters.contains(&it.replica_id)) {
+        health.observers.insert(observer.replica_id);
+        if is_current(observer.last_caught_up_timestamp) {
+            health.caught_up.insert(observer.replica_id);
         }
     }
     health
@@ -58,7 +59,7 @@ pub async fn check_stop(
             return Some(StopCheck::unknown(id, "the quorum has no reachable leader"));
         };
         let quorum = health(&described, CAUGHT_UP_WITHIN);
-        if local.is_some_and(|node| !node.broker.has_lease() || quorum.lagging.contains(&own)) {
+        if local.is_some_and(|node| !node.broker.has_lease() || !quorum.caught_up.contains(&own)) {
             return Some(StopCheck::unknown(id, &format!("the metadata of node {own} is not up to date")));
         }
         let view = local.map(|node| node.controller.view());

@@ -106,7 +106,7 @@ async fn avoid_quorum_leadership(controller: Controller, ensemble: Ensemble) {
         tokio::time::sleep(LEADER_CHECK).await;
         let Some(quorum) = quorum_health(&ensemble, None).await else { continue };
         let view = controller.view();
-        let current = quorum.voters.difference(&quorum.lagging).copied();
+        let current = quorum.voters.intersection(&quorum.caught_up).copied();
         let successors: Vec<i32> = current.filter(|id| !view.avoids_leadership(*id)).collect();
         if view.avoids_leadership(own) && !successors.is_empty() {
             tracing::info!("resigning as quorum leader: this node is draining or in maintenance");

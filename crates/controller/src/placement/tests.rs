@@ -357,7 +357,7 @@ fn a_stop_is_unsafe_for_the_last_replica_the_min_isr_and_the_majority() {
         let quorum = QuorumHealth {
             voters: [0, 1, 2].into(),
             observers: [3].into(),
-            lagging: lagging.iter().copied().collect(),
+            caught_up: (0..4).filter(|id| !lagging.contains(id)).collect(),
         };
         let check = StopCheck::new(node, Some(&cluster.view), &quorum);
         assert_eq!(check.safe, check.reasons.is_empty());
