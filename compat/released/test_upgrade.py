@@ -55,8 +55,8 @@ def marks_of(directory):
 
 
 @contextlib.contextmanager
-def cluster_of(commit):
-    with Cluster(3, SETTINGS, binary=release(commit)) as cluster:
+def cluster_of(commit, settings=None):
+    with Cluster(3, SETTINGS | (settings or {}), binary=release(commit)) as cluster:
         try:
             yield cluster
         except BaseException:
@@ -244,6 +244,69 @@ def test_records_aborted_while_both_releases_ran_stay_hidden_after_the_upgrade()
             replace(cluster, number)
         move_leader(3)
         assert load.read_committed(cluster.kafka, "t", 1) == [["committed"]]
+
+
+def test_a_log_with_an_expired_tombstone_is_copied_by_the_previous_release_and_survives_a_rollback():
+    old = release("94253cb1")
+    with cluster_of("94253cb1", {"log.cleaner.backoff.ms": 50}) as cluster:
+        config = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "1", "segment.ms": "1"}
+        admin = AdminClient({"bootstrap.servers": cluster.kafka, "log_level": 0})
+        admin.create_topics([NewTopic("t", 1, replica_assignment=[[1, 2, 3]], config=config)])["t"].result(SECONDS)
+        topics.produce(cluster.kafka, "t", [("kept", "value"), ("first", "value"), ("second", "value")])
+
+        def leader():
+            return admin.list_topics("t", timeout=SECONDS).topics["t"].partitions[0].leader
+
+        def elect_node_1():
+            Zoolog()("partition", "elect", "t", 0, "--kafka", cluster.kafka)
+            wait_until(lambda: leader() == 1, SECONDS, "node 1 to lead the partition")
+
+        def keys():
+            return {it.key().decode() for it in topics.read_all(cluster.kafka, "t")} - {"filler"}
+
+        def expired_ends():
+            return [int(it.name.rpartition("_")[2]) for it in (cluster.nodes[1].data / "t-0").glob(".zoolog_expired_*")]
+
+        def has_key(number, key):
+            # Compaction can replace a segment after it was listed.
+            with contextlib.suppress(FileNotFoundError):
+                return any(key.encode() in it.read_bytes() for it in (cluster.nodes[number].data / "t-0").glob("*.log"))
+            return True
+
+        def delete_and_expire(key):
+            (offset,) = topics.produce(cluster.kafka, "t", [(key, None)])
+
+            def has_expired():
+                topics.produce(cluster.kafka, "t", [("filler", "value")])
+                return not any(has_key(number, key) for number in cluster.ids)
+
+            wait_until(has_expired, SECONDS, f"the tombstone of {key} to expire", every=0.1)
+            return offset
+
+        replace(cluster, 1)
+        elect_node_1()
+        tombstone = delete_and_expire("first")
+        assert expired_ends() == [tombstone + 1]
+
+        # An old follower without a log gets the leader's expired end with the records.
+        assert cluster.terminate(3) == 0
+        cluster.nodes[3].wipe()
+        cluster.start_node(3, SECONDS)
+        wait_healthy(cluster)
+        assert has_key(3, "kept")
+
+        # The previous release serves and compacts the directory that has the file.
+        replace(cluster, 1, old)
+        elect_node_1()
+        assert keys() == {"kept", "second"}
+        delete_and_expire("second")
+        assert expired_ends() == [tombstone + 1]
+
+        for number in cluster.ids:
+            replace(cluster, number)
+            assert keys() == {"kept"}
+        assert all(has_key(number, "kept") for number in cluster.ids)
+        assert not [it for node in cluster.nodes.values() for it in node.data.rglob("*set_aside*")]
 
 
 @pytest.mark.parametrize("commit", LEVELS)
