@@ -351,8 +351,7 @@ impl<'a> EventLoop<'a> {
 
     fn executor(&self) -> Option<Executor<'a>> {
         let epoch_version = self.elected?;
-        let guarded =
-            FencedSession { coordinator: self.coordinator.clone(), epoch_version, registrations: -1 };
+        let guarded = FencedSession::new(self.coordinator.clone(), epoch_version);
         Some(Executor { guarded, random: &*self.shared.options.world.random })
     }
 

@@ -46,11 +46,11 @@ impl Executor<'_> {
                 }
                 Action::AssignZnodes { replicas } => self.assign_znodes(replicas).await?,
                 Action::StartReassignments { topic, targets } => {
-                    self.start(topic, targets, request_check(view, layout::REASSIGN_PARTITIONS)).await?
+                    self.start(view, topic, targets, request_check(view, layout::REASSIGN_PARTITIONS)).await?
                 }
                 Action::RaiseReplicationFactor { topic, targets } => {
                     tracing::info!(%topic, partitions = targets.len(), "adding replicas to reach the configured replication factor");
-                    self.start(topic, targets, None).await?
+                    self.start(view, topic, targets, None).await?
                 }
                 Action::CompleteReassignments { topic, completions } => {
                     self.complete(view, topic, completions).await?
@@ -131,6 +131,7 @@ impl Executor<'_> {
         let known = view.topic(topic).map(|topic| topic.id).filter(|id| !id.is_nil());
         let id = format_id(known.unwrap_or_else(|| random_id(self.random)));
         self.guarded
+            .as_of(view)
             .rewrite_assignment(topic, |assignment| {
                 assignment.topic_id = Some(id);
                 Some(Vec::new())
@@ -154,11 +155,13 @@ impl Executor<'_> {
 
     async fn start(
         &self,
+        view: &ClusterView,
         topic: &str,
         targets: &BTreeMap<i32, Vec<i32>>,
         check: Option<Write>,
     ) -> Result<Done, CoordinatorError> {
         self.guarded
+            .as_of(view)
             .rewrite_assignment(topic, |assignment| {
                 for (index, target) in targets {
                     Assignment::of(assignment, *index).towards(target).put_into(assignment, *index);

@@ -3,12 +3,18 @@
 //! Invariants: as in Kafka, every transaction starts with a check of `/controller_epoch`, so a deposed
 //! controller changes nothing and a request validated under another controller is validated again. Partition
 //! states are written only if no broker has registered since they were computed, because a state that is
-//! newer than a registration confirms that incarnation. Tested in `crates/controller/tests/brokers`.
+//! newer than a registration confirms that incarnation. Versions start again when a topic is created again, so a write
+//! to a topic's znodes also checks the transaction that created the topic. Tested in `crates/controller/tests/brokers`.
 use crate::layout::{self, TopicAssignment};
+use crate::shared_map::SharedMap;
 use crate::view::ClusterView;
+use bytes::Bytes;
 use ensemble::{Coordinator, CoordinatorError, Write};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::task::JoinSet;
+use tree::{Stat, Zxid};
+use uuid::Uuid;
 
 /// How many writes go into one transaction at most.
 pub(crate) const WRITES_MAX: usize = 500;
@@ -19,9 +25,11 @@ const WRITES_IN_FLIGHT: usize = 4;
 #[derive(Clone)]
 pub(crate) struct FencedSession {
     pub(crate) coordinator: Arc<dyn Coordinator>,
-    pub(crate) epoch_version: i32,
+    epoch_version: i32,
     /// The version of /brokers/ids that its writes depend on; -1 if they depend on none.
-    pub(crate) registrations: i32,
+    registrations: i32,
+    /// The transactions that created the topics that its writes are meant for.
+    created_zxids: SharedMap<Arc<str>, i64>,
 }
 
 /// How an attempt ended.
@@ -36,21 +44,26 @@ pub(crate) enum Done {
 }
 
 impl FencedSession {
+    /// A session whose writes depend only on this version of /controller_epoch.
+    pub(crate) fn new(coordinator: Arc<dyn Coordinator>, epoch_version: i32) -> FencedSession {
+        FencedSession { coordinator, epoch_version, registrations: -1, created_zxids: SharedMap::default() }
+    }
+
     /// The guard for a node that is not the controller itself; `None` if there never was one.
     pub(crate) async fn under_current_controller(
         coordinator: Arc<dyn Coordinator>,
     ) -> Result<Option<FencedSession>, CoordinatorError> {
         let found = coordinator.get(layout::CONTROLLER_EPOCH).await?;
-        Ok(found.map(|(_, stat)| FencedSession {
-            coordinator,
-            epoch_version: stat.version,
-            registrations: -1,
-        }))
+        Ok(found.map(|(_, stat)| FencedSession::new(coordinator, stat.version)))
     }
 
-    /// Fences writes on the broker registrations in this view.
+    /// Fences writes on the broker registrations and the topics in this view.
     pub(crate) fn as_of(&self, view: &ClusterView) -> FencedSession {
-        FencedSession { registrations: view.registrations, ..self.clone() }
+        FencedSession {
+            registrations: view.registrations,
+            created_zxids: view.created_zxids.clone(),
+            ..self.clone()
+        }
     }
 
     /// Writes all or nothing.
@@ -110,36 +123,35 @@ impl FencedSession {
         topic: &str,
         change: impl FnOnce(&mut TopicAssignment) -> Option<Vec<Write>> + Send,
     ) -> Result<Done, CoordinatorError> {
-        let Some((mut assignment, version)) = self.read_assignment(topic).await? else {
+        let Some((mut assignment, stat)) = self.read_assignment(topic).await? else {
             return Ok(Done::Conflict);
         };
         let Some(others) = change(&mut assignment) else { return Ok(Done::Settled) };
-        self.write_assignment(topic, assignment, version, others).await
+        self.write_assignment(topic, assignment, &stat, others).await
     }
 
-    /// A topic's assignment and the version of its znode; `None` if it is missing or unparsable.
+    /// A topic's assignment and the stat of its znode; `None` if it is missing or unparsable.
     pub(crate) async fn read_assignment(
         &self,
         topic: &str,
-    ) -> Result<Option<(TopicAssignment, i32)>, CoordinatorError> {
+    ) -> Result<Option<(TopicAssignment, Stat)>, CoordinatorError> {
         let path = layout::topic_path(topic);
         let Some((Some(data), stat)) = self.coordinator.get(&path).await? else { return Ok(None) };
         let assignment = layout::decode::<TopicAssignment>("topic assignment", &path, &data);
-        Ok(assignment.ok().map(|assignment| (assignment, stat.version)))
+        Ok(assignment.ok().map(|assignment| (assignment, stat)))
     }
 
-    /// Writes a topic's assignment together with `others`, if its znode still has this version.
+    /// Writes a topic's assignment together with `others`, if its znode is still as it was read with `stat`.
     pub(crate) async fn write_assignment(
         &self,
         topic: &str,
         mut assignment: TopicAssignment,
-        version: i32,
+        stat: &Stat,
         others: Vec<Write>,
     ) -> Result<Done, CoordinatorError> {
         assignment.version = 3;
-        let write =
-            Write::Set { path: layout::topic_path(topic), data: Some(layout::encode(&assignment)), version };
-        self.together(std::iter::once(write).chain(others).collect()).await
+        let writes = set_if_unchanged(layout::topic_path(topic), layout::encode(&assignment), stat);
+        self.together(writes.into_iter().chain(others).collect()).await
     }
 
     async fn attempt(&self, writes: Vec<Write>) -> Result<Attempt, CoordinatorError> {
@@ -147,18 +159,34 @@ impl FencedSession {
             return Ok(Attempt::Written);
         }
         let check = |path: &str, version| Write::Check { path: path.to_owned(), version };
-        let mut guards = vec![check(layout::CONTROLLER_EPOCH, self.epoch_version)];
+        let mut all = vec![check(layout::CONTROLLER_EPOCH, self.epoch_version)];
         if self.registrations >= 0 {
-            guards.push(check(layout::BROKER_IDS, self.registrations));
+            all.push(check(layout::BROKER_IDS, self.registrations));
         }
-        let guard_count = guards.len();
-        match self.coordinator.multi(guards.into_iter().chain(writes).collect()).await {
+        let guard_count = all.len();
+        // For each later element of `all`, the index of its write. A failed check of a topic thus rejects no other topic's write.
+        let mut origins = Vec::with_capacity(writes.len());
+        let mut checked_topics = BTreeSet::new();
+        for (index, write) in writes.into_iter().enumerate() {
+            if let Some(topic) = topic_of(&write)
+                && let Some(czxid) = self.created_zxids.get(topic)
+                && checked_topics.insert(topic.to_owned())
+            {
+                all.push(topic_created_by(topic, *czxid));
+                origins.push(index);
+            }
+            all.push(write);
+            origins.push(index);
+        }
+        match self.coordinator.multi(all).await {
             Ok(_) => Ok(Attempt::Written),
             Err(CoordinatorError::Refused { index: 0, .. }) => Ok(Attempt::Deposed),
             Err(CoordinatorError::Refused { index, .. }) if index < guard_count => Ok(Attempt::Outdated),
             Err(CoordinatorError::Refused { path, index, error }) => {
                 tracing::info!(path, %error, "conflicting Kafka metadata write");
-                Ok(Attempt::Refused(index - guard_count))
+                Ok(origins
+                    .get(index - guard_count)
+                    .map_or(Attempt::Outdated, |index| Attempt::Refused(*index)))
             }
             Err(error) => Err(error),
         }
@@ -166,8 +194,29 @@ impl FencedSession {
 }
 
 /// The check that a znode has been neither changed nor replaced since it was read with this stat.
-pub(crate) fn unchanged(path: &str, stat: &tree::Stat) -> Write {
+pub(crate) fn unchanged(path: &str, stat: &Stat) -> Write {
     Write::CheckCreated { path: path.to_owned(), version: stat.version, czxid: stat.czxid }
+}
+
+/// The compare-and-set of a znode that can be deleted and created again, after which it has the same versions again.
+pub(crate) fn set_if_unchanged(path: String, data: Bytes, stat: &Stat) -> [Write; 2] {
+    [unchanged(&path, stat), Write::Set { path, data: Some(data), version: stat.version }]
+}
+
+/// The check that the topic with this name and ID still exists; `None` if the view lacks it.
+pub(crate) fn topic_exists(view: &ClusterView, name: &str, id: Uuid) -> Option<Write> {
+    view.topic(name).filter(|topic| topic.id == id)?;
+    Some(topic_created_by(name, *view.created_zxids.get(name)?))
+}
+
+fn topic_created_by(name: &str, czxid: i64) -> Write {
+    Write::CheckCreated { path: layout::topic_path(name), version: -1, czxid: Zxid(czxid) }
+}
+
+/// The topic in whose znodes a write sets or creates data.
+fn topic_of(write: &Write) -> Option<&str> {
+    let (Write::Set { path, .. } | Write::Create { path, .. }) = write else { return None };
+    path.strip_prefix(layout::TOPICS)?.strip_prefix('/')?.split('/').next()
 }
 
 enum Attempt {

@@ -1,12 +1,14 @@
 //! ISR changes by partition leaders: a compare-and-set of the state znode from any node, as in ZooKeeper-mode Kafka
 //! (`ReplicationUtils.updateLeaderAndIsr`).
 //!
-//! Invariants: a change applies only to the exact state that it was based on, because the partition epoch is the znode's version.
+//! Invariants: a change applies only to the exact state that it was based on, because the partition epoch is the znode's version, and
+//! the transaction fails if the topic has been deleted. A later topic with that name has the same epochs.
 //! The leader stays, unless it removes itself after a disk failure; the controller then elects another in-sync replica. A
 //! follower can only remove itself, or raise the leader epoch if it is outside the ISR. Changes are independent, so a failed one does
 //! not affect the others. Tested in `crates/controller/tests/brokers`.
 use crate::controller::Controller;
 use crate::evidence::{Evidence, IsrTransition, RecordedDeletion};
+use crate::fenced_writes::topic_exists;
 use crate::layout::{self, PartitionState};
 use crate::level::ClusterLevel;
 use crate::view::ClusterView;
@@ -15,6 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 use tree::Stat;
+use uuid::Uuid;
 
 /// How many changes go into one transaction at most.
 const CHANGES_PER_WRITE: usize = 100;
@@ -25,6 +28,7 @@ const WRITES_IN_FLIGHT: usize = 8;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrChange {
     pub topic: Arc<str>,
+    pub topic_id: Uuid,
     pub partition: i32,
     /// The epoch in which this broker leads.
     pub leader_epoch: i32,
@@ -50,7 +54,7 @@ pub struct IsrChange {
 /// Why a change of in-sync replicas was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IsrError {
-    /// The broker leads the partition no more, or in a later epoch only.
+    /// The broker leads the partition no more, or in a later epoch only, or the topic has been deleted.
     #[error("the broker does not lead the partition in this epoch any more")]
     Fenced,
     /// The partition's state has changed, or a replica in the change is dead or a new incarnation. Retry with the next view.
@@ -65,6 +69,8 @@ pub enum IsrError {
 struct Checked {
     /// Its index in the request.
     place: usize,
+    /// The check that the topic has not been deleted.
+    topic_check: Write,
     path: String,
     data: bytes::Bytes,
     version: i32,
@@ -125,6 +131,7 @@ async fn prepare(
     place: usize,
     change: &IsrChange,
 ) -> Result<Prepared, IsrError> {
+    let topic_check = topic_exists(view, &change.topic, change.topic_id).ok_or(IsrError::Fenced)?;
     let path = layout::state_path(&change.topic, change.partition);
     let (state, stat) = read_state(coordinator, &path).await?.ok_or(IsrError::Fenced)?;
     let others_stay = state.isr.iter().filter(|id| **id != node_id).eq(&change.isr);
@@ -178,7 +185,13 @@ async fn prepare(
         next.leader < 0 || next.isr.contains(&next.leader) || !state.isr.contains(&state.leader),
         "an ISR change removes the leader: {next:?}"
     );
-    Ok(Prepared::Write(Checked { place, path, data: layout::encode(&next), version: stat.version }))
+    Ok(Prepared::Write(Checked {
+        place,
+        topic_check,
+        path,
+        data: layout::encode(&next),
+        version: stat.version,
+    }))
 }
 
 /// The record after a broker has left the ISR because its replica is missing, corrupt or about to be deleted. Such a replica is
@@ -218,7 +231,7 @@ impl Writer {
     async fn write_together(&self, chunk: Vec<Checked>) -> Results {
         match self.coordinator.multi(self.guarded(&chunk)).await {
             Ok((_, written)) => {
-                let written = written.iter().skip(1).map(epoch_of);
+                let written = written.iter().skip(written.len().saturating_sub(chunk.len())).map(epoch_of);
                 chunk.iter().map(|checked| checked.place).zip(written).collect()
             }
             Err(CoordinatorError::Refused { .. }) => {
@@ -236,15 +249,18 @@ impl Writer {
         }
     }
 
-    /// The writes of the changes, conditional on no broker having registered since they were validated.
+    /// The writes of the changes, after the checks that no broker has registered since they were validated and that their topics exist.
     fn guarded(&self, changes: &[Checked]) -> Vec<Write> {
         let check = Write::Check { path: layout::BROKER_IDS.to_owned(), version: self.registrations };
-        std::iter::once(check).chain(changes.iter().map(write_of)).collect()
+        let mut checks = vec![check];
+        checks.extend(changes.iter().map(|it| it.topic_check.clone()));
+        checks.dedup();
+        checks.into_iter().chain(changes.iter().map(write_of)).collect()
     }
 
     async fn write_one(&self, checked: &Checked) -> Result<i32, IsrError> {
         match self.coordinator.multi(self.guarded(std::slice::from_ref(checked))).await {
-            Ok((_, written)) => written.get(1).map_or(Err(IsrError::Unavailable), epoch_of),
+            Ok((_, written)) => written.last().map_or(Err(IsrError::Unavailable), epoch_of),
             Err(CoordinatorError::Refused { .. }) => Err(self.reason(checked).await),
             Err(_) => Err(IsrError::Unavailable),
         }

@@ -1,14 +1,16 @@
 //! A broker's reports of its logs, written into the states of partitions that wait for them.
 //!
-//! Invariant: a report is added by compare-and-set, and only to a state of the leader epoch in which the replica measured its log.
+//! Invariant: a report is added by compare-and-set, and only to a state of the topic and leader epoch in which the replica measured its log.
 //! Tested in `crates/controller/tests/brokers/recovery.rs`.
 use crate::controller::Controller;
 use crate::evidence::{LogExtent, LogReport, RecordedDeletion};
+use crate::fenced_writes::topic_exists;
 use crate::incarnation::Incarnation;
 use crate::isr::read_state;
 use crate::layout;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use std::sync::Arc;
+use uuid::Uuid;
 
 /// The most reports in one transaction.
 const REPORTS_PER_WRITE: usize = 200;
@@ -17,6 +19,7 @@ const REPORTS_PER_WRITE: usize = 200;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaLog {
     pub topic: Arc<str>,
+    pub topic_id: Uuid,
     pub partition: i32,
     /// The epoch of the state without a leader that the replica has applied, so that its log no longer changes.
     pub leader_epoch: i32,
@@ -57,8 +60,9 @@ impl Controller {
     ) -> Result<(), CoordinatorError> {
         let incarnation = self.shared.incarnation().ok_or(CoordinatorError::SessionExpired)?;
         let Incarnation { broker_epoch, intact_since } = incarnation;
-        let (own, mut writes) = (self.node_id(), Vec::new());
+        let (own, view, mut writes) = (self.node_id(), self.view(), Vec::new());
         for replica in logs {
+            let Some(topic_check) = topic_exists(&view, &replica.topic, replica.topic_id) else { continue };
             let path = layout::state_path(&replica.topic, replica.partition);
             // A state that is missing or unreadable is written again in a new epoch, to which the replica reports again.
             let Ok(Some((mut state, stat))) = read_state(coordinator, &path).await else { continue };
@@ -82,6 +86,7 @@ impl Controller {
             let reports =
                 state.evidence.log_reports.as_mut().filter(|_| state.leader_epoch == replica.leader_epoch);
             if reports.is_some_and(|reports| reports.insert(own, report.clone()) != Some(report)) {
+                writes.push(topic_check);
                 writes.push(Write::Set { path, data: Some(layout::encode(&state)), version: stat.version });
             }
         }

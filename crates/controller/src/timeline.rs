@@ -6,12 +6,14 @@
 //! Tested in `compat/restarts/test_older_znodes.py` and `compat/restores/test_directories.py`.
 use crate::admin::{AdminError, CLOCK_IDS_FROM, clock_id, next_start};
 use crate::controller::Controller;
+use crate::fenced_writes::topic_exists;
 use crate::isr::read_state;
 use crate::layout::{self, PRODUCER_ID_BLOCK, PartitionState, ProducerIdBlock};
 use bytes::Bytes;
 use ensemble::{Write, ZNODES_TOPIC};
 use std::sync::Arc;
 use tree::TreeError;
+use uuid::Uuid;
 
 /// How far the producer IDs jump if the clock does not bound them.
 const PRODUCER_ID_JUMP: i64 = 1 << 36;
@@ -24,6 +26,7 @@ const SOURCE_ID_LEAD_MAX: i64 = 1 << 46;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EpochAhead {
     pub topic: Arc<str>,
+    pub topic_id: Uuid,
     pub partition: i32,
     /// The leader epoch of the record.
     pub epoch: i32,
@@ -58,7 +61,8 @@ fn block_ending_at(last: i64) -> Bytes {
 }
 
 impl Controller {
-    /// Raises a partition's leader epoch above that of a record. Returns the previous epoch, or `None` if it was high enough.
+    /// Raises a partition's leader epoch above that of a record. Returns the previous epoch, or `None` if it was high enough
+    /// or the topic has been deleted.
     ///
     /// # Errors
     /// The state could not be read or written; try again.
@@ -72,6 +76,7 @@ impl Controller {
         else {
             return Ok(None);
         };
+        let Some(topic_check) = topic_exists(&view, &ahead.topic, ahead.topic_id) else { return Ok(None) };
         let previous = state.leader_epoch;
         if previous >= ahead.epoch {
             return Ok(None);
@@ -79,9 +84,8 @@ impl Controller {
         base::mark!("controller.leader_epoch_is_behind_log");
         let epoch = ensemble::epoch_after_revert(ahead.epoch, self.shared.options.world.clock.wall_ms());
         let state = advanced_state(&ahead.topic, &partition.replicas, state, stat.mzxid.0, epoch);
-        coordinator
-            .multi(vec![Write::Set { path, data: Some(layout::encode(&state)), version: stat.version }])
-            .await?;
+        let set = Write::Set { path, data: Some(layout::encode(&state)), version: stat.version };
+        coordinator.multi(vec![topic_check, set]).await?;
         Ok(Some(previous))
     }
 

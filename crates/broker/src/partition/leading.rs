@@ -217,6 +217,7 @@ impl Partition {
         };
         Some(IsrChange {
             topic: self.topic.clone(),
+            topic_id: self.topic_id,
             partition: self.index,
             leader_epoch: leadership.role.leader_epoch,
             partition_epoch: leadership.role.partition_epoch,

@@ -63,6 +63,7 @@ impl Partitions {
             if evidence.report(node_id, epoch).is_none() {
                 let log = ReplicaLog {
                     topic: partition.topic().clone(),
+                    topic_id: partition.topic_id(),
                     partition: partition.index(),
                     leader_epoch: state.leader_epoch,
                     log: partition.extent(),

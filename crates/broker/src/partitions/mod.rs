@@ -309,15 +309,16 @@ impl Partitions {
     /// provided that another member is registered. Before and during an election by evidence the node stays, because the other members
     /// may have lost records that are on a volume that is not mounted here. The election removes it from the ISR.
     pub(crate) fn resignation(&self, topic: &str, index: i32) -> Option<IsrChange> {
-        let is_unopened =
-            matches!(self.topics.read().get(topic)?.partitions.get(&index), Some(Hosted::Offline(_)));
+        let is_unopened = |it: &&Topic| matches!(it.partitions.get(&index), Some(Hosted::Offline(_)));
+        let topic_id = self.topics.read().get(topic).filter(is_unopened)?.id;
         let (view, node_id) = (self.peer_brokers.view(), self.peer_brokers.node_id());
         let counts = |state: &&PartitionView| state.leader == node_id || state.isr.contains(&node_id);
-        let state = view.partition(topic, index).filter(|state| is_unopened && counts(state))?;
+        let state = view.partition(topic, index).filter(counts)?;
         let isr: Vec<i32> = state.isr.iter().copied().filter(|id| *id != node_id).collect();
         let has_successor = isr.iter().any(|id| view.brokers.contains_key(id));
         (has_successor && !state.evidence.awaits_reports()).then(|| IsrChange {
             topic: topic.into(),
+            topic_id,
             partition: index,
             leader_epoch: state.leader_epoch,
             partition_epoch: state.partition_epoch,

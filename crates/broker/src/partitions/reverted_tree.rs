@@ -8,7 +8,12 @@ impl Partitions {
     /// Whether a replica has, or has had, records of a higher leader epoch than its partition's state. If so, it is queued.
     pub(super) fn note_epoch_ahead(&self, partition: &Partition, state: &PartitionView) -> bool {
         let Some(epoch) = self.epoch_ahead(partition, state) else { return false };
-        let ahead = EpochAhead { topic: partition.topic().clone(), partition: partition.index(), epoch };
+        let ahead = EpochAhead {
+            topic: partition.topic().clone(),
+            topic_id: partition.topic_id(),
+            partition: partition.index(),
+            epoch,
+        };
         self.epochs_ahead.put(partition, ahead);
         true
     }

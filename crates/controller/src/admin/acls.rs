@@ -5,6 +5,7 @@
 //! Tested in `crates/controller/tests/brokers/single.rs`.
 use super::AdminError;
 use crate::controller::Controller;
+use crate::fenced_writes::{set_if_unchanged, unchanged};
 use crate::layout;
 use crate::reconcile::create;
 use crate::registration::create_if_absent;
@@ -142,16 +143,15 @@ impl Controller {
             if wanted == known {
                 return Ok(());
             }
-            let data = Some(Bytes::from(payload::encode(&wanted)));
-            let write = match found {
-                None => create(path.clone(), data),
+            let (data, is_new) = (Bytes::from(payload::encode(&wanted)), found.is_none());
+            let writes = match found {
+                None => vec![create(path.clone(), Some(data))],
                 Some((_, stat)) if wanted.is_empty() => {
-                    Write::Delete { path: path.clone(), version: stat.version }
+                    vec![unchanged(&path, &stat), Write::Delete { path: path.clone(), version: stat.version }]
                 }
-                Some((_, stat)) => Write::Set { path: path.clone(), data, version: stat.version },
+                Some((_, stat)) => set_if_unchanged(path.clone(), data, &stat).into(),
             };
-            let is_new = matches!(write, Write::Create { .. });
-            match coordinator.multi(vec![write]).await {
+            match coordinator.multi(writes).await {
                 Ok(_) => {
                     let before = [shown, in_order(known)];
                     changes.push(Change { pattern: pattern.clone(), before, now: in_order(wanted) });

@@ -5,12 +5,13 @@ use crate::config::{
     ineffective_overrides, replace_all,
 };
 use crate::controller::Controller;
+use crate::fenced_writes::set_if_unchanged;
 use crate::layout::{self, ConfigChange, ConfigEntity, DEFAULT_ENTITY};
 use crate::reconcile::create;
 use crate::view::ClusterView;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use std::sync::Arc;
-use tree::{CreateMode, TreeError};
+use tree::{CreateMode, Stat, TreeError};
 
 /// The resource that settings belong to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -98,7 +99,7 @@ impl Controller {
                 None => Vec::new(),
             };
             if wanted != *current
-                && !store_configs(&*coordinator, &entity, &wanted, stored.version, discard).await?
+                && !store_configs(&*coordinator, &entity, &wanted, stored.stat.as_ref(), discard).await?
             {
                 coordinator.sync().await?;
                 continue;
@@ -202,8 +203,8 @@ pub(super) fn warn_of_ineffective(kind: AlteredResource, entity: &str, before: &
 /// The settings of an entity as its znode has them.
 struct Stored {
     configs: ConfigMap,
-    /// The znode's version; `None` if there is none.
-    version: Option<i32>,
+    /// The znode's stat; `None` if there is none.
+    stat: Option<Stat>,
 }
 
 /// Reads an entity's settings. If the znode is unparsable, uses the last valid settings from the view.
@@ -214,39 +215,40 @@ async fn stored_configs(
 ) -> Result<Stored, AdminError> {
     let path = layout::config_path(entity);
     let Some((data, stat)) = coordinator.get(&path).await? else {
-        return Ok(Stored { configs: ConfigMap::new(), version: None });
+        return Ok(Stored { configs: ConfigMap::new(), stat: None });
     };
     let decoded = layout::decode::<ConfigEntity>("settings", &path, &data.unwrap_or_default());
     let configs = decoded.map_or_else(|_| shown.clone(), |entity| entity.config);
-    Ok(Stored { configs, version: Some(stat.version) })
+    Ok(Stored { configs, stat: Some(stat) })
 }
 
-/// Writes the settings and, as Kafka does, a change notification. Returns false if the settings have changed since `version`, or
+/// Writes the settings and, as Kafka does, a change notification. Returns false if the settings have changed since `stat`, or
 /// if one of the writes in `also` conflicts.
 async fn store_configs(
     coordinator: &dyn Coordinator,
     entity: &str,
     configs: &ConfigMap,
-    version: Option<i32>,
+    stat: Option<&Stat>,
     also: Vec<Write>,
 ) -> Result<bool, AdminError> {
-    /// The index of the settings write.
+    /// The index of the creation or the check of the settings.
     const SETTINGS: usize = 0;
-    /// The first write of `also`.
-    const ALSO: usize = 2;
     let path = layout::config_path(entity);
-    let data = Some(layout::encode(&ConfigEntity { version: 1, config: configs.clone() }));
-    let store = match version {
-        Some(version) => Write::Set { path, data, version },
-        None => create(path, data),
+    let data = layout::encode(&ConfigEntity { version: 1, config: configs.clone() });
+    let mut writes = match stat {
+        Some(stat) => set_if_unchanged(path, data, stat).into(),
+        None => vec![create(path, Some(data))],
     };
-    match coordinator.multi([store, notification(entity)].into_iter().chain(also).collect()).await {
+    let notification_index = writes.len();
+    writes.push(notification(entity));
+    writes.extend(also);
+    match coordinator.multi(writes).await {
         Ok(_) => Ok(true),
         Err(CoordinatorError::Refused {
-            index: SETTINGS | ALSO..,
+            index,
             error: TreeError::BadVersion | TreeError::NodeExists,
             ..
-        }) => Ok(false),
+        }) if index != notification_index => Ok(false),
         // `/config/client-metrics` comes with its first entity, so that a newer version leaves an existing tree as it is.
         Err(CoordinatorError::Refused { index: SETTINGS, error: TreeError::NoNode, .. }) => {
             let kind = entity.split_once('/').map_or(entity, |(kind, _)| kind);

@@ -6,6 +6,7 @@
 use super::AdminError;
 use super::configs::notification;
 use crate::controller::Controller;
+use crate::fenced_writes::set_if_unchanged;
 use crate::layout::{self, ConfigEntity, UsersSecret};
 use crate::reconcile::create_protected;
 use base::Random;
@@ -61,14 +62,14 @@ impl Controller {
                     return Err(AdminError::UnknownCredential);
                 }
             }
-            let data = Some(layout::encode(&ConfigEntity { version: 1, config }));
+            let data = layout::encode(&ConfigEntity { version: 1, config });
             let mut writes = match stat {
                 Some(stat) => {
                     let close = Write::SetAcl { path: path.clone(), acl: AclList::closed(), version: 0 };
-                    let set = Write::Set { path: path.clone(), data, version: stat.version };
-                    Some(close).filter(|_| stat.aversion == 0).into_iter().chain([set]).collect()
+                    let set = set_if_unchanged(path.clone(), data, &stat);
+                    Some(close).filter(|_| stat.aversion == 0).into_iter().chain(set).collect()
                 }
-                None => vec![create_protected(path.clone(), data)],
+                None => vec![create_protected(path.clone(), Some(data))],
             };
             writes.push(notification(&entity));
             match coordinator.multi(writes).await {

@@ -2,12 +2,13 @@
 use super::AdminError;
 use crate::config::ConfigMap;
 use crate::controller::Controller;
+use crate::fenced_writes::{set_if_unchanged, unchanged};
 use crate::layout::{self, ConfigChange, ConfigEntity};
 use crate::quotas::{QuotaEntity, values_in};
 use crate::reconcile::{create, create_protected};
 use ensemble::{Coordinator, CoordinatorError, Write};
 use security::quota::{ClientQuotaType, IpQuotas};
-use tree::{CreateMode, TreeError};
+use tree::{CreateMode, Stat, TreeError};
 
 /// A key with its new value, or none to remove it.
 pub type QuotaChange<'a> = (&'a str, Option<f64>);
@@ -96,8 +97,8 @@ fn to_text(entity: &QuotaEntity, key: &str, value: f64) -> Result<String, AdminE
 struct Stored {
     place: String,
     config: ConfigMap,
-    /// The znode's version; `None` if there is none.
-    version: Option<i32>,
+    /// The znode's stat; `None` if there is none.
+    stat: Option<Stat>,
 }
 
 impl Stored {
@@ -105,7 +106,7 @@ impl Stored {
         let path = layout::config_path(place);
         let place = place.to_owned();
         let Some((data, stat)) = coordinator.get(&path).await? else {
-            return Ok(Stored { place, config: ConfigMap::new(), version: None });
+            return Ok(Stored { place, config: ConfigMap::new(), stat: None });
         };
         let config = match data.filter(|data| !data.is_empty()) {
             // It may also hold a user's credentials, so it must not be overwritten.
@@ -117,7 +118,7 @@ impl Stored {
             },
             None => ConfigMap::new(),
         };
-        Ok(Stored { place, config, version: Some(stat.version) })
+        Ok(Stored { place, config, stat: Some(stat) })
     }
 
     /// Writes the new settings and, as Kafka does, a change notification. Returns false if the znode has changed since it was
@@ -156,9 +157,9 @@ impl Stored {
         wanted: &ConfigMap,
     ) -> Result<Vec<Write>, AdminError> {
         let path = layout::config_path(&self.place);
-        let data = Some(layout::encode(&ConfigEntity { version: 1, config: wanted.clone() }));
-        if let Some(version) = self.version {
-            return Ok(vec![Write::Set { path, data, version }]);
+        let data = layout::encode(&ConfigEntity { version: 1, config: wanted.clone() });
+        if let Some(stat) = &self.stat {
+            return Ok(set_if_unchanged(path, data, stat).into());
         }
         // The znode of a user may get a credential later.
         let create = if self.place.starts_with("users/") { create_protected } else { create };
@@ -168,7 +169,7 @@ impl Stored {
                 writes.push(create(parent, None));
             }
         }
-        writes.push(create(path, data));
+        writes.push(create(path, Some(data)));
         Ok(writes)
     }
 
@@ -179,13 +180,13 @@ impl Stored {
         coordinator: &dyn Coordinator,
         entity: &QuotaEntity,
     ) -> Result<Vec<Write>, AdminError> {
-        let Some(version) = self.version else { return Ok(Vec::new()) };
+        let Some(stat) = &self.stat else { return Ok(Vec::new()) };
         let path = layout::config_path(&self.place);
         if coordinator.children(&path).await?.is_some_and(|children| !children.is_empty()) {
-            let data = Some(layout::encode(&ConfigEntity { version: 1, config: ConfigMap::new() }));
-            return Ok(vec![Write::Set { path, data, version }]);
+            let data = layout::encode(&ConfigEntity { version: 1, config: ConfigMap::new() });
+            return Ok(set_if_unchanged(path, data, stat).into());
         }
-        let mut writes = vec![Write::Delete { path, version }];
+        let mut writes = vec![unchanged(&path, stat), Write::Delete { path, version: stat.version }];
         for parent in parents(entity) {
             let others = coordinator.children(&parent).await?.is_some_and(|children| children.len() > 1);
             let Some((data, stat)) = coordinator.get(&parent).await? else { break };
@@ -196,7 +197,7 @@ impl Stored {
             if others || has_content {
                 break;
             }
-            writes.push(Write::Delete { path: parent, version: stat.version });
+            writes.extend([unchanged(&parent, &stat), Write::Delete { path: parent, version: stat.version }]);
         }
         Ok(writes)
     }

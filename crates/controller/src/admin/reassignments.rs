@@ -156,7 +156,7 @@ impl Controller {
             let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
             let guarded =
                 FencedSession::under_current_controller(coordinator.clone()).await?.ok_or_else(none)?;
-            let Some((mut assignment, version)) = guarded.read_assignment(topic).await? else {
+            let Some((mut assignment, stat)) = guarded.read_assignment(topic).await? else {
                 let unknown = || Err(AdminError::UnknownTopic(topic.to_string()));
                 return Ok(wanted.iter().map(|one| (one.partition, unknown())).collect());
             };
@@ -171,7 +171,7 @@ impl Controller {
                 results.push((one.partition, validated));
             }
             if results.iter().all(|(_, validated)| validated.is_err())
-                || guarded.write_assignment(topic, assignment, version, request).await? == Done::Settled
+                || guarded.write_assignment(topic, assignment, &stat, request).await? == Done::Settled
             {
                 return Ok(results);
             }

@@ -7,6 +7,7 @@ use super::topics::{PARTITIONS_MAX, check_new, grow};
 use super::{AdminError, NewTopic};
 use crate::controller::Controller;
 use crate::evidence::Evidence;
+use crate::fenced_writes::{set_if_unchanged, topic_exists};
 use crate::layout::{self, ConfigEntity, PartitionState, TopicAssignment};
 use crate::reconcile::{assignment_data, create};
 use crate::timeline::advanced_state;
@@ -45,7 +46,10 @@ impl Controller {
         let added = assignment(topic, first, |id| view.knows_broker(id))?;
         let world = &self.shared.options.world;
         let mut writes = match existing {
-            Some(_) => vec![extension(&*coordinator, name, added.clone()).await?],
+            Some(existing) => {
+                let extension = extension(&*coordinator, name, added.clone()).await?;
+                topic_exists(&view, name, existing.id).into_iter().chain(extension).collect()
+            }
             None => {
                 let id = topic.id.unwrap_or_else(|| random_id(&*world.random));
                 let path = layout::topic_path(name);
@@ -163,12 +167,12 @@ async fn configuration(
     })
 }
 
-/// The write that adds partitions to a topic's assignment.
+/// The writes that add partitions to a topic's assignment.
 async fn extension(
     coordinator: &dyn Coordinator,
     name: &str,
     added: Assignment,
-) -> Result<Write, AdminError> {
+) -> Result<[Write; 2], AdminError> {
     let path = layout::topic_path(name);
     let (data, stat) =
         coordinator.get(&path).await?.ok_or_else(|| AdminError::UnknownTopic(name.to_owned()))?;
@@ -176,7 +180,7 @@ async fn extension(
         layout::decode("topic assignment", &path, &data.unwrap_or_default())
             .map_err(|error| AdminError::InvalidRequest(error.to_string()))?;
     match grow(&mut assignment, added) {
-        true => Ok(Write::Set { path, data: Some(layout::encode(&assignment)), version: stat.version }),
+        true => Ok(set_if_unchanged(path, layout::encode(&assignment), &stat)),
         false => {
             Err(AdminError::InvalidRequest(format!("The topic {name} was modified concurrently; try again.")))
         }

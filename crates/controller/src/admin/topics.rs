@@ -5,6 +5,7 @@ use super::configs::warn_of_ineffective;
 use super::names::{collide, validate_topic_name};
 use crate::config::{AlteredResource, ConfigMap, TopicConfig, validate_topic_config};
 use crate::controller::Controller;
+use crate::fenced_writes::{set_if_unchanged, topic_exists};
 use crate::layout::{self, ConfigEntity, TopicAssignment};
 use crate::link::{LinkView, LinkedTopic};
 use crate::reconcile::create;
@@ -16,7 +17,7 @@ use log::id::{format_id, random_id};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tree::{TreeError, Zxid};
+use tree::TreeError;
 use uuid::Uuid;
 
 /// How often new partitions are written to an assignment that other writes keep changing.
@@ -171,11 +172,9 @@ impl Controller {
         }
         let to_delete = topic.id;
         let coordinator = self.coordinator()?;
-        let path = layout::topic_path(name);
-        let is_there = match id.and(view.created_zxids.get(name)) {
-            Some(czxid) => Write::CheckCreated { path, version: -1, czxid: Zxid(*czxid) },
-            None => Write::Check { path, version: -1 },
-        };
+        let is_there = id
+            .and_then(|id| topic_exists(&view, name, id))
+            .unwrap_or_else(|| Write::Check { path: layout::topic_path(name), version: -1 });
         match coordinator.multi(vec![is_there, create(layout::delete_topic_path(name), None)]).await {
             Ok(_) => {}
             Err(error) if error.refused() == Some(TreeError::NodeExists) => {}
@@ -260,11 +259,8 @@ impl Controller {
             if !grow(&mut assignment, added.clone()) {
                 break;
             }
-            let data = Some(layout::encode(&assignment));
-            match coordinator
-                .multi(vec![Write::Set { path: path.clone(), data, version: stat.version }])
-                .await
-            {
+            let writes = set_if_unchanged(path.clone(), layout::encode(&assignment), &stat);
+            match coordinator.multi(writes.into()).await {
                 Err(CoordinatorError::Refused { error: TreeError::BadVersion, .. }) => {}
                 other => return other.map(|_| ()).map_err(AdminError::from),
             }

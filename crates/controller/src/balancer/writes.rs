@@ -82,7 +82,7 @@ async fn fenced_session(controller: &Controller, view: &ClusterView) -> Result<F
     let coordinator = controller.coordinator()?;
     match coordinator.get(layout::CONTROLLER_EPOCH).await? {
         Some((Some(epoch), stat)) if epoch.trim_ascii() == view.controller_epoch.to_string().as_bytes() => {
-            Ok(FencedSession { coordinator, epoch_version: stat.version, registrations: view.registrations })
+            Ok(FencedSession::new(coordinator, stat.version).as_of(view))
         }
         _ => Err(AdminError::NotController),
     }

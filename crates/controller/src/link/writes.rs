@@ -1,6 +1,6 @@
 //! Changes of the link's znodes, which only nodes and super users can access.
 //!
-//! Invariants: every change of a link is conditional on the version of the record from which it was computed. The failover epoch,
+//! Invariants: every change of a link is conditional on the znode and version from which it was computed. The failover epoch,
 //! which remains after the link is deleted, never decreases.
 //! Tested in `crates/controller/tests/brokers/single.rs`.
 use super::{LinkRecord, LinkView, LinkedTopic};
@@ -11,14 +11,15 @@ use crate::layout::{self, CLUSTER_ID, ClusterId, LINK, LINK_TOPICS};
 use crate::reconcile::create_protected;
 use ensemble::Write;
 use std::sync::Arc;
+use tree::Zxid;
 
 /// How long a change may take to appear in this node's view.
 const VIEW_TIMEOUT_MS: u64 = 30_000;
 
 impl LinkView {
-    /// The write that fails a transaction if the record has changed since this view.
+    /// The write that fails a transaction if the record has changed since this view, or is that of another link.
     pub fn check(&self) -> Write {
-        Write::Check { path: LINK.to_owned(), version: self.znode_version }
+        Write::CheckCreated { path: LINK.to_owned(), version: self.znode_version, czxid: Zxid(self.id) }
     }
 
     /// The write that links a topic or changes its entry; with `None`, the write that removes the entry.
@@ -52,7 +53,7 @@ impl Controller {
         record: &LinkRecord,
     ) -> Result<Arc<LinkView>, AdminError> {
         let (data, version) = (Some(layout::encode(record)), link.znode_version);
-        self.write_link(vec![Write::Set { path: LINK.to_owned(), data, version }]).await
+        self.write_link(vec![link.check(), Write::Set { path: LINK.to_owned(), data, version }]).await
     }
 
     async fn write_link(&self, writes: Vec<Write>) -> Result<Arc<LinkView>, AdminError> {

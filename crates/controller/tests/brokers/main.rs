@@ -5,6 +5,7 @@ mod inheritance;
 mod levels;
 mod offline;
 mod recovery;
+mod recreated;
 mod requests;
 mod single;
 mod topic_check;
@@ -184,12 +185,18 @@ impl Broker {
         self.controller.create_topic(&topic, false, TIMEOUT_MS).await.expect("the topic is created");
     }
 
+    /// The ID of a topic in this broker's view; nil if there is none.
+    fn topic_id(&self, name: &str) -> uuid::Uuid {
+        self.controller.view().topic(name).map(|topic| topic.id).unwrap_or_default()
+    }
+
     /// What the leader does when replicas have caught up or fallen behind.
     async fn set_isr(&self, topic: &str, isr: &[i32]) -> Result<i32, IsrError> {
         let view = self.controller.view();
         let partition = view.partition(topic, 0).expect("the partition is there");
         let change = IsrChange {
             topic: topic.into(),
+            topic_id: self.topic_id(topic),
             partition: 0,
             leader_epoch: partition.leader_epoch,
             partition_epoch: partition.partition_epoch,
@@ -266,6 +273,7 @@ async fn only_one_of_two_changes_of_one_state_is_made() {
     let late = late.partition("t", 0).unwrap();
     let stale = IsrChange {
         topic: "t".into(),
+        topic_id: first.topic_id("t"),
         partition: 0,
         leader_epoch: late.leader_epoch,
         partition_epoch: 2,
@@ -597,6 +605,7 @@ async fn kip_903_an_isr_change_is_fenced_by_broker_epochs() {
     let view = first.until(|view| view.brokers.len() == 2).await;
     let change = |epoch| IsrChange {
         topic: "t".into(),
+        topic_id: first.topic_id("t"),
         partition: 0,
         leader_epoch: before.leader_epoch,
         partition_epoch: alone.partition_epoch,

@@ -47,6 +47,7 @@ async fn a_follower_may_only_remove_itself_from_the_isr_or_fence_its_fetches() {
     let before = second.until_partition("t", |partition| partition.isr == [0, 1, 2]).await;
     let change = |isr: &[i32]| IsrChange {
         topic: "t".into(),
+        topic_id: second.topic_id("t"),
         partition: 0,
         leader_epoch: before.leader_epoch,
         partition_epoch: before.partition_epoch,

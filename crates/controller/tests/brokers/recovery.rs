@@ -13,6 +13,7 @@ impl Broker {
         let mut logs = vec![ReplicaLog {
             is_corrupt: false,
             topic: "t".into(),
+            topic_id: self.topic_id("t"),
             partition: 0,
             leader_epoch: waiting.leader_epoch,
             log: LogExtent { start_offset: 0, end_offset, epochs: vec![(0, end_offset)] },

@@ -12,13 +12,13 @@ fn request(topic: &str, replica: i32) -> String {
 }
 
 /// Delays the next write to a path with this prefix until the result is dropped.
-fn delay_write(held: &Held, prefix: &'static str) -> oneshot::Sender<()> {
+pub(super) fn delay_write(held: &Held, prefix: &'static str) -> oneshot::Sender<()> {
     let (release, released) = oneshot::channel();
     *held.slow_write.lock() = Some((prefix, released));
     release
 }
 
-async fn until_delayed(held: &Held) {
+pub(super) async fn until_delayed(held: &Held) {
     let reached = tokio::time::timeout(Duration::from_millis(TIMEOUT_MS), held.reached.notified());
     reached.await.expect("the broker makes the delayed call");
 }

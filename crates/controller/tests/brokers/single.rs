@@ -269,6 +269,7 @@ async fn isr_changes_are_independent_compare_and_sets() {
     broker.until(|view| view.topic("t").unwrap().partitions.iter().all(|p| p.recovering)).await;
     let change = |topic: &str, partition, leader_epoch, partition_epoch| IsrChange {
         topic: topic.into(),
+        topic_id: broker.topic_id(topic),
         partition,
         leader_epoch,
         partition_epoch,

@@ -587,6 +587,7 @@ async fn widen_in_sync_replicas(controller: Controller) {
             let widens = state.leader == controller.node_id() && isr.len() > state.isr.len();
             widens.then(|| IsrChange {
                 topic: topic.name.clone(),
+                topic_id: topic.id,
                 partition,
                 leader_epoch: state.leader_epoch,
                 partition_epoch: state.partition_epoch,
