@@ -7,7 +7,11 @@ use crate::Error;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::create_partitions::CreatePartitionsTopic;
 use kafka_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
+use kafka_wire::messages::delete_topics::DeleteTopicState;
 use kafka_wire::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest};
+
+/// The first version of DeleteTopics with topic IDs. Every server that has topic IDs supports it.
+const DELETE_BY_ID_VERSION: i16 = 6;
 
 /// A topic to be created.
 #[derive(Clone, Debug, Default)]
@@ -62,6 +66,30 @@ impl Kafka {
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         self.with_retries(|| async { self.at(self.controller().await?).delete_topic(name).await }).await?;
         self.settle(name, |topic| topic.is_none()).await;
+        Ok(())
+    }
+
+    /// Deletes this topic and no later one with its name, if the server has topic IDs.
+    pub async fn delete_topic_by_id(&self, topic: &Topic) -> Result<(), Error> {
+        if topic.id.is_nil() {
+            return self.delete_topic(&topic.name).await;
+        }
+        let request = DeleteTopicsRequest {
+            topics: vec![DeleteTopicState { name: None, topic_id: topic.id }],
+            timeout_ms: self.timeout_ms(),
+            ..Default::default()
+        };
+        self.with_retries(|| async {
+            let response =
+                self.call_version(&self.controller().await?, &request, DELETE_BY_ID_VERSION).await?;
+            let done = only(response.responses, &topic.name)?;
+            match done.error_code {
+                ErrorCode::UNKNOWN_TOPIC_ID => Err(Error::Missing(format!("topic {}", topic.name))),
+                code => check_topic(code, done.error_message.as_ref(), &topic.name),
+            }
+        })
+        .await?;
+        self.settle(&topic.name, |shown| shown.is_none_or(|it| it.id != topic.id)).await;
         Ok(())
     }
 

@@ -87,7 +87,7 @@ impl Round<'_> {
             let mut held = Ok(Outcome::Held(reason));
             // An empty predecessor is deleted too, because that removes the offsets of its groups.
             if reason == RECREATED && (is_empty || now_ms >= due_ms) {
-                match self.delete_if_creatable(&ours.name).await {
+                match self.delete_if_creatable(theirs).await {
                     Err(error) if error.is_limitation() => held = Err(error),
                     deleted => return deleted.map(|()| Outcome::Deleted),
                 }
@@ -137,7 +137,7 @@ impl Round<'_> {
         match self.source.cluster_with(&[name]).await {
             Err(Error::Missing(_)) => Ok(()),
             Ok(cluster) if source_id(cluster.topic(name)?) == entry.source_id => {
-                self.delete_at_source(name).await
+                self.delete_at_source(cluster.topic(name)?).await
             }
             Ok(_) => Err(SyncError::Refused(format!(
                 "the source has just recreated {name}; check its records there, and then retry"
@@ -147,12 +147,12 @@ impl Round<'_> {
     }
 
     /// The write-back of records needs the permission to delete, but not the one to create.
-    async fn delete_if_creatable(&self, name: &str) -> Result<()> {
-        self.source.check_create_permission(name).await?;
-        self.delete_at_source(name).await
+    async fn delete_if_creatable(&self, theirs: &Topic) -> Result<()> {
+        self.source.check_create_permission(&theirs.name).await?;
+        self.delete_at_source(theirs).await
     }
 
-    async fn delete_at_source(&self, name: &str) -> Result<()> {
+    async fn delete_at_source(&self, theirs: &Topic) -> Result<()> {
         // A driver with an outdated view must not delete a topic of a source that orders the writes again.
         let current = self.context.controller.synced_link().await?;
         if current.is_none_or(|it| it.generation != self.link.generation) {
@@ -160,10 +160,10 @@ impl Round<'_> {
         }
         base::mark!("link.topic_recreated_at_source");
         tracing::warn!(
-            topic = name,
+            topic = theirs.name,
             "deleting a topic at the link's source, because this cluster has recreated it"
         );
-        match self.source.delete_topic(name).await {
+        match self.source.delete_topic_by_id(theirs).await {
             Err(Error::Missing(_)) => Ok(()),
             outcome => Ok(outcome?),
         }
