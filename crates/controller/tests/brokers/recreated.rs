@@ -4,6 +4,7 @@ use super::{Broker, Cluster, Held, TIMEOUT_MS};
 use controller::admin::{ConfigChanges, ConfigResource, ElectionKind};
 use controller::config::{AlterOperation, Alteration};
 use controller::layout::{self, ConfigEntity, PartitionState, TopicAssignment};
+use controller::link::LinkRecord;
 use controller::quotas::QuotaEntity;
 use controller::timeline::EpochAhead;
 use controller::{IsrChange, IsrError};
@@ -226,5 +227,19 @@ async fn an_acl_in_flight_does_not_bring_back_a_deleted_one() {
         payload::decode(&data.unwrap()).unwrap(),
         [AclOperation::Read, AclOperation::Write].map(entry)
     );
+    setup.cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_writes_for_a_deleted_link_do_not_change_the_next_one() {
+    let setup = Setup::start().await;
+    let (controller, record) = (&setup.controller.controller, LinkRecord::default());
+    let deleted = controller.create_link(&record).await.unwrap();
+    controller.delete_link(&deleted).await.unwrap();
+    let next = controller.create_link(&record).await.unwrap();
+    assert_eq!(next.znode_version, deleted.znode_version);
+    assert!(controller.update_link(&deleted, &record).await.is_err());
+    assert!(controller.delete_link(&deleted).await.is_err());
+    controller.update_link(&next, &record).await.unwrap();
     setup.cluster.stop().await;
 }

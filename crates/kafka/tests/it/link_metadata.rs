@@ -2,6 +2,8 @@
 use crate::forwarding::{SMALL, alter, end_offset, errors, following, options};
 use crate::requests::TOPIC;
 use bytes::Bytes;
+use client::Access;
+use client::kafka::Kafka;
 use controller::admin::{ConfigChanges, ConfigResource, NewTopic};
 use controller::link::{FailoverReport, LinkRequest, LinkStatus, PromoteOptions, StartOptions};
 use controller::{ClusterLevel, layout};
@@ -329,5 +331,21 @@ async fn a_delayed_request_of_an_earlier_promotion_neither_sets_nor_removes_the_
         let fence = ensemble.read(|view| StoredState::of(view.tree())).state.fence.unwrap();
         assert_eq!((fence.promotion.generation, fence.is_active), expected);
     }
+    source.stop().await;
+}
+
+#[tokio::test]
+async fn a_delayed_deletion_at_the_source_leaves_the_next_topic_of_that_name() {
+    let source = Node::start().await;
+    let kafka = Kafka::new(vec![net::parse_address(&source.address.to_string()).unwrap()], Access::default());
+    source.client().await.create_topic(TOPIC, 1).await;
+    let described = kafka.cluster_with(&[TOPIC]).await.unwrap();
+    let first = described.topic(TOPIC).unwrap();
+    kafka.delete_topic_by_id(first).await.unwrap();
+    assert_eq!(topic_id(&source, TOPIC), None);
+
+    source.client().await.create_topic(TOPIC, 1).await;
+    assert!(kafka.delete_topic_by_id(first).await.is_err_and(|error| error.is_missing()));
+    assert!(topic_id(&source, TOPIC).is_some_and(|id| id != first.id));
     source.stop().await;
 }
