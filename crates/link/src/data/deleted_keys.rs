@@ -21,8 +21,8 @@
 use super::DataLink;
 use super::comparison::is_failback_release;
 use super::replica::{AbsentKeys, Assigned, Key, Problem, Progress, Replica};
+use super::throttle::THROTTLE_BURST_MS;
 use super::waiting_keys::{SharedKeys, WaitingKeys};
-use super::worker::{THROTTLE_BURST_MS, throttle_rate};
 use crate::check::optional;
 use crate::follower::{CompactionSettings, REQUEST_TIMEOUT, compaction_settings, may_miss_tombstones};
 use crate::verify::{LocalLog, MissingKeys, Pace, RecordCheck};
@@ -174,9 +174,7 @@ impl Pace for DataLink {
     fn wait_ms(&self) -> u64 {
         match self.link() {
             Some(link) if link.is_paused => THROTTLE_BURST_MS,
-            Some(link) => {
-                self.throttle.wait_ms(throttle_rate(&link), THROTTLE_BURST_MS, self.now_ms().cast_unsigned())
-            }
+            Some(link) => self.throttle_wait_ms(&link),
             None => 0,
         }
     }

@@ -8,7 +8,7 @@
 //! Tested in `compat/links/test_records.py` and `testing/sim/regressions/fail-back-after-a-write-back.steps`.
 use super::DataLink;
 use super::replica::{Assigned, Key, Problem};
-use super::worker::{THROTTLE_BURST_MS, burst_bytes, throttle_rate};
+use super::throttle::{CONCURRENT_READS, burst_bytes};
 use crate::follower::{Connection, Evidence, may_be_written_back};
 use crate::verify::have_equal_records;
 use broker::{Cursor, CursorError, RequiredRole};
@@ -19,9 +19,6 @@ use futures_util::future::join_all;
 use log::{Batch, LogError};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
-
-/// How many partitions are read at the same time. They share the size limit of one fetch.
-const CONCURRENCY: usize = 32;
 
 /// A copy whose records are about to be set aside.
 pub(super) struct Divergence<'a> {
@@ -49,11 +46,11 @@ impl DataLink {
         all: &[Divergence<'_>],
     ) -> BTreeSet<Key> {
         let mut postponed = BTreeSet::new();
-        for chunk in all.chunks(CONCURRENCY) {
-            let (rate, mut steps) = (throttle_rate(link), Vec::new());
-            let max_bytes = (burst_bytes(rate).unsigned_abs() as usize).div_ceil(chunk.len());
+        for chunk in all.chunks(CONCURRENT_READS) {
+            let mut steps = Vec::new();
+            let max_bytes = (burst_bytes(link).unsigned_abs() as usize).div_ceil(chunk.len());
             for divergence in chunk {
-                steps.push(self.extend_equal_prefix(connection, divergence, rate, max_bytes));
+                steps.push(self.extend_equal_prefix(connection, divergence, link, max_bytes));
             }
             let outcomes = join_all(steps).await;
             for (divergence, outcome) in chunk.iter().zip(outcomes) {
@@ -73,13 +70,12 @@ impl DataLink {
         &self,
         connection: &Connection,
         divergence: &Divergence<'_>,
-        rate: i64,
+        link: &LinkView,
         max_bytes: usize,
     ) -> Result<ControlFlow<()>, Problem> {
-        let (assigned, now_ms) = (divergence.assigned, self.now_ms());
+        let assigned = divergence.assigned;
         let known = assigned.progress.lock().equal_prefix;
-        if known.is_some() && self.throttle.wait_ms(rate, THROTTLE_BURST_MS, now_ms.cast_unsigned()) > 0 {
-            assigned.progress.lock().retry_ms = now_ms + THROTTLE_BURST_MS.cast_signed();
+        if known.is_some() && !self.may_read(assigned, link) {
             return Ok(ControlFlow::Continue(()));
         }
         // Without a write-back the first batch differs, and the truncation should not wait for more.

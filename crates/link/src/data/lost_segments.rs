@@ -8,7 +8,7 @@
 //! search has ended. Tested in `crates/kafka/tests/it/link_gaps.rs`.
 use super::DataLink;
 use super::replica::{Assigned, Problem};
-use super::worker::{THROTTLE_BURST_MS, burst_bytes, throttle_rate};
+use super::throttle::burst_bytes;
 use crate::follower::{Connection, Evidence};
 use broker::{Cursor, CursorError, MirrorPosition, RequiredRole};
 use controller::link::LinkView;
@@ -186,13 +186,11 @@ impl DataLink {
         offset: i64,
         max_bytes: usize,
     ) -> Result<Vec<Batch>, Problem> {
-        let (rate, now_ms, target) = (throttle_rate(link), self.now_ms(), assigned.target());
-        if self.throttle.wait_ms(rate, THROTTLE_BURST_MS, now_ms.cast_unsigned()) > 0 {
-            assigned.progress.lock().retry_ms = now_ms + THROTTLE_BURST_MS.cast_signed();
+        if !self.may_read(assigned, link) {
             return Ok(Vec::new());
         }
-        let max_bytes = max_bytes.clamp(1, burst_bytes(rate).unsigned_abs() as usize);
-        let fetched = connection.batches(&target, offset, max_bytes).await;
+        let max_bytes = max_bytes.clamp(1, burst_bytes(link).unsigned_abs() as usize);
+        let fetched = connection.batches(&assigned.target(), offset, max_bytes).await;
         let batches = fetched.map_err(|error| Problem::Transient(error.to_string()))??;
         self.throttle.record(batches.iter().map(Batch::size).sum());
         Ok(batches)

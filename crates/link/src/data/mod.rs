@@ -6,7 +6,7 @@
 //! finds the keys whose tombstones a copy has missed, and `lost_markers` the transactions whose markers the source has lost or compacted.
 //! `replica` has each partition's progress, and `leader` a worker's broker. `truncation` sets diverging records aside, except
 //! those that `equal_prefix` finds at the source under other leader epochs. `lost_segments` finds the records that a fail-back
-//! must copy again because its log has a gap.
+//! must copy again because its log has a gap. `throttle` shares the link's rate limit between these reads.
 //!
 //! Invariant: no fetch offset is stored. A new leader derives its progress from the two logs.
 //! Tested in `compat/links/test_following.py` and `compat/links/test_moving_clients.py`.
@@ -20,6 +20,7 @@ mod lost_segments;
 mod pipeline;
 mod producer_epochs;
 mod replica;
+mod throttle;
 mod truncation;
 mod waiting_keys;
 mod worker;

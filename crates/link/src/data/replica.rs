@@ -2,6 +2,7 @@
 use super::DataLink;
 use super::lost_segments::GapSearch;
 use super::pipeline::Accepted;
+use super::throttle::ReadPermit;
 use crate::follower::{OpenTransactions, Target};
 use base::Mutex;
 use broker::{Cursor, CursorError, MirrorPosition, Partition, RequiredRole};
@@ -181,6 +182,7 @@ pub(super) struct Progress {
     /// The current problem, and since when there has been one.
     problem: Option<(Problem, i64)>,
     pub(super) retry_ms: i64,
+    pub(super) read_permit: ReadPermit,
     /// Rising log start offsets of the source, and since when they are known.
     deletions: VecDeque<(i64, i64)>,
     /// When this leader last saw the copy complete or empty. Unlike `complete_ms`, it is never estimated from a record's timestamp.

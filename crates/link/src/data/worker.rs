@@ -9,15 +9,15 @@ use super::comparison::delete_delay_ms;
 use super::leader::SourceLeader;
 use super::lost_markers::check_gap;
 use super::replica::{Assigned, Key, Problem};
+use super::throttle::{CONCURRENT_READS, ReadPermit, burst_bytes};
 use crate::follower::{
-    Connection, Copies, FETCH_BYTES_MAX, FETCH_WAIT_MS, FetchFault, Fetched, Fetcher, PartitionCopy, Sink,
-    Target,
+    Connection, Copies, FETCH_WAIT_MS, FetchFault, Fetched, Fetcher, PartitionCopy, Sink, Target,
 };
 use base::World;
 use broker::MirrorPosition;
 use client::Error;
 use client::kafka::Kafka;
-use controller::link::{LinkState, LinkView};
+use controller::link::LinkView;
 use log::Batch;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,8 +29,6 @@ const BLOCKING_BYTES_MIN: usize = 1 << 20;
 /// How often all partitions are visited, and not only those in a response.
 const SCAN_INTERVAL_MS: i64 = 50;
 const THROTTLE_PAUSE_MAX: Duration = Duration::from_millis(50);
-/// The part of a second whose bytes a throttled fetch requests.
-pub(super) const THROTTLE_BURST_MS: u64 = 250;
 
 pub(super) struct CopyWorker {
     link: Arc<DataLink>,
@@ -58,6 +56,7 @@ impl CopyWorker {
                 progress.compared.take_if(|_| !is_continuous);
                 // A release or a new leader ends the backoff.
                 progress.retry_ms = 0;
+                progress.read_permit = ReadPermit::NotRequested;
             }
             self.fetcher.restart();
             let outcome = tokio::select! {
@@ -75,15 +74,24 @@ impl CopyWorker {
         let (connection, copies) = (self.leader.connect().await?, Copies::of(assignment));
         let sink = ReplicaSink(self.link.clone(), &connection);
         let (mut next_scan_ms, mut confirmed_ms, mut has_all) = (0, None, false);
+        let mut needs_permits = false;
         while let Some(link) = self.link.link() {
-            if self.fetcher.is_empty() || self.link.now_ms() >= next_scan_ms {
-                self.scan(&connection, &link, assignment, confirmed_ms.take()).await?;
+            // If the throttle permits a read now, both the waiting comparisons and the fetch make one.
+            let wait = Duration::from_millis(self.link.throttle_wait_ms(&link));
+            let permits = if wait.is_zero() { CONCURRENT_READS } else { 0 };
+            let can_grant = needs_permits && wait.is_zero();
+            if can_grant || self.fetcher.is_empty() || self.link.now_ms() >= next_scan_ms {
+                needs_permits =
+                    self.scan(&connection, &link, assignment, confirmed_ms.take(), permits).await?;
                 has_all = self.fetcher.update(&copies);
                 next_scan_ms = self.link.now_ms() + SCAN_INTERVAL_MS;
             }
-            let Some(max_bytes) = self.throttle(&link).await else { continue };
+            if !wait.is_zero() {
+                tokio::time::sleep(wait.min(THROTTLE_PAUSE_MAX)).await;
+                continue;
+            }
             let max_wait_ms = if has_all { FETCH_WAIT_MS } else { 2 * SCAN_INTERVAL_MS as i32 };
-            let fetch = self.fetcher.fetch(&sink, &connection, &copies, max_bytes, max_wait_ms);
+            let fetch = self.fetcher.fetch(&sink, &connection, &copies, burst_bytes(&link), max_wait_ms);
             let Some(outcome) = fetch.await? else { continue };
             self.leader.note_success();
             self.fetched_ms = Some(outcome.sent_ms);
@@ -92,20 +100,29 @@ impl CopyWorker {
         Ok(())
     }
 
-    /// Updates the lag of idle partitions, applies due deletions, and compares the partitions whose backoff has ended.
+    /// Updates the lag of idle partitions, applies due deletions, and compares the partitions whose backoff has ended. It grants
+    /// up to `permits` throttled reads, and returns whether a comparison still waits for one.
     async fn scan(
         &mut self,
         connection: &Connection,
         link: &LinkView,
         assignment: &[Assigned],
         confirmed_ms: Option<i64>,
-    ) -> Result<(), Error> {
-        let (now_ms, mut due) = (self.link.now_ms(), Vec::new());
+        mut permits: usize,
+    ) -> Result<bool, Error> {
+        let (now_ms, mut due, mut needs_permits) = (self.link.now_ms(), Vec::new(), false);
         for assigned in assignment {
             {
                 let mut progress = assigned.progress.lock();
                 if progress.compared != Some(assigned.conditions) {
-                    due.extend((progress.retry_ms <= now_ms).then(|| assigned.clone()));
+                    if progress.read_permit == ReadPermit::Requested && permits > 0 {
+                        (progress.read_permit, permits) = (ReadPermit::Granted, permits - 1);
+                    }
+                    if progress.read_permit == ReadPermit::Requested {
+                        needs_permits = true;
+                    } else if progress.retry_ms <= now_ms {
+                        due.push(assigned.clone());
+                    }
                     continue;
                 }
                 if let Some((end, at_ms)) = progress.source_end.zip(confirmed_ms) {
@@ -121,18 +138,7 @@ impl CopyWorker {
             Box::pin(self.link.compare(connection, link, &due)).await?;
             self.leader.note_success();
         }
-        Ok(())
-    }
-
-    /// The size limit of the next fetch, or `None` after a pause.
-    async fn throttle(&self, link: &LinkView) -> Option<i32> {
-        let rate = throttle_rate(link);
-        let wait_ms = self.link.throttle.wait_ms(rate, THROTTLE_BURST_MS, self.link.now_ms().cast_unsigned());
-        if wait_ms > 0 {
-            tokio::time::sleep(THROTTLE_PAUSE_MAX.min(Duration::from_millis(wait_ms))).await;
-            return None;
-        }
-        Some(burst_bytes(rate))
+        Ok(needs_permits || due.iter().any(|it| it.progress.lock().read_permit == ReadPermit::Requested))
     }
 }
 
@@ -244,17 +250,4 @@ impl DataLink {
         progress.clear_problem();
         Ok(bytes)
     }
-}
-
-/// The size limit of one fetch at this rate.
-pub(super) fn burst_bytes(rate: i64) -> i32 {
-    (rate / 1_000 * THROTTLE_BURST_MS as i64).clamp(1, FETCH_BYTES_MAX.into()) as i32
-}
-
-/// The limit in bytes per second. A promotion is not throttled, because clients wait for it.
-pub(super) fn throttle_rate(link: &LinkView) -> i64 {
-    let limit = link
-        .throttle_bytes_per_second
-        .filter(|_| !matches!(link.state, LinkState::Draining | LinkState::Switching));
-    limit.and_then(|it| i64::try_from(it).ok()).unwrap_or(i64::MAX)
 }
