@@ -8,16 +8,20 @@ use super::verification::warn_of_absent_local_groups;
 use super::{Driver, DriverError, Result, SYNC_INTERVAL};
 use crate::follower::TOPICS_PER_REQUEST;
 use crate::local_groups::{self, GroupOffsets};
+use crate::sync::selects_name;
 use crate::transition::require;
 use crate::{LinkRuntime, data, missing_topics, status};
 use controller::ClusterView;
 use controller::link::{FailoverReport, LinkState, LinkView, NodeRequest, OffsetReason, PartitionStatus};
+use controller::view::is_internal_topic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The maximum size of the report in the link's znode.
 const STORED_BYTES_MAX: usize = 256 << 10;
+/// The most topics that one warning names, so that it fits into the stored report.
+const OWN_TOPICS_MAX: usize = 200;
 /// How long a step is retried before the client gets an error. The driver continues afterwards.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the report waits for followers to replicate the end of the copy.
@@ -131,6 +135,7 @@ impl LinkRuntime {
         status.warnings.retain(|it| !it.starts_with(data::UNCHECKED_WARNING));
         status.warnings.extend(data::failover_warnings(&self.context.controller, link).await);
         status.warnings.extend(older_settings_warning(current));
+        status.warnings.extend(own_topics_warning(&view, current));
         let held = status.held_topics.iter().map(|(topic, reason)| held_warning(topic, reason));
         let tree = status
             .tree
@@ -261,6 +266,23 @@ fn older_settings_warning(link: &LinkView) -> Option<String> {
         format!(
             "changes of topic settings from before the lag may be missing, because each poll reads the settings of at most \
              {TOPICS_PER_REQUEST} of the {followed} topics; repeat recent changes after the failover"
+        )
+    })
+}
+
+/// A round holds such a topic once the source has one with its name, but the source may have created that since the last round.
+fn own_topics_warning(view: &ClusterView, link: &LinkView) -> Option<String> {
+    let mut own = view.topics.values().map(|it| &*it.name).filter(|name| {
+        !is_internal_topic(name) && *name != registry::TOPIC && selects_name(link, name) && !link.links(name)
+    });
+    let mut names = own.by_ref().take(OWN_TOPICS_MAX).collect::<Vec<_>>().join(", ");
+    if let more @ 1.. = own.count() {
+        names = format!("{names} and {more} more");
+    }
+    (!names.is_empty()).then(|| {
+        format!(
+            "if the source has topics with these names, their records are missing, because this cluster's topics are not \
+             copies: {names}"
         )
     })
 }

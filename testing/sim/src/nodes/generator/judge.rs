@@ -92,6 +92,13 @@ impl Failover {
         lists.any(|(_, list)| list.split(", ").any(|it| it == partition))
     }
 
+    /// Whether the operator is told that the standby's topic is not a copy, and so lacks the records of the source's topic.
+    fn names_own_topic(&self, name: TopicName) -> bool {
+        let warnings = self.report.warnings.iter();
+        let mut lists = warnings.filter_map(|it| it.split_once("this cluster's topics are not copies: "));
+        lists.any(|(_, list)| list.split(", ").any(|it| it == name.as_str()))
+    }
+
     /// The entries about which the operator decides, except those that only concern compaction.
     fn unapplied_offsets(&self) -> impl Iterator<Item = &GroupOffset> {
         self.report.group_offsets.iter().filter(|it| !it.is_applied && it.reason != OffsetReason::Compaction)
@@ -317,6 +324,7 @@ impl Model {
                     let is_any_age_reported = failover.late_topics.contains(&name)
                         && failover.report.incomplete_since_ms == Some(0);
                     let is_reported = failover.names_partition(name.as_str(), index)
+                        || failover.names_own_topic(name)
                         || (found.is_none() && is_any_age_reported)
                         || (observed.is_none()
                             && (failover.warns_of(name) || failover.covers(self.writes[&id].sent_ms)));
