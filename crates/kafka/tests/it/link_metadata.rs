@@ -1,5 +1,5 @@
 //! A cluster link with an invalid topic znode, with a recreated topic, with changed settings, in a fail-back, and with delayed requests.
-use crate::forwarding::{SMALL, alter, end_offset, errors, following, options};
+use crate::forwarding::{SMALL, alter, end_offset, errors, following, options, populated};
 use crate::requests::TOPIC;
 use bytes::Bytes;
 use client::Access;
@@ -124,6 +124,23 @@ async fn restart_without_source(source: Node, target: Node) -> Node {
 async fn fail_over(target: &Node) -> FailoverReport {
     let json = alter(target, LinkRequest::Failover { dry_run: false }).await.unwrap();
     layout::decode("report", "", json.as_bytes()).unwrap()
+}
+
+#[tokio::test]
+async fn a_failover_names_the_own_topics_whose_names_the_source_may_have_used() {
+    let (source, target) = (populated().await, Node::with(SMALL).await);
+    for name in ["selected-1", "selected-2", "unselected"] {
+        target.client().await.create_topic(name, 1).await;
+    }
+    let options = StartOptions { topic_filter: Some(format!("{TOPIC}|selected-.*")), ..options(&source) };
+    alter(&target, LinkRequest::Start(options)).await.unwrap();
+    until(|| async { end_offset(&target, TOPIC) == 2 }).await;
+    source.stop().await;
+    let report = fail_over(&target).await;
+    let lists = report.warnings.iter().filter_map(|it| it.split_once("are not copies: "));
+    assert_eq!(lists.map(|(_, names)| names).collect::<Vec<_>>(), ["selected-1, selected-2"]);
+    assert!(report.end_offsets.contains_key(TOPIC) && !report.end_offsets.contains_key("selected-1"));
+    target.stop().await;
 }
 
 /// The topics in each warning about a delayed retention.
