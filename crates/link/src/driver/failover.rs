@@ -8,15 +8,17 @@ use super::verification::warn_of_absent_local_groups;
 use super::{Driver, DriverError, Result, SYNC_INTERVAL};
 use crate::follower::TOPICS_PER_REQUEST;
 use crate::local_groups::{self, GroupOffsets};
-use crate::sync::selects_name;
+use crate::sync::{poll_missing_topics, selects_name};
 use crate::transition::require;
 use crate::{LinkRuntime, data, missing_topics, status};
-use controller::ClusterView;
-use controller::link::{FailoverReport, LinkState, LinkView, NodeRequest, OffsetReason, PartitionStatus};
+use controller::link::{
+    FailoverReport, LinkState, LinkView, MissingTopics, NodeRequest, OffsetReason, PartitionStatus,
+};
 use controller::view::is_internal_topic;
+use controller::{ClusterLevel, ClusterView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// The maximum size of the report in the link's znode.
 const STORED_BYTES_MAX: usize = 256 << 10;
@@ -26,9 +28,12 @@ const OWN_TOPICS_MAX: usize = 200;
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the report waits for followers to replicate the end of the copy.
 const REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a controller that has not listed the source's topics yet waits for them.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const SHORTENED_WARNING: &str = "this report is shortened; see the controller's log";
 const OLDER_RECORDS_WARNING: &str = "records from before the lag may be missing too, because the link has no evidence that all topics were completely copied until then";
+const UNLISTED_WARNING: &str = "this report can omit topics that the link has failed to create or that were released, because the controller has changed and cannot list the source's topics";
 
 /// A number that changes with every partition leader election.
 pub(crate) fn leader_epoch_sum(view: &ClusterView) -> i64 {
@@ -93,7 +98,16 @@ impl LinkRuntime {
         Ok(report)
     }
 
+    /// The missing topics according to the source. `None` if it does not respond in time.
+    async fn poll_missing_topics(&self, link: &LinkView) -> Option<MissingTopics> {
+        let source = self.context.source(link).kafka().with_timeout(LISTING_TIMEOUT);
+        timeout(LISTING_TIMEOUT, poll_missing_topics(&self.context, &source, link)).await.ok().flatten()
+    }
+
     pub(super) async fn missing_data(&self, link: &LinkView) -> FailoverReport {
+        // A new controller has only the stored list until its first round, and below cluster level 5 none.
+        let is_listed = self.driver_status.lock().missing_topics.is_some();
+        let polled = if is_listed { None } else { Box::pin(self.poll_missing_topics(link)).await };
         let is_confirmed = |it: &PartitionStatus| it.lag_records == Some(0) && it.lag_ms < data::CONFIRMED_MS;
         let mut status = status::collect(&self.context, link).await;
         // The status shows no lag for a short time after the source's last response. After that time, only a later response counts.
@@ -115,7 +129,13 @@ impl LinkRuntime {
         }
         // A topic or partition that was created after the last poll is unknown.
         status.lag_ms = lag_ms.max(status.metadata_age_ms).max(data::CONFIRMED_MS);
-        let missing = std::mem::take(&mut status.link.missing_topics);
+        let view = self.context.controller.view();
+        let current = view.link.as_deref().unwrap_or(link);
+        if !is_listed && polled.is_none() && view.level < ClusterLevel::VERIFIED_LINKS {
+            status.warnings.push(UNLISTED_WARNING.to_owned());
+        }
+        let mut missing = missing_topics::remaining(&view, current, polled.unwrap_or_default());
+        missing.append(&mut status.link.missing_topics);
         // A missing topic can have records of any age.
         let complete_ms =
             if missing.is_empty() { last_complete_ms(link, &status.partitions, now_ms) } else { 0 };
@@ -128,8 +148,6 @@ impl LinkRuntime {
             !is_confirmed(it) || it.stopped.is_some() || it.earlier_source_start_offset.is_some()
         });
         status.partitions.iter_mut().for_each(|it| it.lag_records = it.lag_records.filter(|lag| *lag > 0));
-        let view = self.context.controller.view();
-        let current = view.link.as_deref().unwrap_or(link);
         status.partitions.extend(missing_topics::partitions(&view, current, &missing));
         status.warnings.extend(missing.iter().map(|(name, topic)| missing_topics::describe(name, topic)));
         status.warnings.retain(|it| !it.starts_with(data::UNCHECKED_WARNING));

@@ -41,7 +41,7 @@ use super::LinkContext;
 use base::Mutex;
 use client::kafka::Kafka;
 use controller::admin::AdminError;
-use controller::link::{LinkState, LinkView, NodeStatus, TopicCheck};
+use controller::link::{LinkState, LinkView, MissingTopics, NodeStatus, TopicCheck};
 use futures_util::{StreamExt as _, stream};
 use kafka_wire::messages::MetadataRequest;
 use std::collections::BTreeMap;
@@ -140,6 +140,18 @@ impl Report {
             Err(error) => self.errors.push(format!("cannot copy {what}: {error}")),
         }
     }
+}
+
+/// Lists the selected topics that are missing, as a round does, and changes nothing. `None` if the source does not respond.
+pub(crate) async fn poll_missing_topics(
+    context: &LinkContext,
+    source: &Kafka,
+    link: &LinkView,
+) -> Option<MissingTopics> {
+    let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
+    let (metadata, mut status) = (source.call_any(&request).await.ok()?, NodeStatus::default());
+    Round { context, source, link }.list_missing_topics(&metadata, &mut status);
+    status.missing_topics
 }
 
 impl MetadataSync {
