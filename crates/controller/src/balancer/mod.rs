@@ -31,7 +31,7 @@ use tracker::Tracker;
 
 /// How often disk use is measured while there is nothing to plan.
 const DISK_INTERVAL: Duration = Duration::from_secs(30);
-/// The longest time between two rounds while work is in progress.
+/// The longest time between two rounds while work is in progress, or a registered broker does not respond.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// The shortest time between two rounds, and between two checks of the view.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
@@ -138,6 +138,8 @@ impl Balancer {
     async fn run(mut self, mut queries: mpsc::Receiver<Query>) {
         let mut views = self.controller.subscribe();
         let (mut last_trigger, mut last_round, mut pause) = (None, Instant::now(), MIN_PAUSE);
+        // A broker can register before it responds, and its first response does not change the view.
+        let mut lacks_response = false;
         loop {
             let view = views.borrow_and_update().clone();
             let is_controller = self.is_controller(&view);
@@ -157,16 +159,17 @@ impl Balancer {
                 + match plans {
                     false => DISK_INTERVAL,
                     true if trigger != last_trigger => pause,
-                    true if has_work(&view) => interval.min(PROGRESS_INTERVAL).max(pause),
+                    true if has_work(&view) || lacks_response => interval.min(PROGRESS_INTERVAL).max(pause),
                     true => interval.max(pause),
                 };
-            let (started, has_peers) = (Instant::now(), view.brokers.len() > 1);
+            let (started, broker_count) = (Instant::now(), view.brokers.len());
             drop(view);
             if started >= due {
                 if plans {
                     self.round().await;
+                    lacks_response = self.controller.shared.balancer.disks.lock().len() < broker_count;
                     pause = (started.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);
-                } else if has_peers {
+                } else if broker_count > 1 {
                     self.measure(false).await;
                 }
                 (last_trigger, last_round) = (trigger, Instant::now());
