@@ -308,10 +308,16 @@ impl Simulation {
         if let Some(error) = self.alter_balancer(cluster, BalancerAction::Resume(node as i32))? {
             return Ok(error);
         }
-        if self.is_calm(cluster)
-            && self.controller_view(cluster).is_some_and(|view| view.avoids_leadership(node as i32))
-        {
-            self.report(Check::SettingLost, format!("node {node} was resumed, but is not active"));
+        let is_inactive = |it: &Simulation| {
+            it.is_calm(cluster)
+                && it.controller_view(cluster).is_some_and(|view| view.avoids_leadership(node as i32))
+        };
+        if is_inactive(self) {
+            // A former controller responds once its own view has the change, which can be before its successor's has it.
+            self.wait(POLL_MS)?;
+            if is_inactive(self) {
+                self.report(Check::SettingLost, format!("node {node} was resumed, but is not active"));
+            }
         }
         self.await_reverts(cluster, |it| {
             it.move_reason == Some(MoveReason::Drain) && it.removing.contains(&(node as i32))
