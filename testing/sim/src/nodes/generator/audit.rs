@@ -5,16 +5,16 @@ use super::model::{Check, Finding, WriteId};
 use super::observation::Observation;
 use super::producers::TRANSACTION_TIMEOUT_MS;
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
-use super::steps::{Action, TopicName};
+use super::steps::{Action, Group, TopicName};
 use super::znodes::ZnodeWrite;
 use crate::nodes::bit_flips;
 use crate::nodes::bucket::SEGMENTS;
 use base::Problem;
 use bytes::Bytes;
 use health::Severity;
-use kafka_wire::Response;
 use kafka_wire::messages::alter_partition_reassignments::bucket_take_over::{ALLOW_MISSING, REQUESTED};
 use kafka_wire::messages::{AlterPartitionReassignmentsRequest, DeleteTopicsRequest};
+use kafka_wire::{ErrorCode, Response};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -262,7 +262,10 @@ impl Simulation {
                     let open = open.map(|(name, _)| {
                         (Check::TransactionBroken, format!("a transaction stays open in {name}"))
                     });
-                    let awaited = open.or_else(|| self.judge_ended_sessions(cluster));
+                    let mut awaited = open.or_else(|| self.judge_ended_sessions(cluster));
+                    if awaited.is_none() && !findings.is_empty() {
+                        awaited = self.judge_pending_offsets(&observation)?;
+                    }
                     let is_confirmed = now_ms > *differs_since_ms.get_or_insert(now_ms) + CONFIRMATION_MS;
                     if awaited.is_some() && now_ms < began_ms + 3 * TRANSACTION_TIMEOUT_MS {
                         differs_since_ms = None;
@@ -280,6 +283,22 @@ impl Simulation {
             self.wait(1_000)?;
             self.settle(cluster)?;
         }
+    }
+
+    /// Finds a transaction that is open only in the pipeline's offsets. The observation has the offsets from before it.
+    fn judge_pending_offsets(&mut self, observation: &Observation) -> Result<Option<Finding>, Ended> {
+        let mut client = self.client(self.active, 0);
+        for (name, topic) in observation {
+            for index in 0..topic.partitions.len() {
+                let read =
+                    self.complete(client.committed_offset(Group::Copier, name.as_str(), index, true))?;
+                if read.is_err_and(|it| it.code == Some(ErrorCode::UNSTABLE_OFFSET_COMMIT)) {
+                    let text = format!("a transaction stays open in the offsets of {name}-{index}");
+                    return Ok(Some((Check::TransactionBroken, text)));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// In a cluster that `zoolog status` calls healthy, every replica has the records on its own disk.
