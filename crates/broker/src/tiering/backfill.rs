@@ -193,6 +193,22 @@ fn earlier_run(
     newest_run(earlier, offset)
 }
 
+/// The first run after `offset` of those that the history of `run` has before it. Offsets between them were deleted or are lost.
+fn earliest_run(mut run: Vec<SegmentId>, uploads: &[SegmentId], offset: i64) -> Vec<SegmentId> {
+    while let Some(first) = run.first().copied() {
+        let earlier = uploads.iter().copied().filter(|id| {
+            id.history() == first.history()
+                && id.end_offset <= first.base_offset
+                && id.leader_epoch <= first.leader_epoch
+        });
+        match newest_run(earlier, offset) {
+            earlier if earlier.is_empty() => break,
+            earlier => run = earlier,
+        }
+    }
+    run
+}
+
 /// Whether two snapshots have different batches that end at the same offset. A producer that only one of them has may have expired.
 fn have_different_batches(left: &ProducerSnapshot, right: &ProducerSnapshot) -> bool {
     let by_offset = |producers: &ProducerSnapshot| {
@@ -228,7 +244,8 @@ impl Tiering {
         let remote = tier.log.load_full();
         let gap = partition.unlisted_offsets().ok_or(TieringError::Outdated)?;
         let objects = self.store.list(&remote.partition.prefix()).await?;
-        let run = self.uploads_in(partition, &remote, &gap, &objects).await?;
+        let uploads = self.uploads_in(partition, &remote, &gap, &objects).await?;
+        let run = self.last_run(partition, &uploads, gap.start).await?;
         if let Some(last) = run.last().copied()
             && (remote.state.offsets.is_some() || self.continues_upload(partition, last).await?)
         {
@@ -320,7 +337,7 @@ impl Tiering {
         fence: LeaderFence,
     ) -> Result<GapState, TieringError> {
         let remote = tier.log.load_full();
-        let Some(gap) = first_gap(partition, &remote) else {
+        let Some(mut gap) = first_gap(partition, &remote) else {
             tier.declined.lock().clear();
             if remote.state.backfill.is_some() {
                 self.controller.set_backfill(fence, remote.state, None).await?;
@@ -340,7 +357,24 @@ impl Tiering {
         let is_at_end = gap.start >= remote.end_offset();
         let waiting = if is_at_end { GapState::BlocksUploads } else { GapState::AllowsUploads };
         let objects = self.store.list(&remote.partition.prefix()).await?;
-        let run = self.uploads_in(partition, &remote, &gap, &objects).await?;
+        let uploads = self.uploads_in(partition, &remote, &gap, &objects).await?;
+        let mut run = self.last_run(partition, &uploads, gap.start).await?;
+        if let Some((first, last)) = run.first().copied().zip(run.last().copied())
+            && first.base_offset > gap.start
+            && is_at_end
+            && has_readable_offsets(&remote)
+        {
+            // Only the local log shows whether uploads of an earlier history belong to this one if they do not continue the tree's.
+            let history = self.controller.ownership().await?.znode.history();
+            if last.history() >= history || self.continues_upload(partition, last).await? {
+                base::mark!("broker.unlisted_uploads_follow_gap");
+                run = earliest_run(run, &uploads, gap.start);
+                // A follower's upload must not overlap them.
+                gap.end = run.first().map_or(gap.end, |id| id.base_offset);
+            } else {
+                run.clear();
+            }
+        }
         let first_uploaded = run.first().map_or(i64::MAX, |id| id.base_offset);
         if first_uploaded <= gap.start || (!run.is_empty() && !has_readable_offsets(&remote)) {
             self.adopt(partitions, partition, fence, remote.state.generation, run).await?;
@@ -422,7 +456,7 @@ impl Tiering {
         self.upload(partitions, partition, fence, id, local.retention_timestamp).await.map(Some)
     }
 
-    /// The complete uploads without a znode that lead up to the end of a gap, as after the tree alone was restored.
+    /// The complete uploads without a znode that can have the records of a gap, as after the tree alone was restored.
     async fn uploads_in(
         &self,
         partition: &Partition,
@@ -445,15 +479,23 @@ impl Tiering {
                 && id.base_offset < gap.end
                 && id.end_offset <= limit
         });
+        Ok(uploads)
+    }
+
+    /// The contiguous uploads after `offset` that end with the last one of the newest history.
+    async fn last_run(
+        &self,
+        partition: &Partition,
+        uploads: &[SegmentId],
+        offset: i64,
+    ) -> Result<Vec<SegmentId>, TieringError> {
         let histories: BTreeSet<u16> = uploads.iter().map(|id| id.history()).collect();
         let newest = histories
             .into_iter()
             .rev()
-            .map(|history| {
-                newest_run(uploads.iter().copied().filter(|id| id.history() == history), gap.start)
-            })
+            .map(|history| newest_run(uploads.iter().copied().filter(|id| id.history() == history), offset))
             .find(|run| !run.is_empty());
-        self.with_earlier_histories(partition, newest.unwrap_or_default(), &uploads, gap.start).await
+        self.with_earlier_histories(partition, newest.unwrap_or_default(), uploads, offset).await
     }
 
     /// Extends a run back towards `offset` by the uploads of the earlier histories that it continues.
@@ -638,6 +680,21 @@ mod tests {
         }
         // The records before `first` were deleted without an upload.
         assert!(earlier(id(0, 0, 5, 0), Some(3), 0).is_empty());
+    }
+
+    #[test]
+    fn the_earliest_run_is_found_across_missing_uploads_of_its_history() {
+        let id = |history, base_offset, end_offset, leader_epoch| SegmentId {
+            base_offset,
+            end_offset,
+            leader_epoch,
+            nonce: SegmentId::nonce_for(history, 0, 0),
+        };
+        let own = [id(1, 0, 3, 1), id(1, 3, 6, 1), id(1, 9, 12, 2), id(1, 15, 18, 2)];
+        let uploads: Vec<SegmentId> = own.into_iter().chain([id(0, 6, 9, 1), id(0, 12, 15, 1)]).collect();
+        for (offset, expected) in [(0, &own[..2]), (3, &own[1..2]), (6, &own[2..3]), (12, &own[3..])] {
+            assert_eq!(earliest_run(own[3..].to_vec(), &uploads, offset), expected);
+        }
     }
 
     #[test]

@@ -57,7 +57,9 @@ impl Controller {
         };
         let znode = SegmentZnode { generation, segment: segment.clone() };
         let create = znodes::write(znodes::segment_path(fence.partition, segment.id), &znode, None);
-        self.change_remote_log(fence, Some(create), &change).await
+        // Uploads of an earlier history can follow offsets that the leader lacks.
+        let keeps_history = fence.is_follower || segment.bytes == 0;
+        self.change_remote_log(fence, Some(create), keeps_history, &change).await
     }
 
     /// Makes, declines or withdraws a request to a follower, if the partition's znode is still `seen`.
@@ -68,7 +70,7 @@ impl Controller {
         backfill: Option<Backfill>,
     ) -> Result<(), TieringError> {
         let change = |log: &RemoteLog| (log.state == seen).then_some(PartitionZnode { backfill, ..seen });
-        self.change_remote_log(fence, None, &change).await.map(drop)
+        self.change_remote_log(fence, None, false, &change).await.map(drop)
     }
 
     /// Deletes records from both tiers. The range begins at the log start offset and ends at most at the high watermark.
@@ -84,7 +86,7 @@ impl Controller {
             let offsets = RemoteOffsets { start: old.start.max(offset), end: old.end.max(offset), ..old };
             Some(PartitionZnode { offsets: Some(offsets), backfill: None, ..now })
         };
-        self.change_remote_log(fence, None, &change).await
+        self.change_remote_log(fence, None, false, &change).await
     }
 
     /// Gives up all remote segments of `generation` (`remote.log.delete.on.disable`).
@@ -94,13 +96,14 @@ impl Controller {
         generation: u32,
     ) -> Result<PartitionZnode, TieringError> {
         let change = |log: &RemoteLog| log.state.discarded().filter(|_| log.state.generation == generation);
-        self.change_remote_log(fence, None, &change).await
+        self.change_remote_log(fence, None, false, &change).await
     }
 
     async fn change_remote_log(
         &self,
         fence: LeaderFence,
         also: Option<Write>,
+        keeps_history: bool,
         change: &(dyn Fn(&RemoteLog) -> Option<PartitionZnode> + Sync),
     ) -> Result<PartitionZnode, TieringError> {
         let (coordinator, path) = (self.coordinator()?, znodes::partition_path(fence.partition));
@@ -118,7 +121,11 @@ impl Controller {
                     || next.offsets.map(|it| it.end) >= log.state.offsets.map(|it| it.end),
                 "a commit lowers the uploaded end offset"
             );
-            writes.push(znodes::write(path.clone(), &log.payload(next, &[]), version));
+            let mut payload = log.payload(next, &[]);
+            if keeps_history && next.offsets.is_some_and(|it| it.end > log.end_offset()) {
+                payload.replaced_history = Some(log.history_at_end());
+            }
+            writes.push(znodes::write(path.clone(), &payload, version));
             writes.extend(also.clone());
             match coordinator.multi(writes).await {
                 Ok(_) => return Ok(next),

@@ -148,7 +148,7 @@ impl Controller {
             let znode = SegmentZnode { generation: log.state.generation, segment: segment.clone() };
             writes.push(znodes::write(znodes::segment_path(partition, segment.id), &znode, None));
         }
-        writes.push(znodes::write(path, &log.replacement_payload(missing), version));
+        writes.push(znodes::write(path, &log.payload(log.state, &[missing]), version));
         coordinator.multi(writes).await?;
         Ok(())
     }

@@ -30,7 +30,7 @@ pub struct RemoteLog {
     pub expired: Vec<Arc<RemoteSegment>>,
     /// Shows whether a replica's records in a gap are those that were uploaded.
     gap_epochs: Vec<EpochRange>,
-    /// The history of the last segment before a take-over replaced it.
+    /// The value of [`RemoteLog::history_at_end`] from before the last segment took the place of other uploads.
     replaced_history: Option<u16>,
 }
 
@@ -74,7 +74,7 @@ impl RemoteLog {
         previous.filter(|id| id.end_offset == upload.base_offset).unwrap_or(upload).history()
     }
 
-    /// The oldest history whose uploads can continue the last segment. A replacement of that segment does not raise it.
+    /// The oldest history whose uploads can continue the last segment. A segment that only fills a gap does not raise it.
     pub fn history_at_end(&self) -> u16 {
         self.segments.last().map_or(0, |last| self.replaced_history.unwrap_or(last.id.history()))
     }
@@ -145,20 +145,11 @@ impl RemoteLog {
         let excess = gap_epochs.len().saturating_sub(GAP_EPOCHS_MAX);
         gap_epochs.drain(..excess);
         let has_same_end = state.offsets.is_some_and(|it| it.end == self.end_offset());
-        PartitionPayload {
-            state,
-            gap_epochs,
-            replaced_history: self.replaced_history.filter(|_| has_same_end),
-        }
-    }
-
-    /// The payload of a transaction that replaces the znode of `missing` by those of other uploads.
-    pub(super) fn replacement_payload(&self, missing: SegmentId) -> PartitionPayload {
-        let mut payload = self.payload(self.state, &[missing]);
-        if missing.end_offset == self.end_offset() {
-            payload.replaced_history = Some(self.history_at_end());
-        }
-        payload
+        let replaced_history = match self.segments.last().is_some_and(|last| dropped.contains(&last.id)) {
+            true => Some(self.history_at_end()),
+            false => self.replaced_history.filter(|_| has_same_end),
+        };
+        PartitionPayload { state, gap_epochs, replaced_history }
     }
 
     /// Whether an upload is provably redundant: tiering was disabled since, or each of its offsets was deleted or is
@@ -368,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_of_the_last_segment_keeps_its_history_until_the_next_commit() {
+    fn the_removal_of_the_last_segment_keeps_its_history_until_the_next_commit() {
         let segment = |history| {
             let nonce = SegmentId::nonce_for(history, 0, 0);
             Arc::new(RemoteSegment {
@@ -386,7 +377,7 @@ mod tests {
         };
         let mut log = RemoteLog::empty(PartitionId { topic_id: Uuid::nil(), index: 0 });
         (log.state, log.segments) = (state(0, 10), vec![segment(1)]);
-        let bytes = encode(&log.replacement_payload(segment(1).id));
+        let bytes = encode(&log.payload(log.state, &[segment(1).id]));
         log.replaced_history = decode::<PartitionPayload>("partition", "/", &bytes).unwrap().replaced_history;
         log.segments = vec![segment(2)];
         assert_eq!(log.history_at_end(), 1);

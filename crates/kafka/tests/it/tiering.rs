@@ -599,15 +599,7 @@ async fn objects_that_the_tree_has_lost_are_recovered_and_only_superseded_ones_a
     let old = until_uploaded(&node).await;
     segments(&node, 2).await;
     let log = offload(&node).await;
-    let lost = log.segments[1..]
-        .iter()
-        .map(|it| Write::Delete { path: znodes::segment_path(log.partition, it.id), version: -1 });
-    let rewind = Write::Set {
-        path: znodes::partition_path(log.partition),
-        data: Some(layout::encode(&old.state)),
-        version: -1,
-    };
-    node.tree.multi(lost.chain([rewind]).collect()).await.unwrap();
+    revert_later_uploads(&node, &log, &old).await;
     let path = znodes::segment_path(log.partition, log.segments[2].id);
     until(async || node.tree.get(&path).await.unwrap().is_some()).await;
     assert_reads(&node, 0..6).await;
@@ -620,6 +612,39 @@ async fn objects_that_the_tree_has_lost_are_recovered_and_only_superseded_ones_a
     wait_until(|| !superseded.exists()).await;
     assert!(pending.exists() && foreign.exists() && bucket.objects(&log) == 8);
     node.stop().await;
+}
+
+#[tokio::test]
+async fn uploads_that_the_tree_has_lost_are_recovered_on_both_sides_of_a_lost_object() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 1).await;
+    let old = until_uploaded(&node).await;
+    segments(&node, 3).await;
+    let log = offload(&node).await;
+    let ids: Vec<_> = log.segments.iter().map(|it| it.id).collect();
+    for key in [log.partition.log_key(ids[2]), log.partition.metadata_key(ids[2])] {
+        fs::remove_file(bucket.path(&key)).unwrap();
+    }
+    revert_later_uploads(&node, &log, &old).await;
+    let path = znodes::segment_path(log.partition, ids[3]);
+    until(async || node.tree.get(&path).await.unwrap().is_some()).await;
+    assert_reads(&node, 0..4).await;
+    assert_eq!(base_offsets(&fetch_records(&mut node.client().await, 4).await.records), [6, 7]);
+    node.stop().await;
+}
+
+/// Returns a partition's znodes from `log` to the earlier state `old`.
+async fn revert_later_uploads(node: &Node, log: &RemoteLog, old: &RemoteLog) {
+    let lost = log.segments[old.segments.len()..]
+        .iter()
+        .map(|it| Write::Delete { path: znodes::segment_path(log.partition, it.id), version: -1 });
+    let rewind = Write::Set {
+        path: znodes::partition_path(log.partition),
+        data: Some(layout::encode(&old.state)),
+        version: -1,
+    };
+    node.tree.multi(lost.chain([rewind]).collect()).await.unwrap();
 }
 
 /// Disables tiering as a restore of earlier znodes does: without discarding the uploads.
