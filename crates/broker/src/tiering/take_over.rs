@@ -143,9 +143,9 @@ impl Tiering {
         }
         // First, because the gaps make the replicas keep their copies of these records.
         for difference in &differences {
-            self.controller.drop_remote_segments(difference.id, &difference.missing).await?;
+            self.give_up(difference.id, &difference.missing, &[]).await?;
             for (missing, run) in &difference.replaced {
-                self.controller.replace_remote_segment(difference.id, *missing, run).await?;
+                self.give_up(difference.id, &[*missing], run).await?;
                 base::mark!("broker.missing_segment_is_replaced");
                 tracing::warn!(
                     partition = difference.name,
@@ -215,7 +215,7 @@ impl Tiering {
                         "cannot rebuild a missing .meta object: {reason}"
                     );
                     if allows_missing {
-                        self.give_up(difference.id, *segment, run).await?;
+                        self.give_up(difference.id, &[*segment], run).await?;
                     }
                     failed.push((*segment, reason));
                 }
@@ -226,20 +226,25 @@ impl Tiering {
         Ok(())
     }
 
-    /// Replaces a segment's znode by those of `run`, which may be empty. The leader may be closing other gaps meanwhile.
+    /// Removes the znodes of `segments`, or replaces that of a single one by those of `run`. The leader may be committing uploads
+    /// or closing other gaps meanwhile.
     async fn give_up(
         &self,
         id: PartitionId,
-        segment: SegmentId,
+        segments: &[SegmentId],
         run: &[RemoteSegment],
     ) -> Result<(), TieringError> {
-        let mut attempts = 0;
-        while self.controller.current_remote_log(id).await?.contains(segment) {
-            attempts += 1;
-            let result = if run.is_empty() {
-                self.controller.drop_remote_segments(id, &[segment]).await
-            } else {
-                self.controller.replace_remote_segment(id, segment, run).await
+        let (mut listed, mut attempts) = (segments.to_vec(), 0);
+        while !listed.is_empty() {
+            let (current, count) = (self.controller.current_remote_log(id).await?, listed.len());
+            listed.retain(|segment| current.contains(*segment));
+            // A removal of many znodes takes several writes, of which the first ones may have succeeded.
+            attempts = if listed.len() < count { 1 } else { attempts + 1 };
+            let result = match listed[..] {
+                [segment] if !run.is_empty() => {
+                    self.controller.replace_remote_segment(id, segment, run).await
+                }
+                _ => self.controller.drop_remote_segments(id, &listed).await,
             };
             match result {
                 Err(TieringError::Coordination(CoordinatorError::Refused { .. }))
