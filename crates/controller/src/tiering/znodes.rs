@@ -119,7 +119,7 @@ pub(super) struct PartitionPayload {
     /// The leader epochs of the segments whose znodes were removed, oldest first, while their offsets are in a gap.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) gap_epochs: Vec<EpochRange>,
-    /// The history of the last segment before a take-over removed it, or before a gap after it was filled without the leader's log.
+    /// The history of the last segment before its znode was removed, or before a gap after it was filled without the leader's log.
     /// It stays until the uploaded end offset changes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) replaced_history: Option<u16>,
