@@ -2,7 +2,7 @@
 use crate::config::EnsembleConfig;
 use crate::core::Core;
 use crate::ensemble::Ensemble;
-use crate::log::{AclHorizon, DIR, Diverged, Preloaded, ZnodeLog};
+use crate::log::{AclHorizon, DIR, Diverged, Preloaded, ZnodeLog, caught_up};
 use crate::metrics::Metrics;
 use crate::order::{Order, OrderContext};
 use crate::replica::{LISTENER, Replica};
@@ -262,14 +262,15 @@ fn assemble(
     };
     let failed = |source: io::Error| StartError::Log { dir: config.dir.display().to_string(), source };
     let in_log = log.voter_sets().map_err(failed)?;
-    let claims_vote =
-        log.has_vote_claim(ReplicaId::new(config.node_id, config.directory_id)).map_err(failed)?;
+    let local = ReplicaId::new(config.node_id, config.directory_id);
+    let claims_vote = log.has_vote_claim(local).map_err(failed)?;
+    let caught_up_at = caught_up::load(&*world.disk, log.dir(), local);
     let voters = restored.voters.clone().into_iter().chain(in_log).collect();
     // A node that may have lost all its data is treated like one that has lost part of it.
     let damaged = log.is_damaged() || diverged.is_some() || (log.end() == 0 && !config.begins_empty);
     let shared_end = diverged.filter(|_| !log.is_damaged()).map(|it| it.shared_end());
-    let remembered =
-        Start { vote, voters, damaged, shared_end, transplanted: config.is_transplanted, claims_vote };
+    let transplanted = config.is_transplanted;
+    let remembered = Start { vote, voters, damaged, shared_end, transplanted, claims_vote, caught_up_at };
     let wakes = Arc::new(Wakeups::new(config.shortcuts, restored.end.offset));
     let measures = Arc::new(Metrics::new(peers.is_some(), world.clock.monotonic_ms()));
     measures.logs_set_aside.add(u64::from(log.was_set_aside));

@@ -17,6 +17,8 @@ pub enum Action {
     PersistVote(VoteState),
     /// Make this value of [`crate::Start::claims_vote`] durable *before the next action*. If that fails: stop the node.
     PersistVoteClaim(bool),
+    /// Make this value of [`crate::Start::caught_up_at`] durable. If that fails, the node may continue.
+    PersistCaughtUp(LogOffset),
     /// Append one control batch of `epoch` at the end of the log; the records get consecutive offsets. It must be in
     /// the log view before the next step, which is `Event::Appended` with the voter sets among the records. Not
     /// flushed: that is reported by `Event::Flushed` later.

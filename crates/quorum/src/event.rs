@@ -26,6 +26,9 @@ pub struct Start {
     /// This replica has requested the removal of its lost disk's vote, and has not seen its own vote committed since. The log cannot
     /// show this, because an operator's removal looks the same. See [`crate::Action::PersistVoteClaim`].
     pub claims_vote: bool,
+    /// The high watermark and the epoch of a leader with which this disk caught up while its directory ID was not in the voter set.
+    /// The entries up to there may not have been flushed. See [`crate::Action::PersistCaughtUp`].
+    pub caught_up_at: Option<LogOffset>,
 }
 
 /// Why a request got no response.

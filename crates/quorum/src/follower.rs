@@ -303,7 +303,9 @@ impl Quorum {
         let Role::Follower(follower) = &self.role else { return };
         let Some(leader_high_watermark) = follower.leader_high_watermark else { return };
         let reached = leader_high_watermark.min(step.log.end().offset);
-        self.has_acknowledged_entries |= reached == leader_high_watermark;
+        if reached == leader_high_watermark {
+            self.on_caught_up(reached, step);
+        }
         if self.damaged && step.log.flushed() >= leader_high_watermark {
             self.damaged = false;
             step.push(Action::Repaired);

@@ -42,6 +42,8 @@ pub struct Quorum {
     pub(crate) started_empty: bool,
     /// The log is known to have everything that any disk with this node ID has acknowledged. See `unknown_directory.rs`.
     pub(crate) has_acknowledged_entries: bool,
+    /// The disk has a [`Start::caught_up_at`] that the log covers.
+    pub(crate) has_persisted_catch_up: bool,
     /// See [`Event::LegacyNodes`].
     pub(crate) legacy_nodes: Vec<i32>,
     /// See [`Event::SourceCommitted`].
@@ -132,6 +134,7 @@ impl Quorum {
             claims_vote: start.claims_vote,
             started_empty: log.end().offset == 0,
             has_acknowledged_entries: false,
+            has_persisted_catch_up: start.caught_up_at.is_some_and(|position| log.end().covers(position)),
             legacy_nodes: Vec::new(),
             source_committed: 0,
             vote,

@@ -1,6 +1,6 @@
 //! A node: its disk, and the process that runs on it. Invariant: only the disk survives a crash.
 
-use quorum::{Config, Quorum, ReplicaId, RoleName, Start, VoteState, Voter, VoterSet};
+use quorum::{Config, LogOffset, Quorum, ReplicaId, RoleName, Start, VoteState, Voter, VoterSet};
 use uuid::Uuid;
 
 use crate::log::{Entry, VirtualLog};
@@ -18,6 +18,8 @@ pub struct Disk {
     pub transplanted: bool,
     /// Set while the node replaces the voter that had its lost disk.
     pub claims_vote: bool,
+    /// Where the node caught up before its directory ID was recorded.
+    pub caught_up_at: Option<LogOffset>,
 }
 
 impl Disk {
@@ -30,6 +32,7 @@ impl Disk {
             shared_end: None,
             transplanted: self.transplanted,
             claims_vote: self.claims_vote,
+            caught_up_at: self.caught_up_at,
         }
     }
 }

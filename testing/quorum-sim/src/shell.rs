@@ -142,6 +142,7 @@ impl<A: Environment> Shell<'_, A> {
                 node.disk.vote = Some(vote);
             }
             Action::PersistVoteClaim(claims_vote) => node.disk.claims_vote = claims_vote,
+            Action::PersistCaughtUp(position) => node.disk.caught_up_at = Some(position),
             Action::AppendControl { epoch, records } => {
                 let payloads = records.into_iter().map(|record| match record {
                     ControlRecord::LeaderChange { leader_id, .. } => Payload::LeaderChange(leader_id),

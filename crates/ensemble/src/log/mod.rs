@@ -8,6 +8,7 @@ mod abandoned;
 mod acl_horizon;
 mod apply_queue;
 mod archive;
+pub(crate) mod caught_up;
 mod chunks;
 mod committed;
 mod control;

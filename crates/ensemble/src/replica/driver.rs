@@ -3,7 +3,7 @@
 //! Invariant: one lock covers a step and all its actions, so the log view of the next step shows their
 //! effects. If an action or the caller fails, the rest of the step is not executed.
 //! Tested in `crates/ensemble/tests/suite/faults.rs` and `crates/ensemble/tests/suite/cluster.rs`.
-use crate::log::{SnapshotReceiver, ZnodeLog};
+use crate::log::{SnapshotReceiver, ZnodeLog, caught_up};
 use crate::replica::catch_up_throttle::CatchUpThrottle;
 use crate::replica::confirmed::Confirmed;
 use crate::replica::learners::Learners;
@@ -144,6 +144,16 @@ impl<'a> QuorumDriver<'a> {
                 self.log.set_vote_claim(self.replica.local, claims_vote).map_err(|error| {
                     format!("storing this node's claim to a vote in {}: {error}", self.log.dir().display())
                 })?;
+            }
+            Action::PersistCaughtUp(position) => {
+                let (disk, dir) = (&*self.replica.world.disk, self.log.dir());
+                if let Err(error) = caught_up::store(disk, dir, self.replica.local, position) {
+                    tracing::warn!(
+                        "cannot record in {} that this node has caught up: {error}. If it restarts before the leader has \
+                         recorded its directory ID, its vote counts only if all voters take part",
+                        dir.display()
+                    );
+                }
             }
             Action::AppendControl { epoch, records } => {
                 if records.iter().any(|it| matches!(it, ControlRecord::Voters(voters) if voters.len() > 1)) {

@@ -282,7 +282,8 @@ impl Cluster {
     pub fn transplant(&mut self, from: i32, to: i32, directory: Uuid) {
         self.wipe(to, directory);
         let copied = self.node(from).disk.clone();
-        self.machine_mut(to).node.disk = Disk { transplanted: true, claims_vote: false, ..copied };
+        self.machine_mut(to).node.disk =
+            Disk { transplanted: true, claims_vote: false, caught_up_at: None, ..copied };
     }
 
     /// Makes the last flushed entries unreadable.

@@ -239,6 +239,53 @@ fn record_one_follower(cluster: &mut Cluster) -> (i32, i32, i32) {
 }
 
 #[test]
+fn a_voter_that_has_caught_up_counts_after_a_restart_before_its_directory_id_is_recorded() {
+    let mut cluster = Cluster::new(9);
+    let (leader, recorded, unrecorded) = record_one_follower(&mut cluster);
+    // The handover begins an epoch, but the nodes stop before it has an entry.
+    let (voter, last) = (ReplicaId::of_unknown_directory(unrecorded), cluster.log(unrecorded).end());
+    let vote =
+        VoteRequest { voter, epoch: last.epoch + 1, candidate: replica(recorded), last, pre_vote: false };
+    cluster.crash(leader);
+    cluster.crash(recorded);
+    cluster.send_request(unrecorded, Request::Vote(vote));
+    cluster.crash(unrecorded);
+    cluster.start(recorded);
+    cluster.start(unrecorded);
+    cluster.run_until_holds(20_000, "the majority elects a leader", |cluster| cluster.leader().is_some());
+}
+
+#[test]
+fn a_new_disk_that_has_caught_up_counts_only_if_it_has_kept_the_entries() {
+    for keeps_entries in [false, true] {
+        let mut cluster = Cluster::new(9);
+        let (leader, lagging, replaced) = record_one_follower(&mut cluster);
+        cluster.crash(lagging);
+        cluster.write(leader, 5);
+        cluster.settle();
+        let held = cluster.log(leader).entries.clone();
+        cluster.wipe(replaced, Uuid::from_u128(103));
+        cluster.start(replaced);
+        cluster.run_until_holds(20_000, "it catches up", |cluster| {
+            cluster.node(replaced).disk.caught_up_at.is_some()
+        });
+        // A power loss can take the entries that were not flushed when it caught up.
+        let mut kept = cluster.log(if keeps_entries { replaced } else { lagging }).clone();
+        kept.flushed = kept.end_offset();
+        cluster.crash(leader);
+        cluster.crash(replaced);
+        *cluster.log_mut(replaced) = kept;
+        cluster.start(replaced);
+        cluster.start(lagging);
+        cluster.run_for(20_000);
+        assert_eq!(cluster.leader(), keeps_entries.then_some(replaced));
+        cluster.start(leader);
+        cluster.settle();
+        assert!([1, 2, 3].iter().all(|id| cluster.log(*id).entries.starts_with(&held)));
+    }
+}
+
+#[test]
 fn a_new_disk_that_a_stopping_leader_names_as_its_successor_is_not_part_of_a_majority() {
     let mut cluster = Cluster::new(9);
     let (leader, lagging, replaced) = record_one_follower(&mut cluster);
