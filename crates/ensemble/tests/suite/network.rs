@@ -31,6 +31,8 @@ struct Wires {
     snapshot_pieces: usize,
     /// How many granted votes and pre-votes have arrived.
     granted_votes: usize,
+    /// Whether UpdateRaftVoter requests are lost.
+    drops_voter_updates: bool,
 }
 
 impl Wires {
@@ -68,7 +70,8 @@ impl Transport for Wire {
     ) -> PendingCall {
         let lost = CallError::Lost { to: to.clone(), reason: "cut".to_owned() };
         let mut wires = self.wires.lock().unwrap();
-        if wires.cut.contains(&to.port) || wires.cut.contains(&self.from) {
+        let is_dropped = wires.drops_voter_updates && matches!(request, Request::UpdateRaftVoter(_));
+        if is_dropped || wires.cut.contains(&to.port) || wires.cut.contains(&self.from) {
             return Box::pin(async move {
                 tokio::time::sleep(timeout).await;
                 Err(lost)
@@ -382,6 +385,11 @@ impl Cluster {
     /// How many votes and pre-votes all nodes have received.
     pub(crate) fn granted_votes(&self) -> usize {
         self.wires.lock().unwrap().granted_votes
+    }
+
+    /// Drops the requests with which followers have their directory IDs recorded.
+    pub(crate) fn drop_voter_updates(&self) {
+        self.wires.lock().unwrap().drops_voter_updates = true;
     }
 
     /// Drops all messages to and from a node.

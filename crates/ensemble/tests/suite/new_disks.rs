@@ -1,4 +1,4 @@
-//! A node that loses its disk before the other voters know its directory ID.
+//! A node that loses its disk, or restarts with it, before the other voters know its directory ID.
 use crate::cluster::data;
 use crate::network::{Cluster, eventually};
 use crate::timelines::create;
@@ -36,6 +36,23 @@ async fn a_new_disk_does_not_elect_a_lagging_voter_that_lacks_its_directory_id()
     assert!(!has_leader(&cluster), "a node without the acknowledged write was elected");
 
     cluster.converge(&[leader]).await;
+    eventually(|| cluster.nodes().all(|node| data(node, "/acknowledged").is_some())).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_caught_up_is_part_of_a_majority_after_a_restart_without_a_recorded_directory_id() {
+    let mut cluster =
+        Cluster::new(3, |config| config.cluster.allows_majority_bootstrap = config.node_id != 3);
+    cluster.drop_voter_updates();
+    cluster.converge(&[0, 1]).await;
+    cluster.converge(&[2]).await;
+    create(cluster.node(2), "/acknowledged").await;
+    eventually(|| cluster.log_dir(2).join(".zoolog_caught_up").exists()).await;
+    for index in [2, 1, 0] {
+        cluster.kill(index).await;
+    }
+    cluster.converge(&[0, 2]).await;
     eventually(|| cluster.nodes().all(|node| data(node, "/acknowledged").is_some())).await;
     cluster.stop().await;
 }
