@@ -10,7 +10,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use sim::nodes::generator::campaign::{self, Campaign};
 use sim::nodes::generator::{self, Check, Source, StepList, Variations};
 use sim::nodes::marks::Coverage;
-use sim::nodes::{Mutant, Options, Scenario, StageCost, panics, run, tour};
+use sim::nodes::{Mutant, Options, Scenario, SelectedBit, StageCost, panics, run, tour};
 use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::panic::UnwindSafe;
@@ -47,6 +47,9 @@ struct Arguments {
     /// The kind of run; by default derived from the seed
     #[arg(long)]
     scenario: Option<Scenario>,
+    /// Flip this bit instead of random ones; each further fault flips the next one, and then none
+    #[arg(long, value_name = "FILE:BYTE:BIT", conflicts_with_all = ["generate", "replay", "tour"])]
+    flip: Vec<SelectedBit>,
     /// Plant this bug, and demand that it is caught
     #[arg(long, value_parser = mutant)]
     mutant: Option<Mutant>,
@@ -311,6 +314,9 @@ fn words(arguments: &Arguments, seed: u64, mutant: Option<Mutant>) -> Vec<String
     if let Some(tiered) = arguments.tiered {
         words.extend(["--tiered".to_owned(), tiered.to_string()]);
     }
+    for bit in &arguments.flip {
+        words.extend(["--flip".to_owned(), bit.to_string()]);
+    }
     if let Some(mutant) = mutant {
         words.extend(["--mutant".to_owned(), mutant.name().to_owned()]);
     }
@@ -340,6 +346,7 @@ fn run_here(arguments: &Arguments) -> ExitCode {
         nodes: arguments.count,
         brokers: arguments.brokers,
         tiered: arguments.tiered,
+        flips: arguments.flip.clone(),
         mutant: arguments.mutant,
         loud: arguments.loud,
     };

@@ -4,7 +4,46 @@ use super::disk::Medium;
 use super::node::DATA;
 use super::random::SeededRandom;
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+/// A bit that the command line selects. Its text form is `FILE:BYTE:BIT`, with the file relative to the data directory.
+#[derive(Clone, Debug)]
+pub struct SelectedBit {
+    file: PathBuf,
+    byte: usize,
+    bit: u8,
+}
+
+impl SelectedBit {
+    /// Flips the bit and describes it. `None` if the file is missing or too short.
+    pub(super) fn flip(&self, medium: &mut Medium) -> Option<String> {
+        let path = Path::new(DATA).join(&self.file);
+        medium.write_back(&path);
+        medium.corrupt(&path, self.byte, 1 << self.bit).then(|| self.to_string())
+    }
+}
+
+impl FromStr for SelectedBit {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<SelectedBit, Self::Err> {
+        let parse = || {
+            let (file, position) = text.split_once(':')?;
+            let (byte, bit) = position.split_once(':')?;
+            let bit = bit.parse().ok().filter(|bit| *bit < 8)?;
+            Some(SelectedBit { file: file.into(), byte: byte.parse().ok()?, bit })
+        };
+        parse().ok_or("expected FILE:BYTE:BIT, with a bit from 0 to 7")
+    }
+}
+
+impl fmt::Display for SelectedBit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}:{}", self.file.display(), self.byte, self.bit)
+    }
+}
 
 /// Flips one bit and describes it. The kind of file is drawn first, so that rare files are hit as often as common ones.
 pub(super) fn flip_any(medium: &mut Medium, rng: &mut SeededRandom) -> Option<String> {

@@ -32,6 +32,7 @@ mod trace;
 mod writer;
 mod zk;
 
+pub use bit_flips::SelectedBit;
 pub use mutant::Mutant;
 pub use reverted_record::RevertedRecord;
 pub use run::{Clean, Options, StageCost, run, tour};

@@ -87,8 +87,13 @@ impl Simulation {
         let machine = &mut self.machines[node];
         (machine.has_flipped_bits, machine.has_unread_flips) = (true, true);
         let cluster_id = cluster_id_line(&machine.medium.lock());
-        for _ in 0..self.rng.between(1, FLIPS_MAX) {
-            if let Some(flip) = bit_flips::flip_any(&mut machine.medium.lock(), &mut self.rng) {
+        let count = if self.selected_bits.is_some() { 1 } else { self.rng.between(1, FLIPS_MAX) };
+        for _ in 0..count {
+            let flip = match &mut self.selected_bits {
+                Some(selected) => selected.next().and_then(|bit| bit.flip(&mut machine.medium.lock())),
+                None => bit_flips::flip_any(&mut machine.medium.lock(), &mut self.rng),
+            };
+            if let Some(flip) = flip {
                 self.network.note(format_args!("node {node} has a flipped bit: {flip}"));
             }
         }

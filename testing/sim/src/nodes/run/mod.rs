@@ -16,6 +16,7 @@ mod scaling;
 mod tiered_scenarios;
 mod tiering;
 
+use super::bit_flips::SelectedBit;
 use super::bucket::SimBucket;
 use super::damage;
 use super::disk::Medium;
@@ -64,6 +65,8 @@ pub struct Options {
     pub brokers: Option<bool>,
     /// Whether the topic is tiered; by default derived from the scenario or the seed.
     pub tiered: Option<bool>,
+    /// If not empty, each bit flip fault flips the next of these instead of random bits.
+    pub flips: Vec<SelectedBit>,
     /// The injected bug.
     pub mutant: Option<Mutant>,
     /// Whether every event is printed.
@@ -158,6 +161,8 @@ struct Simulation {
     cuts: Vec<(u64, usize, usize)>,
     /// A disk fault to inject as soon as the other nodes can tolerate it.
     disk_fault: Option<(DiskFault, usize)>,
+    /// What remains of [`Options::flips`]; `None` if the bits are random.
+    selected_bits: Option<std::vec::IntoIter<SelectedBit>>,
     /// The node that has lost flushed data.
     damaged_node: Option<usize>,
     /// The fault of several steps that is due or under way, and its node.
@@ -198,6 +203,7 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
         return super::bucket_history::run(plan, options.mutant, rng, &network);
     }
     let mut simulation = Simulation::new(plan, options.mutant, rng, network.clone());
+    simulation.selected_bits = (!options.flips.is_empty()).then(|| options.flips.clone().into_iter());
     match simulation.plan.scenario {
         Scenario::Balancing => simulation.run_balancing()?,
         Scenario::BucketOutage => simulation.run_bucket_outage()?,
@@ -255,6 +261,7 @@ impl Simulation {
             newest_epoch: 0,
             cuts: Vec::new(),
             disk_fault: None,
+            selected_bits: None,
             damaged_node: None,
             trouble: true,
         }
