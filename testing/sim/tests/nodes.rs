@@ -121,25 +121,31 @@ fn a_failed_upload_is_deleted_after_the_operator_confirms_a_move() {
     assert!(trace.contains("the operator confirms the move"), "the seed no longer records a move");
 }
 
+/// Runs `bit-flips` on three nodes with only these bits, and returns the trace.
+fn trace_with_flips(seed: &str, bits: &[&str]) -> String {
+    let mut arguments = vec!["--scenario", "bit-flips", "--count", "3", "--seed", seed, "--loud"];
+    arguments.extend(bits.iter().flat_map(|bit| ["--flip", bit]));
+    let output = nodes(&arguments);
+    let trace = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{trace}");
+    trace
+}
+
 /// A bit of a node's directory ID flips, so the leader removes it from the voters. Before it is added again, a corrupt
 /// `quorum-state` prevents its start. If a change of timing removes the event from the trace, select another seed that has it.
 #[test]
 fn a_removed_voter_that_cannot_start_gets_an_empty_disk() {
-    let output = nodes(&["--seed", "2601484", "--seeds", "1", "--loud"]);
-    let trace = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{trace}");
+    let trace = trace_with_flips("74", &["meta.properties:64:4", "__znodes-0/quorum-state:0:7"]);
     let event = "node 2 gets an empty disk; voters: [0, 1]";
     assert!(trace.contains(event), "the seed no longer replaces the disk of a removed voter");
 }
 
 /// A flipped line break joins the cluster ID and the directory ID, so the node writes a new file with a new directory ID and the
-/// wrong cluster ID. If a change of timing removes the event from the trace, select another seed that has it.
+/// wrong cluster ID.
 #[test]
 fn a_corrupt_cluster_id_is_corrected_after_the_node_has_rewritten_the_file() {
-    let output = nodes(&["--scenario", "bit-flips", "--seed", "2620117", "--seeds", "1", "--loud"]);
-    let trace = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{trace}");
-    assert!(trace.contains("has rewritten meta.properties"), "the seed no longer rewrites the file");
+    let trace = trace_with_flips("2", &["meta.properties:35:0"]);
+    assert!(trace.contains("has rewritten meta.properties"), "{trace}");
 }
 
 /// In this seed, bucket requests fail when the last stage ends, which must not affect the requested run.

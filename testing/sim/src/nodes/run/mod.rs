@@ -637,9 +637,10 @@ impl Simulation {
             self.follow(node)?;
             let machine = &mut self.machines[node];
             self.network.note(format_args!("node {node} ended: {reason:?}"));
-            // Refusing to start is a correct reaction to a corrupt file.
-            machine.needs_disk =
-                reason.is_some() && !serves && machine.medium.lock().flipped_files().next().is_some();
+            // Refusing to start is a correct reaction to a corrupt file, also to one that was rewritten with a corrupt cluster ID.
+            let is_corrupt =
+                machine.intact_cluster_id.is_some() || machine.medium.lock().flipped_files().next().is_some();
+            machine.needs_disk = reason.is_some() && !serves && is_corrupt;
             if let Some(reason) = reason.filter(|_| !machine.disk_failed && !machine.needs_disk) {
                 return Err(format!("node {node} gave up without a reason of ours: {reason}"));
             }
