@@ -48,6 +48,9 @@ pub(crate) struct Arguments {
     /// The kind of run, such as full-stop or slow-disks; by default derived from the seed
     #[arg(long, requires = "nodes", value_name = "NAME")]
     scenario: Option<String>,
+    /// Flip this bit instead of random ones; each further fault flips the next one, and then none
+    #[arg(long, requires = "nodes", value_name = "FILE:BYTE:BIT")]
+    flip: Vec<String>,
     /// Run whole nodes with the features and the steps that each seed draws
     #[arg(long, conflicts_with = "nodes")]
     generate: bool,
@@ -138,6 +141,7 @@ fn nodes(root: &Path, arguments: &Arguments) -> Result<()> {
         [("--generate", arguments.generate), ("--shrink", arguments.shrink), ("--marks", arguments.marks)];
     command.args(flags.iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag));
     command.args(arguments.with.iter().flat_map(|word| ["--with", word]));
+    command.args(arguments.flip.iter().flat_map(|bit| ["--flip", bit]));
     for file in &arguments.replay {
         command.arg("--replay").arg(std::path::absolute(file)?);
     }
