@@ -88,6 +88,20 @@ async fn a_corrupt_follower_sets_nothing_aside_if_the_leader_has_deleted_the_rec
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_scrub_verifies_the_rest_of_a_log_before_the_next_pass_once_a_corrupt_batch_is_gone() {
+    let cluster = with_records(&[1], &[("log.scrub.interval.ms", "30000")]).await;
+    corrupt(&cluster, 1);
+    let file = std::fs::OpenOptions::new().write(true).open(cluster.path(1).join(SEGMENT)).unwrap();
+    file.write_all_at(b"y", 13500).unwrap();
+    let replica = cluster.broker(1).partition_for_test("t", 0);
+    tokio::time::sleep(Duration::from_secs(35)).await;
+    assert_eq!(replica.log().corrupt_offset(), Some(2));
+    replica.delete_records(3).unwrap();
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(replica.log().corrupt_offset(), Some(4));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_only_replica_serves_everything_but_the_corrupt_batch() {
     let mut cluster = with_records(&[1], SCRUB).await;
     cluster.broker(1).partition_for_test("t", 0).log().roll().unwrap();
