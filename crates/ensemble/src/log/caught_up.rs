@@ -1,26 +1,27 @@
 //! The position at which this disk caught up with a leader: the file `.zoolog_caught_up`. See [`quorum::Start::caught_up_at`].
 //!
 //! Invariant: the file names its replica, so it does not apply to a copy on another node.
+use super::duplicated;
 use base::Disk;
 use quorum::{LogOffset, ReplicaId};
 use std::io;
 use std::path::Path;
 
 const FILE: &str = ".zoolog_caught_up";
-/// The file holds a node ID, a directory ID, an offset and an epoch.
-const BYTES_MAX: u64 = 128;
+/// The file holds a node ID, a directory ID, an offset and an epoch, each written twice so that corruption is detected.
+const BYTES_MAX: u64 = 256;
 
 /// Durably records that `replica` has caught up at `position`.
 pub(crate) fn store(disk: &dyn Disk, dir: &Path, replica: ReplicaId, position: LogOffset) -> io::Result<()> {
-    let text = format!("{}{} {}\n", prefix(replica), position.offset, position.epoch);
+    let text = duplicated::encode(&format!("{}{} {}", prefix(replica), position.offset, position.epoch));
     disk.write_file_atomic(&dir.join(FILE), text.as_bytes())
 }
 
-/// What [`store`] has recorded for this replica. An unreadable file is no evidence; the replica rewrites it when it catches up.
+/// What [`store`] has recorded for this replica. An unreadable or corrupt file is no evidence; the replica rewrites it when it catches up.
 pub(crate) fn load(disk: &dyn Disk, dir: &Path, replica: ReplicaId) -> Option<LogOffset> {
     let path = Some(dir.join(FILE)).filter(|path| disk.exists(path))?;
-    let text = String::from_utf8(disk.read_file(&path, BYTES_MAX).ok()?).ok()?;
-    let (offset, epoch) = text.strip_prefix(&prefix(replica))?.strip_suffix('\n')?.split_once(' ')?;
+    let line = duplicated::read(disk, &path, BYTES_MAX)?;
+    let (offset, epoch) = line.strip_prefix(&prefix(replica))?.split_once(' ')?;
     Some(LogOffset::new(offset.parse().ok()?, epoch.parse().ok()?))
 }
 
@@ -35,7 +36,7 @@ mod tests {
     use uuid::Uuid;
 
     #[test]
-    fn a_position_applies_only_to_its_replica_and_only_if_the_file_is_complete() {
+    fn a_position_applies_only_to_its_replica_and_only_if_the_file_is_intact() {
         let directory = tempfile::tempdir().unwrap();
         let world = World::system();
         let (disk, dir) = (&*world.disk, directory.path());
@@ -47,9 +48,15 @@ mod tests {
         assert_eq!(load(disk, dir, ReplicaId::new(1, own.directory)), None);
         assert_eq!(load(disk, dir, ReplicaId::new(own.id, Uuid::from_u128(8))), None);
         let content = std::fs::read(dir.join(FILE)).unwrap();
-        for length in 0..content.len() {
-            std::fs::write(dir.join(FILE), &content[..length]).unwrap();
-            assert_eq!(load(disk, dir, own), None, "{length} bytes");
+        for at in 0..content.len() {
+            std::fs::write(dir.join(FILE), &content[..at]).unwrap();
+            assert_eq!(load(disk, dir, own), None, "{at} bytes");
+            for bit in 0..8 {
+                let mut flipped = content.clone();
+                flipped[at] ^= 1 << bit;
+                std::fs::write(dir.join(FILE), flipped).unwrap();
+                assert_eq!(load(disk, dir, own), None, "bit {bit} of byte {at} is flipped");
+            }
         }
     }
 }

@@ -4,6 +4,7 @@
 //! identical up to it, so everything before it is committed, regardless of later truncation or fetching. A power loss leaves the last
 //! durable checkpoint or a later one. Without any, the node would truncate committed entries that a reverted leader lacks, and report nothing.
 //! Tested in `crates/ensemble/src/log/znode_log.rs`.
+use super::duplicated;
 use base::{Disk, OpenMode};
 use quorum::LogOffset;
 use std::io;
@@ -26,15 +27,13 @@ pub(crate) fn note_durably(disk: &dyn Disk, dir: &Path, end: LogOffset) -> io::R
 
 /// The text has a fixed length and fits into one sector, so that one write replaces all of it.
 fn encode(end: LogOffset) -> String {
-    format!("{:019} {:010}\n", end.offset, end.epoch).repeat(2)
+    duplicated::encode(&format!("{:019} {:010}", end.offset, end.epoch))
 }
 
 /// Reads the checkpoint, if an intact one exists.
 pub(crate) fn noted(disk: &dyn Disk, dir: &Path) -> Option<LogOffset> {
-    let content = disk.read_file(&dir.join(CHECKPOINT_FILE), CHECKPOINT_BYTES_MAX).ok()?;
-    let (first, second) = content.split_at(content.len() / 2);
-    let text = std::str::from_utf8(first).ok().filter(|_| first == second)?;
-    let (offset, epoch) = text.strip_suffix('\n')?.split_once(' ')?;
+    let line = duplicated::read(disk, &dir.join(CHECKPOINT_FILE), CHECKPOINT_BYTES_MAX)?;
+    let (offset, epoch) = line.split_once(' ')?;
     Some(LogOffset::new(offset.parse().ok()?, epoch.parse().ok()?))
 }
 

@@ -13,6 +13,7 @@ mod chunks;
 mod committed;
 mod control;
 mod corruption;
+mod duplicated;
 mod epoch_history;
 mod fetched;
 mod last_acls;
