@@ -49,6 +49,8 @@ impl Driver {
         if changes_topics || options.command_config.is_some() {
             self.check_permissions(&planned).await?;
         }
+        // The reset forgets the last check. With an earlier one, a failover would restore offsets that were deleted since.
+        planned.record.topic_check = self.sync.last_topic_check(&link);
         let link = self.change(&link, |it| *it = planned.record).await?;
         // The source cannot tell which start offsets it has deleted since the last poll.
         let share_deletions = std::mem::take(&mut self.sync.share_deletions);
