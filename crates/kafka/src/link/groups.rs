@@ -30,7 +30,7 @@ const UNAVAILABLE: ErrorCode = ErrorCode::COORDINATOR_NOT_AVAILABLE;
 const OFFSETS_BY_NAME_UNTIL: i16 = 9;
 /// How long a request may wait for the other members of its group, unless it has a longer rebalance timeout.
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
-/// How long the commits of all clients rely on one lookup of a topic's ID at the source. A Zoolog source does not reuse a name
+/// How long the offset requests of all clients rely on one lookup of a topic's ID at the source. A Zoolog source does not reuse a name
 /// within this time.
 const TOPIC_ID_MS: u64 = 250;
 const _: () = assert!((TOPIC_ID_MS as u128) < controller::NAME_REUSE_DELAY.as_millis());
@@ -247,7 +247,7 @@ impl Relay<'_> {
         request: &OffsetCommitRequest,
         offsets: &[OffsetToCommit],
     ) -> Vec<ErrorCode> {
-        let replaced = match self.replaced_topics(offsets).await {
+        let replaced = match self.replaced_topics(offsets.iter().map(|it| it.topic.clone()).collect()).await {
             Ok(replaced) => replaced,
             Err(failure) => return vec![failure.code; offsets.len()],
         };
@@ -284,7 +284,7 @@ impl Relay<'_> {
         request: &TxnOffsetCommitRequest,
         offsets: &[OffsetToCommit],
     ) -> Vec<ErrorCode> {
-        let replaced = match self.replaced_topics(offsets).await {
+        let replaced = match self.replaced_topics(offsets.iter().map(|it| it.topic.clone()).collect()).await {
             Ok(replaced) => replaced,
             Err(failure) => return vec![failure.code; offsets.len()],
         };
@@ -309,13 +309,12 @@ impl Relay<'_> {
         codes_in_order(offsets, &replaced, &codes, response.as_ref().err())
     }
 
-    /// The topics in which the offsets refer to other records than the source has. The source is asked, because the link's
-    /// driver needs seconds to notice a recreated topic.
-    async fn replaced_topics(&self, offsets: &[OffsetToCommit]) -> Result<BTreeSet<Arc<str>>, Failure> {
+    /// Those of the topics whose copy has other records than the source. The source is asked, because the link's driver needs
+    /// seconds to notice a recreated topic.
+    async fn replaced_topics(&self, mut names: BTreeSet<Arc<str>>) -> Result<BTreeSet<Arc<str>>, Failure> {
         self.check(UNAVAILABLE)?;
         let now_ms = self.forwarder.now_ms();
         let expected = |name: &str| log::id::parse_id(self.link.topics.get(name)?.source_id.as_deref()?);
-        let mut names: BTreeSet<Arc<str>> = offsets.iter().map(|it| it.topic.clone()).collect();
         let mut replaced: BTreeSet<_> = names.extract_if(.., |name| self.link.holds(name)).collect();
         names.retain(|name| match (expected(name), self.upstream.topic_ids.lock().get(name)) {
             (None, _) => false,
@@ -338,7 +337,7 @@ impl Relay<'_> {
         for name in &names {
             let found = ids.get(&Some(&**name)).copied().filter(|id| !id.is_nil());
             if found != expected(name) {
-                base::mark!("kafka.commit_in_replaced_topic");
+                base::mark!("kafka.source_has_replaced_topic");
                 replaced.insert(name.clone());
             }
             known.insert(name.clone(), (found, now_ms + TOPIC_ID_MS));
@@ -359,7 +358,7 @@ impl Relay<'_> {
         member: Option<(&str, i32)>,
         query: OffsetQuery,
     ) -> Result<Vec<FetchedOffset>, ErrorCode> {
-        let group_id = Str::from(&*query.group_id);
+        let (group_id, names_partitions) = (Str::from(&*query.group_id), query.partitions.is_some());
         let mut request = OffsetFetchRequest { require_stable: query.require_stable, ..Default::default() };
         let version = if let Some((member_id, member_epoch)) = member {
             let topic = |name: Arc<str>, partition_indexes| OffsetFetchRequestTopics {
@@ -406,7 +405,19 @@ impl Relay<'_> {
         }
         add!(response.topics);
         add!(batched.topics);
+        // Consumers name their partitions. Tools that list all offsets do not fetch from them.
+        if names_partitions {
+            self.require_current_copies(&offsets).await?;
+        }
         Ok(offsets)
+    }
+
+    /// Fails while this cluster still serves the copy of a topic that the source has replaced. A consumer would read that copy from
+    /// its offset in the new topic, and later skip records. The error ends when the link holds the topic.
+    async fn require_current_copies(&self, offsets: &[FetchedOffset]) -> Result<(), ErrorCode> {
+        let served = offsets.iter().filter(|it| !it.error.is_error() && !self.link.holds(&it.topic));
+        let replaced = self.replaced_topics(served.map(|it| it.topic.clone()).collect()).await;
+        if replaced.map_err(|_| UNAVAILABLE)?.is_empty() { Ok(()) } else { Err(UNAVAILABLE) }
     }
 }
 
