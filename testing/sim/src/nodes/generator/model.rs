@@ -256,6 +256,16 @@ pub(super) struct History {
     pub(super) schemas: BTreeMap<i64, Schema>,
 }
 
+impl History {
+    /// Keeps the transactions that a restore has discarded, because a standby or the bucket can still have some of their records.
+    pub(super) fn keep_transactions_of(&mut self, discarded: History) {
+        for (number, Transaction { producer_id, outcome, .. }) in discarded.transactions {
+            let outcome = if outcome == Outcome::Aborted { outcome } else { Outcome::Torn };
+            self.transactions.entry(number).or_insert(Transaction { producer_id, outcome, input: None });
+        }
+    }
+}
+
 /// A kind of number that must never have two meanings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Number {

@@ -288,7 +288,8 @@ impl Simulation {
             Some(earlier) => {
                 let abandoned = &record_ids(&model.history) - &record_ids(&earlier);
                 model.abandoned.extend(abandoned);
-                model.history = earlier;
+                let later = std::mem::replace(&mut model.history, earlier);
+                model.history.keep_transactions_of(later);
             }
             None => {}
         }
