@@ -56,11 +56,20 @@ impl Simulation {
     }
 
     /// The view of the cluster's latest active controller. There is none for a moment when the controller's node is drained.
+    ///
+    /// Without faults, it is the newest view of any node. A former controller responds to a command once its own view has the
+    /// change, which can be before its successor's has it.
     pub(super) fn controller_view(&self, cluster: usize) -> Option<Arc<ClusterView>> {
-        self.controllers(cluster)
-            .filter(Controller::is_active)
-            .map(|it| it.view())
-            .max_by_key(|it| it.controller_epoch)
+        let active = self.controllers(cluster).filter(Controller::is_active);
+        let view = active.map(|it| it.view()).max_by_key(|it| it.controller_epoch)?;
+        Some(self.newest_view(cluster).filter(|_| self.is_calm(cluster)).unwrap_or(view))
+    }
+
+    /// The view of the serving node that has applied the highest zxid.
+    fn newest_view(&self, cluster: usize) -> Option<Arc<ClusterView>> {
+        let serving = self.hosts.nodes_of(cluster).filter_map(|node| self.serving(node));
+        let newest = serving.max_by_key(|it| it.ensemble().map(|it| it.read(|tree| tree.last_zxid())))?;
+        Some(newest.controller()?.view())
     }
 
     /// The nodes that are draining or drained in any node's view. The model cannot know them, because a restore also restores their states.
@@ -308,16 +317,10 @@ impl Simulation {
         if let Some(error) = self.alter_balancer(cluster, BalancerAction::Resume(node as i32))? {
             return Ok(error);
         }
-        let is_inactive = |it: &Simulation| {
-            it.is_calm(cluster)
-                && it.controller_view(cluster).is_some_and(|view| view.avoids_leadership(node as i32))
-        };
-        if is_inactive(self) {
-            // A former controller responds once its own view has the change, which can be before its successor's has it.
-            self.wait(POLL_MS)?;
-            if is_inactive(self) {
-                self.report(Check::SettingLost, format!("node {node} was resumed, but is not active"));
-            }
+        if self.is_calm(cluster)
+            && self.controller_view(cluster).is_some_and(|view| view.avoids_leadership(node as i32))
+        {
+            self.report(Check::SettingLost, format!("node {node} was resumed, but is not active"));
         }
         self.await_reverts(cluster, |it| {
             it.move_reason == Some(MoveReason::Drain) && it.removing.contains(&(node as i32))
