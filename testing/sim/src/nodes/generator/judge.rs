@@ -592,7 +592,7 @@ impl Model {
             }
             topic.reached_in_strays.retain(|(index, _), _| *index >= observed.partitions.len());
             topic.partitions.resize_with(observed.partitions.len(), Partition::default);
-            (topic.is_uncertain, topic.may_be_absent) = (false, false);
+            (topic.is_uncertain, topic.may_be_absent, topic.was_seen_deleted) = (false, false, false);
             topic.settings.clone_from(&observed.settings);
             topic.local_retention.take_if(|_| is_lossy || has_returned);
             for (index, observed) in observed.partitions.iter().enumerate() {

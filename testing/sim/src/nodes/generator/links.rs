@@ -186,6 +186,7 @@ impl Simulation {
     fn prepare_link_command(&mut self, action: Action, cluster: usize) -> Result<(), Ended> {
         use Action::*;
         self.prepare_applications(action, cluster)?;
+        self.remember_completed_deletions();
         let active = self.active;
         self.producer.take_if(|(at, _)| match action {
             LinkPromote { .. } => *at == active,
@@ -416,6 +417,15 @@ impl Simulation {
         self.model.borrow_mut().history.current.retain(|name, _| !deleted.contains(name));
     }
 
+    /// Precedes a link command. A demotion copies a deleted topic again with the source's ID, which the deleted copy also had.
+    fn remember_completed_deletions(&self) {
+        let (deleted, mut model) = (self.completed_deletions(), self.model.borrow_mut());
+        for name in deleted {
+            let incarnation = model.history.current[&name];
+            model.topic(incarnation).was_seen_deleted = true;
+        }
+    }
+
     /// The topics whose DeleteTopics has an unknown outcome, and has taken effect because the active cluster no longer has them.
     /// This compares IDs, because the write-back may already have created a topic again.
     pub(super) fn completed_deletions(&self) -> Vec<TopicName> {
@@ -430,7 +440,7 @@ impl Simulation {
                 topics[&incarnation].may_be_absent && topic_ids.values().any(|it| *it == incarnation);
             let mut found = views.iter().filter_map(|view| view.topic(name.as_str()));
             let may_exist = views.is_empty() || found.any(|it| topic_ids.get(&it.id) == Some(&incarnation));
-            may_be_deleted && !may_exist
+            may_be_deleted && (topics[&incarnation].was_seen_deleted || !may_exist)
         });
         deleted.map(|(name, _)| *name).collect()
     }

@@ -172,6 +172,8 @@ pub(super) struct Topic {
     pub(super) is_uncertain: bool,
     /// Whether that request creates or deletes it.
     pub(super) may_be_absent: bool,
+    /// Whether that request deletes it, and had taken effect before a link command.
+    pub(super) was_seen_deleted: bool,
     /// The groups that had read a partition which a failover has lost. They start at offset 0 if it is added again.
     pub(super) rewound_groups: BTreeSet<(usize, Group)>,
     /// How far the groups had read the partitions that a restore of only the znodes has removed. If such a partition is added

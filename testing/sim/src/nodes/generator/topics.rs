@@ -35,6 +35,7 @@ impl Topic {
             changed_ms: now_ms,
             is_uncertain: false,
             may_be_absent: false,
+            was_seen_deleted: false,
             rewound_groups: BTreeSet::new(),
             reached_in_strays: BTreeMap::new(),
         }
