@@ -101,7 +101,8 @@ impl DataLink {
     pub fn status(&self) -> NodeStatus {
         let (view, replicas) = self.led_replicas();
         let Some(link) = &view.link else { return NodeStatus::default() };
-        let now_ms = self.now_ms();
+        let (now_ms, mut warnings) = (self.now_ms(), deleted_keys::warnings(link, &replicas));
+        warnings.extend(throttle::warning(link, &replicas));
         NodeStatus {
             partitions: replicas.iter().map(|replica| replica.status(link, now_ms)).collect(),
             errors: self
@@ -110,7 +111,7 @@ impl DataLink {
                 .iter()
                 .map(|(activity, error)| format!("{activity}: {error}"))
                 .collect(),
-            warnings: deleted_keys::warnings(link, &replicas),
+            warnings,
             copied_records: self.copied_records.count(),
             copied_bytes: self.copied_bytes.count(),
             ..NodeStatus::default()

@@ -5,14 +5,17 @@
 //!
 //! Invariant: neither can delay the other without limit. Tested in `testing/sim/regressions/throttled-fail-back-with-a-backlog.steps`.
 use super::DataLink;
-use super::replica::Assigned;
+use super::replica::{Assigned, Replica};
 use crate::follower::FETCH_BYTES_MAX;
 use controller::link::{LinkState, LinkView};
+use std::sync::Arc;
 
 /// The part of a second whose bytes a throttled fetch requests.
 pub(super) const THROTTLE_BURST_MS: u64 = 250;
 /// How many partitions of a worker are compared at the same time. They share the size limit of one fetch.
 pub(super) const CONCURRENT_READS: usize = 32;
+const FAILBACK_WARNING: &str = "consumers cannot read these copies until the fail-back has compared them with the source, which the \
+     throttle slows down; `zoolog link throttle none` removes the limit";
 
 /// Whether the throttle delays the next read of a partition's comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,6 +42,16 @@ impl DataLink {
         *permit = if may_read { ReadPermit::NotRequested } else { ReadPermit::Requested };
         may_read
     }
+}
+
+/// The warning of a node that leads partitions whose consumers wait for a throttled comparison.
+pub(super) fn warning(link: &LinkView, replicas: &[Arc<Replica>]) -> Option<String> {
+    let is_waiting = |replica: &&Arc<Replica>| {
+        link.is_failing_back(replica.partition.topic())
+            && !replica.progress.lock().compared.is_some_and(|it| it.is_released)
+    };
+    let names = takeover::examples(replicas.iter().filter(is_waiting).map(|it| &it.partition));
+    (throttle_rate(link) < i64::MAX && !names.is_empty()).then(|| format!("{FAILBACK_WARNING}: {names}"))
 }
 
 /// The size limit of one fetch.
