@@ -55,6 +55,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut reports = Reports::new(lease::check_interval_ms(&core.config) / REPORTS_PER_HEARTBEAT);
     let mut stopping = core.stopping();
+    let mut followed_epoch = None;
     loop {
         if core.stopped() {
             return;
@@ -66,6 +67,10 @@ pub(crate) async fn run(core: Arc<Core>) {
             flights.retain(|flight| flight.leader_epoch == leader_epoch);
             if flights.len() < before {
                 core.state.forget_reports();
+            }
+            // The election has used up a part of the lease, and a former leader has little left.
+            if followed_epoch.replace(leader_epoch) != Some(leader_epoch) && core.order.service().is_on() {
+                heartbeat.reset_immediately();
             }
         }
         let may_send = tokio::time::Instant::now() >= pause_until;
