@@ -1,4 +1,5 @@
 //! Allocates unique producer IDs from the blocks that this broker has reserved.
+use controller::Lease;
 use kafka_wire::ErrorCode;
 use std::future::Future;
 use std::ops::RangeInclusive;
@@ -18,7 +19,13 @@ pub trait ProducerIdBlocks: Send + Sync + 'static {
 impl ProducerIdBlocks for controller::Controller {
     fn next_block(&self) -> ProducerIdBlock<'_> {
         Box::pin(async {
-            let block = self.producer_id_block().await.map_err(|error| error.to_string())?;
+            // The allocation would wait until the quorum returns, although another broker may have IDs left.
+            let mut leases = self.lease();
+            let block = tokio::select! {
+                biased;
+                _ = leases.wait_for(|lease| *lease == Lease::None) => Err("the broker has no contact with the quorum".to_owned()),
+                block = self.producer_id_block() => block.map_err(|error| error.to_string()),
+            }?;
             Ok(block.start..=block.end - 1)
         })
     }
