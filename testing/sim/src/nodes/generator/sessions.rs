@@ -59,6 +59,8 @@ pub(super) struct Session {
     cluster: usize,
     /// It exists while the client sends heartbeats.
     heartbeats: Weak<()>,
+    /// The client's first connection.
+    connection: Arc<Connection>,
     /// Since when the session must last, unless a fault has followed.
     pub(super) since_ms: Option<u64>,
 }
@@ -88,9 +90,15 @@ impl Simulation {
         let Some((process, ensemble)) = found else { return Ok(false) };
         let (path, heartbeats) = (format!("{PREFIX}{}", self.model.borrow_mut().next_id()), Arc::new(()));
         let request = Request::Op(creation(&path, None, CreateMode::Ephemeral));
-        let mut session = Session { path, cluster, heartbeats: Arc::downgrade(&heartbeats), since_ms: None };
+        let mut connection = Arc::new(Connection::default());
+        let mut session = Session {
+            path,
+            cluster,
+            heartbeats: Arc::downgrade(&heartbeats),
+            connection: connection.clone(),
+            since_ms: None,
+        };
         let opening = run_in(process, ATTEMPT_MS, async move {
-            let mut connection = Arc::new(Connection::default());
             let params = connect_params(SessionId(0), Vec::new());
             let mut connected = ensemble.connect(params, connection.clone()).await.ok()?;
             ensemble.write(Some(connected.session.id()), &identities(), request).await.ok()?;
@@ -126,16 +134,24 @@ impl Simulation {
         ensemble.map(|it| it.read(|view| paths(view.tree()))).unwrap_or_default()
     }
 
-    /// A session that has met no fault still has its znode.
+    /// A session that has met no fault still has its znode and its connection.
     pub(super) fn judge_live_sessions(&self, cluster: usize) -> Option<Finding> {
         let calm_ms = self.clusters[cluster].calm_since_ms?;
         let live = |it: &&Session| it.cluster == cluster && it.since_ms.is_some_and(|ms| ms >= calm_ms);
-        self.hosts.nodes_of(cluster).find_map(|node| {
+        let lost = self.hosts.nodes_of(cluster).find_map(|node| {
             let paths = self.ephemerals_at(node);
             let lost = self.sessions.iter().filter(live).find(|it| !paths.contains(&it.path))?;
             Some((
                 Check::ZnodeLost,
                 format!("node {node} lacks {}, whose client sends heartbeats", lost.path),
+            ))
+        });
+        lost.or_else(|| {
+            let closed =
+                self.sessions.iter().filter(live).find(|it| it.connection.is_closed.load(Relaxed))?;
+            Some((
+                Check::ClientDisrupted,
+                format!("without any fault, the client of {} was disconnected", closed.path),
             ))
         })
     }
