@@ -65,8 +65,8 @@ fn list(root: &Path, build: &Build, options: &[&str]) -> Result<Vec<Test>> {
 /// The fixed runs of the whole-node simulator.
 pub(super) fn node_seeds(root: &Path) -> Vec<Test> {
     let seeds = NODE_SEEDS.iter().map(|seed| format!("--seed {seed}"));
-    // No seed selects this scenario.
-    let runs = seeds.chain(["--seed 0 --scenario no-quorum".to_owned()]);
+    // No seed selects this scenario. In the second run, a producer needs a new ID while the quorum is lost.
+    let runs = seeds.chain([0, 3_010_001].map(|seed| format!("--seed {seed} --scenario no-quorum")));
     runs.map(|name| Test {
         program: debug::binary(root, "nodes"),
         dir: root.to_owned(),
