@@ -101,16 +101,6 @@ fn a_record_that_was_acknowledged_after_all_backups_needs_a_copy_but_no_report()
     assert_eq!(discarded.violation(true), Some("was discarded without being set aside"));
 }
 
-/// The leader commits an entry, writes its first snapshot and archives the entry's segment in one step. If a change of timing
-/// removes the event from the trace, select another seed that has it.
-#[test]
-fn the_ledger_reads_entries_that_are_archived_in_the_step_of_their_commit() {
-    let output = nodes(&["--seed", "2200143", "--seeds", "1", "--loud"]);
-    let trace = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "{trace}");
-    assert!(trace.contains("from an archived segment"), "the seed no longer reads an archived segment");
-}
-
 /// All three disks are replaced during an outage of the bucket, so the cluster records a move and keeps a failed upload until
 /// the take-over. If a change of timing removes the event from the trace, select another seed that has it.
 #[test]

@@ -50,3 +50,39 @@ fn files(medium: &Medium) -> String {
         files.map(|(path, content)| format!("{} ({})", path.display(), content.len())).collect();
     shown.join(", ")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::super::super::disk::SimDisk;
+    use super::super::super::zk::Ledger;
+    use super::*;
+    use base::{Disk, Mutex};
+    use log::{BatchBuilder, RecordHeader};
+    use std::sync::Arc;
+
+    fn control_batch(offset: i64) -> Vec<u8> {
+        let (mut builder, no_headers) = (BatchBuilder::new(offset).control(), [] as [RecordHeader<'_>; 0]);
+        builder.append(0, Some(&[0, 0, 0, 2]), None, &no_headers).unwrap();
+        builder.build().unwrap().to_bytes().to_vec()
+    }
+
+    #[test]
+    fn the_ledger_reads_entries_that_are_archived_and_deleted_in_the_step_of_their_commit() {
+        let (medium, dir) = (Arc::new(Mutex::new(Medium::default())), Path::new(DATA).join(ZNODES));
+        let disk = SimDisk::mount(&medium);
+        let path = |base: i64, suffix: &str| dir.join(format!("{base:020}.{suffix}"));
+        disk.create_dir_all(&dir).unwrap();
+        disk.write_file_atomic(&path(0, "log"), &[control_batch(0), control_batch(1)].concat()).unwrap();
+        disk.write_file_atomic(&path(2, "log"), &control_batch(2)).unwrap();
+        disk.rename(&path(0, "log"), &path(0, "log.history")).unwrap();
+        disk.remove_file(&path(0, "log.history")).unwrap();
+
+        let medium = medium.lock();
+        let live = segments(&medium.list(&dir));
+        let gap = Ledger::default().follow(0, &live, &[], 0, 3, 0).unwrap_err();
+        assert_eq!(gap, "node 0 goes from 0 to 2 in __znodes");
+        let mut ledger = Ledger::default();
+        assert_eq!(ledger.follow(0, &live, &medium.archived_segments(), 0, 3, 0), Ok(3));
+        assert_eq!(ledger.end(), 3);
+    }
+}
