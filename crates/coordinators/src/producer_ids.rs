@@ -7,8 +7,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// A block of ids, or why there is none.
-pub type ProducerIdBlock<'a> = Pin<Box<dyn Future<Output = Result<RangeInclusive<i64>, String>> + Send + 'a>>;
+/// A block of ids, if one is available.
+pub type ProducerIdBlock<'a> = Pin<Box<dyn Future<Output = Option<RangeInclusive<i64>>> + Send + 'a>>;
 
 /// Allocates blocks of producer ids. Implemented by the controller.
 pub trait ProducerIdBlocks: Send + Sync + 'static {
@@ -23,10 +23,14 @@ impl ProducerIdBlocks for controller::Controller {
             let mut leases = self.lease();
             let block = tokio::select! {
                 biased;
-                _ = leases.wait_for(|lease| *lease == Lease::None) => Err("the broker has no contact with the quorum".to_owned()),
-                block = self.producer_id_block() => block.map_err(|error| error.to_string()),
-            }?;
-            Ok(block.start..=block.end - 1)
+                // The broker has logged the loss of its lease, and clients retry often.
+                _ = leases.wait_for(|lease| *lease == Lease::None) => return None,
+                block = self.producer_id_block() => block,
+            };
+            let block = block
+                .inspect_err(|reason| tracing::warn!(%reason, "cannot allocate a block of producer IDs"))
+                .ok()?;
+            Some(block.start..=block.end - 1)
         })
     }
 }
@@ -64,11 +68,7 @@ impl ProducerIds {
             if let Some(id) = left.as_mut().and_then(Iterator::next) {
                 return Ok(id);
             }
-            let block = self.blocks.next_block().await.map_err(|reason| {
-                tracing::warn!(reason, "cannot allocate a block of producer IDs");
-                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
-            })?;
-            *left = Some(block);
+            *left = Some(self.blocks.next_block().await.ok_or(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?);
         }
     }
 }
@@ -84,12 +84,7 @@ mod tests {
     impl ProducerIdBlocks for Blocks {
         fn next_block(&self) -> ProducerIdBlock<'_> {
             let first = self.0.fetch_add(2, Ordering::Relaxed);
-            Box::pin(async move {
-                match first {
-                    0..4 => Ok(first..=first + 1),
-                    _ => Err("no more".to_owned()),
-                }
-            })
+            Box::pin(async move { (first < 4).then_some(first..=first + 1) })
         }
     }
 

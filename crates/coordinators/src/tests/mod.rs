@@ -16,7 +16,7 @@ struct Ids(AtomicI64);
 impl ProducerIdBlocks for Ids {
     fn next_block(&self) -> ProducerIdBlock<'_> {
         let first = self.0.fetch_add(10, Ordering::Relaxed);
-        Box::pin(async move { Ok(first..=first + 9) })
+        Box::pin(async move { Some(first..=first + 9) })
     }
 }
 
