@@ -64,13 +64,16 @@ def end_offset(consumer, name, partition=0, timeout=30.0):
 
 
 def _watermarks(consumer, name, partition, timeout):
-    """The partition's first and next offset, or None if leadership has just moved: librdkafka does not retry this request."""
+    """The partition's first and next offset, or None while its leader is missing or moves: librdkafka retries in neither case."""
     try:
         return consumer.get_watermark_offsets(TopicPartition(name, partition), timeout=timeout)
     except KafkaException as error:
-        if error.args[0].code() != KafkaError.NOT_LEADER_FOR_PARTITION:
+        # librdkafka reports a partition without a leader as unknown.
+        if error.args[0].code() not in (KafkaError.NOT_LEADER_FOR_PARTITION, KafkaError._UNKNOWN_PARTITION):
             raise
-        consumer.list_topics(name, timeout=timeout)
+        partitions = consumer.list_topics(name, timeout=timeout).topics[name].partitions
+        if error.args[0].code() == KafkaError._UNKNOWN_PARTITION and partition not in partitions:
+            raise
         return None
 
 
