@@ -90,9 +90,11 @@ impl Simulation {
         self.setup.nodes - self.draining_nodes(cluster).len() < REPLICATION_FACTOR.min(self.setup.nodes)
     }
 
-    /// Whether the balancer may move a partition that was just reassigned to these nodes.
+    /// Whether the balancer may move a partition that was just reassigned to these nodes. Without a controller, all views can
+    /// lack the drain or the balancing that a step has requested.
     pub(super) fn may_move_again(&self, cluster: usize, replicas: &[i32]) -> bool {
-        self.draining_nodes(cluster).iter().any(|node| replicas.contains(&(*node as i32)))
+        (self.clusters[cluster].balancing.was_requested && self.controller_view(cluster).is_none())
+            || self.draining_nodes(cluster).iter().any(|node| replicas.contains(&(*node as i32)))
             || self.controllers(cluster).any(|it| is_balancing(&it.view()))
     }
 
