@@ -11,7 +11,7 @@ use kafka_wire::messages::{
 use kafka_wire::{ErrorCode, Response, Str};
 
 /// An offset that no partition reaches.
-const BEYOND_END: i64 = 1_000_000;
+pub(super) const BEYOND_END: i64 = 1_000_000;
 /// How long a fetch of that offset may wait without an error.
 const RESET_MS_MAX: u64 = 5_000;
 const SESSION_TIMEOUT_MS: i32 = 1_000;

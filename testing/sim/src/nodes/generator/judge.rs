@@ -3,6 +3,7 @@
 //! Invariant: an acknowledged record may be absent only if its deletion was requested, a fault has destroyed every copy, or a failover
 //! or a restore has reported its loss. What the product says is evidence only of what the operator was told. A restore of only the znodes
 //! can remove whole partitions, but no record of a partition that remains.
+use super::consumers::BEYOND_END;
 use super::group_commands::judge_share_changes;
 use super::model::{Check, Finding, Incarnation, Model, NO_OFFSET, Outcome, Partition, Topic, WriteId};
 use super::observation::{Observation, ObservedPartition, ObservedTopic, Visibility};
@@ -720,6 +721,10 @@ fn judge_groups(topic: &Topic, observed: &ObservedTopic, occasion: &Occasion, fi
             }
             let (reached, is_lost) = match occasion {
                 Occasion::Failover(failover) if failover.doubts_topic(*group, name, index) => continue,
+                // A failover lowers offsets only in copies. In the cluster's own topic, a reset beyond the end remains.
+                Occasion::Failover(failover) if found == BEYOND_END && failover.names_own_topic(name) => {
+                    (position.reached, false)
+                }
                 Occasion::Failover(failover) => (
                     // There is no record to skip below the log start offset.
                     position.reached.min(observed.end).max(observed.start),
