@@ -109,13 +109,15 @@ impl Simulation {
             }
             let waited_ms = self.hosts.now_ms.saturating_sub(as_of_ms);
             let status = self.link_status(cluster)?.flatten();
-            let is_confirmed = |it: &LinkStatus| {
-                let is_within =
-                    |lag_ms: Option<i64>| lag_ms.is_some_and(|ms| ms.unsigned_abs() + MARGIN_MS <= waited_ms);
-                is_within(it.exact_lag_ms) && is_within(it.exact_metadata_lag_ms)
-            };
+            let is_within =
+                |lag_ms: Option<i64>| lag_ms.is_some_and(|ms| ms.unsigned_abs() + MARGIN_MS <= waited_ms);
+            let is_confirmed =
+                |it: &LinkStatus| is_within(it.exact_lag_ms) && is_within(it.exact_metadata_lag_ms);
             let is_waiting = status.as_ref().is_some_and(waits_for_operator);
-            self.link.has_accident = is_waiting;
+            // The status can show a deletion only if the link has read the source's metadata since then.
+            if is_waiting || status.as_ref().is_some_and(|it| is_within(it.exact_metadata_lag_ms)) {
+                self.link.has_accident = is_waiting;
+            }
             let errors: &[String] = status.as_ref().map_or(&[], |it| &it.errors);
             if errors.iter().any(|it| self.awaits_killed_member(cluster, began_ms, it)) {
                 end_ms = self.hosts.now_ms + TIMEOUT_MS;
