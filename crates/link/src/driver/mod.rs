@@ -77,6 +77,8 @@ pub(super) struct Driver {
     checkpointed_at: Option<Instant>,
     /// The generation of the link in which the share groups were last found to list all their start offsets.
     share_listing_generation: Option<i64>,
+    /// The offsets in `__consumer_offsets` up to which the stored topic check covers every deletion of a group's offset.
+    searched_ends: Option<Vec<i64>>,
 }
 
 impl Driver {
@@ -87,6 +89,7 @@ impl Driver {
             source: None,
             checkpointed_at: None,
             share_listing_generation: None,
+            searched_ends: None,
             context,
             runtime,
         }
@@ -152,6 +155,7 @@ impl Driver {
             let copied = self.copy_metadata(&link).await;
             let link = self.store_missing_topics(&link).await?;
             let link = self.check_topics(&link).await?;
+            let link = self.store_check_after_deletions(link).await?;
             let remembered = self.remember_source(&link, copied.is_ok()).await;
             copied?;
             self.keep_epochs_ahead(&*remembered?).await?;

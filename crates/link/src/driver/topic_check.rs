@@ -5,11 +5,14 @@
 //! Tested in `compat/links/test_standby_groups.py` and `testing/sim/regressions/failover-with-a-recreated-topic.steps`.
 use super::{Driver, Result};
 use crate::sync::unchanged_topics;
-use client::kafka::{Isolation, Kafka, OffsetSpec};
+use base::Workers;
+use client::kafka::{Fetched, Isolation, Kafka, OffsetSpec, Reader, Span};
 use controller::ClusterLevel;
 use controller::link::{LinkView, LinkedTopic, TopicCheck};
 use controller::view::OFFSETS_TOPIC;
 use kafka_wire::messages::ApiVersionsRequest;
+use kafka_wire::{Bytes, OffsetsTopicKey};
+use log::{RecordFault, Scratch};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +21,8 @@ use tokio::time::timeout;
 /// How long a check may take, and how long in a failover.
 const TIMEOUT: Duration = Duration::from_secs(5);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the search for deleted offsets may take.
+const SEARCH_TIMEOUT: Duration = Duration::from_millis(500);
 const GONE: &str = "the source has deleted or recreated the topic";
 
 impl Driver {
@@ -42,6 +47,26 @@ impl Driver {
             check if check == link.topic_check => Ok(link),
             check => self.change(&link, |it| it.topic_check = check).await,
         }
+    }
+
+    /// Stores the last check if a group's offset may have been deleted since the stored one. A failover by a new controller without
+    /// the source would otherwise restore that offset. Commits alone cause no write.
+    pub(super) async fn store_check_after_deletions(&mut self, link: Arc<LinkView>) -> Result<Arc<LinkView>> {
+        let (Some(stored), Some(last)) = (&link.topic_check, &self.sync.topic_check) else { return Ok(link) };
+        let (starts, ends) = (self.searched_ends.as_ref().unwrap_or(&stored.end_offsets), &last.end_offsets);
+        let is_covered = *ends == stored.end_offsets || ends == starts || {
+            let search = has_deletion(&self.context.local, self.context.world.workers, starts, ends);
+            timeout(SEARCH_TIMEOUT, search).await == Ok(Some(false))
+        };
+        let ends = ends.clone();
+        let link = if is_covered {
+            link
+        } else {
+            base::mark!("link.topic_check_stored_early");
+            self.store_topic_check(link).await?
+        };
+        self.searched_ends = Some(ends);
+        Ok(link)
     }
 
     /// In a failover, once nothing is copied any more: a source that still responds decides about all remaining commits.
@@ -109,4 +134,39 @@ async fn end_offsets(kafka: &Kafka, partitions: usize) -> Option<Vec<i64>> {
 async fn has_reached(local: &Kafka, ends: &[i64]) -> bool {
     let ours = end_offsets(local, ends.len()).await;
     ours.is_some_and(|ours| ours.iter().zip(ends).all(|(ours, theirs)| ours >= theirs))
+}
+
+/// Whether the copy of `__consumer_offsets` deletes a group's offset between these positions; `None` if it cannot be read that far.
+async fn has_deletion(local: &Kafka, workers: Workers, starts: &[i64], ends: &[i64]) -> Option<bool> {
+    if !has_reached(local, ends).await {
+        return None;
+    }
+    let starts = starts.iter().copied().chain(std::iter::repeat(0));
+    let spans = starts.zip(ends).map(|(from, end)| Span { from, until: Some(*end) });
+    let mut reader = Reader::new(local, OFFSETS_TOPIC, (0..).zip(spans).collect(), Isolation::Uncommitted);
+    while let Some(fetched) = reader.next().await.ok()? {
+        if workers.blocking(move || deletes_offset(&fetched)).await.ok()?.ok()? {
+            return Some(true);
+        }
+    }
+    Some(false)
+}
+
+fn deletes_offset(fetched: &Fetched) -> std::result::Result<bool, RecordFault> {
+    let is_offset = |key: &[u8]| {
+        matches!(OffsetsTopicKey::decode(Bytes::copy_from_slice(key)), Ok(Some(OffsetsTopicKey::Offset(_))))
+    };
+    let mut scratch = Scratch::new();
+    for batch in fetched.batches.iter().filter(|it| !it.header().is_control()) {
+        for record in batch.records(&mut scratch)? {
+            let record = record?;
+            if record.value.is_none()
+                && fetched.offsets.contains(&record.offset)
+                && record.key.is_some_and(is_offset)
+            {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
