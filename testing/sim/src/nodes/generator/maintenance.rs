@@ -89,7 +89,7 @@ impl Simulation {
         // A restore across changes of the voters can leave two quorums.
         self.backup = None;
         self.disturb(cluster);
-        let kafka = self.command_client(cluster);
+        let (kafka, mut is_removed) = (self.command_client(cluster), false);
         let result = self.complete(async {
             let Some(quorum) = kafka.quorum().await? else { return Ok("unchanged") };
             let voters = quorum.replicas.iter().filter(|it| it.is_voter).count();
@@ -97,10 +97,19 @@ impl Simulation {
                 Some(it) if !it.is_voter => {
                     kafka.add_voter(it, "PEERS", &address(node)).await.map(|()| "a voter")
                 }
-                Some(it) if voters > 3 => kafka.remove_voter(it).await.map(|()| "an observer"),
+                Some(it) if voters > 3 => {
+                    is_removed = true;
+                    kafka.remove_voter(it).await.map(|()| "an observer")
+                }
                 _ => Ok("unchanged"),
             }
         })?;
+        let removed_voters = &mut self.clusters[cluster].removed_voters;
+        if is_removed {
+            removed_voters.insert(node);
+        } else if matches!(result, Ok("a voter")) {
+            removed_voters.remove(&node);
+        }
         Ok(result.map_or_else(|error| error.to_string(), |role| format!("node {node} is {role}")))
     }
 }

@@ -83,6 +83,8 @@ pub(super) struct Cluster {
     pub(super) may_need_take_over: bool,
     /// The node that may have lost records since the cluster was last healthy.
     pub(super) degraded_node: Option<usize>,
+    /// The nodes whose removal from the voters was requested, until they are added again.
+    pub(super) removed_voters: BTreeSet<usize>,
     pub(super) balancing: Balancing,
 }
 

@@ -83,8 +83,11 @@ impl Simulation {
         let is_cut = |from: usize, to: usize| self.hosts.cuts.contains(&(u64::MAX, from, to));
         // An observer or a removed node may have no replica.
         let voters = nodes.clone().take(self.hosts.plan.settings.voters);
-        let removed = &self.clusters[cluster].balancing.removed_nodes;
-        let of_node = voters.filter(|node| !removed.contains(node)).find_map(|node| {
+        let known = &self.clusters[cluster];
+        let is_removed = |node: &usize| {
+            known.balancing.removed_nodes.contains(node) || known.removed_voters.contains(node)
+        };
+        let of_node = voters.filter(|node| !is_removed(node)).find_map(|node| {
             let host = &self.hosts.all[node];
             let state = match () {
                 () if host.stays_down => "is down",
