@@ -40,13 +40,13 @@ impl Evidence {
         }
     }
 
-    /// The multiple of the heartbeat timeout after which the broker decides, so that better evidence goes first. Brokers other
-    /// than the controller begin to wait one timeout later.
+    /// The multiple of the heartbeat timeout after which the broker decides, so that better evidence goes first, also that of
+    /// the original of a copy. Brokers other than the controller begin to wait one timeout later.
     pub(super) fn timeouts(self, known_locations: usize) -> u64 {
         match self {
-            Evidence::Moved if known_locations > 1 => 2,
+            Evidence::Same | Evidence::Foreign => 1,
             Evidence::NewDisk if known_locations > 1 => 5,
-            Evidence::Same | Evidence::Moved | Evidence::NewDisk | Evidence::Foreign => 1,
+            Evidence::Moved | Evidence::NewDisk => 2,
             Evidence::SameAddresses => 4,
             Evidence::Unrecorded => 6,
         }
@@ -98,6 +98,12 @@ mod tests {
             Evidence::Unrecorded,
         ];
         assert!(order.windows(2).all(|pair| pair[0].timeouts(3) < pair[1].timeouts(3)));
-        assert_eq!(Evidence::NewDisk.timeouts(1), 1);
+    }
+
+    #[test]
+    fn a_copy_of_a_standalone_node_decides_after_its_restarted_original() {
+        for copy in [Evidence::Moved, Evidence::NewDisk] {
+            assert_eq!(copy.timeouts(1), 2 * Evidence::Same.timeouts(1));
+        }
     }
 }
