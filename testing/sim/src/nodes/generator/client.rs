@@ -89,6 +89,8 @@ pub(super) struct Client {
     /// After this time it repeats no request.
     pub(super) deadline_ms: u64,
     pub(super) timeout: Duration,
+    /// When the last fault before its creation ended.
+    pub(super) faults_ended_ms: u64,
     /// The node whose clock is wrong, or the nodes that can forward a write to it.
     pub(super) wrong_clocks: Range<usize>,
     /// It selects the cluster for each request of a long-running application.

@@ -14,6 +14,8 @@ use kafka_wire::{ErrorCode, Response, Str};
 pub(super) const BEYOND_END: i64 = 1_000_000;
 /// How long a fetch of that offset may wait without an error.
 const RESET_MS_MAX: u64 = 5_000;
+/// How long after a fault a link can wait for a lost request for the source's metadata.
+const LOST_REQUEST_MS: u64 = 5_000;
 const SESSION_TIMEOUT_MS: i32 = 1_000;
 /// The errors after which a member joins again.
 const REJOINED: [ErrorCode; 5] = [
@@ -38,7 +40,8 @@ impl Client {
     ) -> Result<Option<(Incarnation, i64)>, Failure> {
         self.model.borrow_mut().groups.insert(group);
         let committed = self.committed_offset(group, name.as_str(), index, true).await?;
-        let (mut offset, began_ms) = (committed.max(0), self.now_ms());
+        let mut offset = committed.max(0);
+        let began_ms = self.now_ms().max(self.faults_ended_ms + LOST_REQUEST_MS);
         let data = loop {
             match self.fetch(name.as_str(), index, offset, true).await {
                 Err(it)

@@ -94,8 +94,7 @@ impl Simulation {
     }
 
     fn await_copy(&mut self, cluster: usize, at_once: bool) -> Outcome {
-        let calm_ms = self.clusters.iter().filter_map(|it| it.calm_since_ms).max().unwrap_or(0);
-        let as_of_ms = self.changed_ms.max(calm_ms).max(self.link_restored_ms) + 1;
+        let as_of_ms = self.changed_ms.max(self.faults_ended_ms()) + 1;
         if !at_once {
             self.wait((as_of_ms + STATUS_AGE_MS).saturating_sub(self.hosts.now_ms))?;
         }

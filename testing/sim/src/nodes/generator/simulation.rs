@@ -269,6 +269,11 @@ impl Simulation {
         !self.is_link_cut && (0..self.cluster_count()).all(|cluster| self.is_calm(cluster))
     }
 
+    /// When a cluster or the connection between the clusters last recovered from faults.
+    pub(super) fn faults_ended_ms(&self) -> u64 {
+        self.clusters.iter().filter_map(|it| it.calm_since_ms).fold(self.link_restored_ms, u64::max)
+    }
+
     /// The state of the link on the cluster that does not order the writes, if it copies.
     pub(super) fn standby(&self) -> Option<LinkState> {
         self.clusters[1 - self.active].link.filter(|state| state.is_mirror())
@@ -354,6 +359,7 @@ impl Simulation {
             model: self.model.clone(),
             deadline_ms: self.hosts.now_ms + ms,
             timeout: Duration::from_millis(2_500),
+            faults_ended_ms: self.faults_ended_ms(),
             wrong_clocks: self.wrong_clock.map_or(0..0, |(node, _)| {
                 let may_forward = cluster != self.active && self.hosts.nodes_of(self.active).contains(&node);
                 if may_forward { self.hosts.nodes_of(cluster) } else { node..node + 1 }
