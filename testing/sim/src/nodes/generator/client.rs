@@ -100,6 +100,8 @@ pub(super) struct Client {
     pub(super) lookups: usize,
     /// The node that got the last request.
     pub(super) last_node: usize,
+    /// How many attempts went to a node in `wrong_clocks`.
+    pub(super) attempts_at_wrong_clocks: u64,
     /// How many attempts have an unknown outcome.
     pub(super) unknown_outcomes: u64,
     /// How many requests it has repeated.
@@ -174,6 +176,7 @@ impl Client {
         };
         let (id, api) = (self.id, request.api());
         self.last_node = node;
+        self.attempts_at_wrong_clocks += u64::from(self.wrong_clocks.contains(&node));
         let response = self.call(node, request, version, self.timeout).await;
         let error = response.as_ref().map(error_of);
         let is_unknown = |it| [ErrorCode::REQUEST_TIMED_OUT, ErrorCode::NETWORK_EXCEPTION].contains(&it);

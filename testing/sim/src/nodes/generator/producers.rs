@@ -128,7 +128,8 @@ impl Client {
                 ..Default::default()
             }],
         };
-        let target = Target::Leader(name.as_str(), index);
+        let (target, earlier_attempts) =
+            (Target::Leader(name.as_str(), index), self.attempts_at_wrong_clocks);
         let response = match self.send(target, request, if producer.is_v2 { 12 } else { 9 }).await {
             Ok(Response::Produce(response)) => response,
             Ok(other) => unreachable!("{other:?}"),
@@ -145,7 +146,8 @@ impl Client {
         let nearest_ms = result.log_append_time_ms.clamp(timestamp, EPOCH_MS + self.now_ms() as i64);
         let error_ms = result.log_append_time_ms.abs_diff(nearest_ms);
         let error_ms_max = TIMESTAMP_ERROR_MS_MAX + self.model.borrow().clock_error_ms;
-        if name == TopicName::Stamped && result.log_append_time_ms >= 0 && error_ms > error_ms_max {
+        let is_stamped = name == TopicName::Stamped && result.log_append_time_ms >= 0;
+        if is_stamped && error_ms > error_ms_max && self.attempts_at_wrong_clocks == earlier_attempts {
             self.report_timestamp(format!("stamps {name}-{index} with a time that is {error_ms} ms off"));
         }
         Ok(())

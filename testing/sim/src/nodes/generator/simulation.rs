@@ -368,6 +368,7 @@ impl Simulation {
             routes: BTreeMap::new(),
             lookups: self.clients as usize,
             last_node: 0,
+            attempts_at_wrong_clocks: 0,
             unknown_outcomes: 0,
             retries: 0,
         }
