@@ -716,7 +716,9 @@ fn judge_groups(topic: &Topic, observed: &ObservedTopic, occasion: &Occasion, fi
                 continue;
             }
             let in_stray = topic.reached_in_strays.get(&(index, *group));
-            if position.committed == NO_OFFSET && in_stray.is_some_and(|it| found <= observed.end.min(*it)) {
+            // A reset beyond the end was the operator's request, and returns with its partition.
+            let is_possible = found <= observed.end || found == BEYOND_END;
+            if position.committed == NO_OFFSET && is_possible && in_stray.is_some_and(|it| found <= *it) {
                 continue;
             }
             let (reached, is_lost) = match occasion {
