@@ -40,8 +40,8 @@ impl Evidence {
         }
     }
 
-    /// The multiple of the heartbeat timeout after which the broker decides, so that better evidence goes first, also that of
-    /// the original of a copy. Brokers other than the controller begin to wait one timeout later.
+    /// The multiple of the heartbeat timeout after which the broker decides, so that better evidence goes first. A copy at
+    /// another location thus waits longer than its original. Brokers other than the controller begin to wait one timeout later.
     pub(super) fn timeouts(self, known_locations: usize) -> u64 {
         match self {
             Evidence::Same | Evidence::Foreign => 1,
