@@ -1,6 +1,8 @@
 """Jobs of released versions continue from their stored state, and write what their version wrote."""
 
 import json
+import re
+import time
 
 import pytest
 import version1
@@ -10,6 +12,11 @@ from confluent_kafka.admin import NewTopic
 from querying import TIMEOUT, Record, fresh
 
 
+def seen_now(state):
+    """Deduplication stores when it first saw a key, and forgets the key after `state_ttl`. The fixtures are older than that."""
+    return re.sub(r"^\[\d{13},", f"[{int(time.time() * 1000)},", state)
+
+
 @pytest.mark.parametrize("version", [version1, version2], ids=["1", "2"])
 def test_stored_jobs_keep_their_state_and_their_output_format(jobs, version):
     stored = json.loads(version.FIXTURE.read_text())
@@ -17,7 +24,7 @@ def test_stored_jobs_keep_their_state_and_their_output_format(jobs, version):
     for name, job in stored.items():
         state, (topic,) = f"_sql-{name}-state", json.loads(job["znode"])["tables"]
         jobs.admin.create_topics([NewTopic(state, 1, 1)])[state].result(TIMEOUT)
-        jobs.write(state, [Record(value.encode(), key) for key, value in job["state"].items()])
+        jobs.write(state, [Record(seen_now(value).encode(), key) for key, value in job["state"].items()])
         consumer = Consumer({**jobs.settings, "group.id": f"_sql-{name}"})
         consumer.commit(offsets=[TopicPartition(topic, 0, 1)], asynchronous=False)
         consumer.close()
