@@ -187,7 +187,13 @@ impl Log {
         if let Some(entry) = self.leader_epochs().iter().find(|entry| entry.epoch > current_epoch) {
             let reason =
                 format!("it has leader epoch {}, but the partition is in epoch {current_epoch}", entry.epoch);
-            self.integrity.has_future_epoch.store(true, Ordering::Release);
+            // If the batches contradict the entry, only the checkpoint is corrupt, and a repair fetches the same records again.
+            let ends =
+                [self.first_header_from(entry.start_offset), self.last_header_before(self.log_end_offset())];
+            if !ends.iter().all(|it| it.is_some_and(|header| header.partition_leader_epoch <= current_epoch))
+            {
+                self.integrity.has_future_epoch.store(true, Ordering::Release);
+            }
             self.record_corruption(entry.start_offset, &LogError::corrupt(&self.dir, 0, reason));
         }
     }

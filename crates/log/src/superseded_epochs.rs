@@ -43,13 +43,13 @@ impl Log {
     }
 
     /// The unverified header of the first batch that ends at or after `offset`, if it is readable.
-    fn first_header_from(&self, offset: i64) -> Option<BatchHeader> {
+    pub(crate) fn first_header_from(&self, offset: i64) -> Option<BatchHeader> {
         let found = self.segments_from(offset).iter().find_map(|it| it.locate(offset).transpose());
         Some(found?.ok()?.header)
     }
 
     /// The unverified header of the last readable batch that starts before `offset`.
-    fn last_header_before(&self, offset: i64) -> Option<BatchHeader> {
+    pub(crate) fn last_header_before(&self, offset: i64) -> Option<BatchHeader> {
         let segments = self.segments_from(self.log_start_offset());
         segments.iter().rev().filter(|segment| segment.base_offset < offset).find_map(|segment| {
             let mut scan = segment.headers_from(offset - 1).ok()?;

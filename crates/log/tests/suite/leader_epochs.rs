@@ -174,6 +174,32 @@ fn the_repair_of_a_log_without_records_removes_its_wrong_epoch() {
 }
 
 #[test]
+fn a_future_epoch_is_reported_as_a_loss_unless_the_batches_contradict_it() {
+    let reports_loss = |bench: &Bench, log: Log| {
+        log.check_leader_epochs(1);
+        log.set_corrupt_segments_aside(log.refetch_offset().unwrap()).unwrap();
+        assert_eq!(log.latest_epoch(), None);
+        bench.world.problems.list().iter().any(|it| it.kind == "records_set_aside")
+    };
+    for (epochs, checkpoint, is_reported) in [
+        (&[0, 0][..], "0\n1\n8 0\n", false),
+        (&[0, 1, 1][..], "0\n2\n0 0\n9 1\n", false),
+        (&[0, 9, 9][..], "0\n2\n0 0\n9 1\n", true),
+    ] {
+        let bench = Bench::new();
+        written(&bench, epochs, false).close().unwrap();
+        std::fs::write(bench.log_path().join(CHECKPOINT), checkpoint).unwrap();
+        let log = bench.open_with(true, epochs.len() as i64);
+        assert_eq!(reports_loss(&bench, log), is_reported, "{epochs:?}");
+    }
+    // No batch contradicts an epoch without records.
+    let bench = Bench::new();
+    let log = written(&bench, &[0, 0], false);
+    log.start_epoch(9).unwrap();
+    assert!(reports_loss(&bench, log));
+}
+
+#[test]
 fn a_lower_epoch_after_deleted_records_survives_a_crash() {
     // The stored log start offset can be outdated after a crash.
     for (forgets_epoch, log_start_offset) in [(true, 2), (true, 0), (false, 2), (false, 0)] {
