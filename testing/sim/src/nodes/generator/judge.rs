@@ -529,6 +529,20 @@ impl Model {
         self.topic(incarnation).rewound_groups.extend(rewound);
     }
 
+    /// Nothing identifies a written-back topic without records. If the link held it, it can be an earlier topic of that name, and
+    /// have the retention that was requested for that one.
+    fn note_earlier_retention(&mut self, incarnation: Incarnation, held: &ObservedTopic) {
+        let Some(ms) = held.settings.get("retention.ms").and_then(|it| it.parse::<u64>().ok()) else {
+            return;
+        };
+        let name = self.topic(incarnation).name;
+        let mut earlier = self.history.topics.range(..incarnation).map(|(_, topic)| topic);
+        if earlier.any(|it| it.name == name && it.retention_ms.is_some_and(|shortest| shortest <= ms)) {
+            let retention_ms = &mut self.topic(incarnation).retention_ms;
+            *retention_ms = Some(retention_ms.map_or(ms, |shortest| shortest.min(ms)));
+        }
+    }
+
     /// A topic that the link has not copied back is an outdated copy, which can end between a record and its marker.
     fn note_unfinished_records(&mut self, outdated: &ObservedTopic) {
         let records = outdated.partitions.iter().flat_map(|it| it.records.values());
@@ -579,9 +593,12 @@ impl Model {
             if has_returned && matches!(occasion, Occasion::Switch) {
                 self.note_unfinished_records(observed);
             }
-            self.topic_ids.insert(observed.id, incarnation);
+            let has_new_id = self.topic_ids.insert(observed.id, incarnation).is_none();
             current.insert(*name, incarnation);
-            if matches!(occasion, Occasion::Failover(_)) {
+            if let Occasion::Failover(failover) = occasion {
+                if has_new_id && failover.was_held(name.as_str()) && self.owners(observed).is_empty() {
+                    self.note_earlier_retention(incarnation, observed);
+                }
                 self.note_rewound_groups(incarnation, observed.partitions.len());
             }
             let topic = self.topic(incarnation);
