@@ -24,7 +24,7 @@ pub(crate) struct Integrity {
     corrupt_offset: AtomicI64,
     /// Whether the problem is raised.
     is_reported: AtomicBool,
-    /// Whether the log has a leader epoch that its partition has not reached, so that a repair may remove another history.
+    /// Whether the batches may have a leader epoch that the partition has not reached, so that a repair may remove another history.
     pub(crate) has_future_epoch: AtomicBool,
     /// Records below this offset were written by an earlier process.
     pub(crate) inherited_end: AtomicI64,
