@@ -64,6 +64,17 @@ def test_a_round_trip_keeps_the_records_that_the_old_cluster_has_deleted(cluster
     assert [values(west, name) for name in names] == expected
 
 
+def test_a_promotion_names_the_deleted_records_that_the_delete_delay_has_kept(cluster):
+    east, west = linked(cluster, "trimmed", "whole")
+    delete_records(east, "trimmed", 4)
+    warnings = west.cli.json("link", *PROMOTE)["warnings"]
+    (warning,) = [it for it in warnings if "keeps records that the source has deleted" in it]
+    assert warning.endswith(": trimmed-0 before offset 4")
+    assert len(values(west, "trimmed")) == 10
+    west.cli("topic", "delete-records", "trimmed", "--before", "4", "--yes")
+    assert values(west, "trimmed") == values(east, "trimmed")
+
+
 def test_a_fail_back_delays_and_sets_aside_what_only_the_old_cluster_has(cluster):
     east, west = linked(cluster, "trimmed", "overtaken")
     west.link("failover", "--yes")

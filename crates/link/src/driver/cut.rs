@@ -31,6 +31,15 @@ pub(super) type Cut = BTreeMap<Arc<str>, Vec<i64>>;
 /// The offsets below the log start offset of the cluster that takes the writes over that the other one has, by topic and partition.
 pub(super) type LaterStarts = BTreeMap<(String, i32), Range<i64>>;
 
+/// A cut, and how the log start offsets differ at it.
+struct FoundCut {
+    ends: Cut,
+    /// The offsets that retention may have deleted since the verification in the cluster that takes the writes over.
+    tolerated: Vec<String>,
+    /// See [`undeleted_offsets`].
+    undeleted: Vec<String>,
+}
+
 pub(super) fn check_pause_timeout(requested_ms: u64) -> Result<()> {
     match requested_ms > 0 && Duration::from_millis(requested_ms) <= PAUSE_MAX {
         true => Ok(()),
@@ -49,9 +58,10 @@ impl Driver {
         let verified = (!run.options.accept_data_loss).then_some(&run.later_starts);
         loop {
             match self.try_cut(source, &run.link, verified).await {
-                Ok((cut, tolerated)) => {
+                Ok(FoundCut { ends, tolerated, undeleted }) => {
                     run.warnings.extend(warn_of_tolerated(&tolerated));
-                    return Ok(cut);
+                    run.undeleted = undeleted;
+                    return Ok(ends);
                 }
                 Err(error @ DriverError::DataLoss(_)) => return Err(error),
                 Err(error) => run.obstacle = error.to_string(),
@@ -68,13 +78,12 @@ impl Driver {
         Ok(later_starts(link, &starts, &status::collect(&self.context, link).await.partitions))
     }
 
-    /// Also returns the offsets that retention may have deleted since the verification.
     async fn try_cut(
         &self,
         source: &Kafka,
         link: &LinkView,
         verified: Option<&LaterStarts>,
-    ) -> Result<(Cut, Vec<String>)> {
+    ) -> Result<FoundCut> {
         let names = compared_topics(link);
         let cluster = self.identified_topics(source, link, &names).await?;
         let read = |timestamp| source_offsets(source, &cluster, &names, timestamp);
@@ -100,7 +109,11 @@ impl Driver {
         let after = source_offsets(source, &cluster, &names, LATEST).await?;
         match before.iter().find(|(topic, offsets)| after.get(*topic) != Some(offsets)) {
             Some((topic, _)) => Err(format!("the source is still receiving writes to {topic}").into()),
-            None => Ok((after, tolerated)),
+            None => Ok(FoundCut {
+                ends: after,
+                tolerated,
+                undeleted: undeleted_offsets(link, &starts, &partitions),
+            }),
         }
     }
 
@@ -173,6 +186,18 @@ fn later_starts(link: &LinkView, source_starts: &Cut, partitions: &[PartitionSta
         (!offsets.is_empty()).then(|| ((it.topic.clone(), it.partition), offsets))
     };
     partitions.iter().filter(|it| !is_coordinator_topic(&it.topic)).filter_map(missing).collect()
+}
+
+/// The offsets that the source has deleted and a promoted copy keeps, usually because of the delete delay. A demotion instead
+/// repeats this cluster's deletions at the source.
+fn undeleted_offsets(link: &LinkView, source_starts: &Cut, partitions: &[PartitionStatus]) -> Vec<String> {
+    let describe = |it: &PartitionStatus| {
+        let (here, at_source) =
+            (it.start_offset?, *source_starts.get(&*it.topic)?.get(it.partition as usize)?);
+        (here < at_source).then(|| format!("{} before offset {at_source}", name_of(it)))
+    };
+    let copies = partitions.iter().filter(|it| link.state.copies() && !is_coordinator_topic(&it.topic));
+    copies.filter_map(describe).collect()
 }
 
 /// The differences that are new or have grown since the verification.
@@ -290,6 +315,19 @@ mod tests {
             let expected = LaterStarts::from([(("orders".to_owned(), index), offsets)]);
             assert_eq!(later_starts(&link, &starts, &local), expected);
         }
+    }
+
+    #[test]
+    fn only_a_promotion_keeps_records_that_the_source_has_deleted() {
+        let starts = Cut::from([("orders".into(), vec![10, 10, 10, 10])]);
+        let local = (0..).zip([Some(9), Some(10), Some(11), None]).map(|(partition, start_offset)| {
+            PartitionStatus { topic: "orders".into(), partition, start_offset, ..Default::default() }
+        });
+        let (local, mut link) = (Vec::from_iter(local), LinkView::default());
+        link.record.state = LinkState::Switching;
+        assert_eq!(undeleted_offsets(&link, &starts, &local), ["orders-0 before offset 10"]);
+        link.record.state = LinkState::Demoting;
+        assert!(undeleted_offsets(&link, &starts, &local).is_empty());
     }
 
     #[test]

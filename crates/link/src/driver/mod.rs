@@ -208,6 +208,7 @@ impl Driver {
                     return Ok(Outcome::FailedOver(Box::new(run.report)));
                 }
                 warnings.extend(run.warnings);
+                warnings.extend(verification::warn_of_undeleted(&run.undeleted));
             }
         }
         self.runtime.driver_status.lock().errors.clear();

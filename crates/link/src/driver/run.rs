@@ -29,6 +29,8 @@ pub(super) struct Run {
     /// The differences between start offsets that were verified.
     pub(super) later_starts: LaterStarts,
     cut: Cut,
+    /// The offsets that the source had deleted at the cut of a promotion, and that this cluster keeps.
+    pub(super) undeleted: Vec<String>,
     /// The complete report of a failover.
     pub(super) report: FailoverReport,
     /// For the response.

@@ -37,6 +37,13 @@ pub(super) fn warn_of_tolerated(offsets: &[String]) -> Option<String> {
     })
 }
 
+/// Logs the offsets that consumers can read again after a promotion, and returns a warning. A topic with retention usually has some.
+pub(super) fn warn_of_undeleted(offsets: &[String]) -> Option<String> {
+    const TEXT: &str = "this cluster keeps records that the source has deleted. Retention removes the expired ones, and \
+                        `zoolog topic delete-records` the others";
+    (!offsets.is_empty()).then(|| format!("{TEXT}: {}", logged_and_listed(TEXT, offsets)))
+}
+
 /// A warning about the groups that get the source's offsets in a switch although `--local-groups` matches them.
 pub(super) async fn warn_of_absent_local_groups(context: &LinkContext, link: &LinkView) -> Option<String> {
     const TEXT: &str = "these groups match --local-groups but exist only at the source, so they keep its offsets. If consumers of this \
