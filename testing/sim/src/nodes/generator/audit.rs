@@ -252,6 +252,7 @@ impl Simulation {
                 }
                 Ok(observation) => {
                     let mut findings = self.model.borrow().judge(&observation, &occasion, now_ms);
+                    findings.extend(self.model.borrow().judge_left_behind(cluster, &observation, now_ms));
                     findings.extend(self.judge_znodes(cluster, &occasion));
                     findings.extend(self.judge_live_sessions(cluster));
                     findings.extend(self.judge_replicas(&observation));
@@ -275,6 +276,7 @@ impl Simulation {
                             .chain(awaited)
                             .for_each(|(check, text)| self.report(check, text));
                         self.model.borrow_mut().adopt(&observation, &occasion, now_ms);
+                        self.model.borrow_mut().left_behind[cluster] = None;
                         self.adopt_znodes(&occasion);
                         return self.check_schemas(&occasion);
                     }
@@ -369,6 +371,7 @@ impl Simulation {
         }
         self.await_link()?;
         self.check()?;
+        self.check_left_behind()?;
         self.check_local_groups()
     }
 

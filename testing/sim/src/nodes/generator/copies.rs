@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 impl Model {
     /// The topics that the link must copy.
-    fn linked_topics(&self) -> Vec<(TopicName, Incarnation)> {
+    pub(super) fn linked_topics(&self) -> Vec<(TopicName, Incarnation)> {
         let current = self.history.current.iter().map(|(name, incarnation)| (*name, *incarnation));
         current.filter(|(name, _)| self.unlinked != Some(*name)).collect()
     }

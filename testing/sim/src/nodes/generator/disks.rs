@@ -136,8 +136,9 @@ impl Simulation {
         let outcome = self.damage_disk(node, |simulation| {
             simulation.stop_nodes(if is_running { &[] } else { std::slice::from_ref(&node) }, true)?;
             simulation.corrupt_node = Some(node);
-            // As the manual says, deleted records can return if a checkpoint is corrupt.
-            simulation.model.borrow_mut().allow_deleted_records();
+            if node / simulation.setup.nodes == simulation.active {
+                simulation.model.borrow_mut().allow_unrecorded_deletions();
+            }
             let hosts = &mut simulation.hosts;
             for _ in 0..hosts.rng.between(1, FLIPS_MAX) {
                 let flip = bit_flips::flip_any(&mut hosts.all[node].medium.lock(), &mut hosts.rng);

@@ -290,17 +290,7 @@ impl Simulation {
                 })
             }
             // It waits for the write-back, and compacted topics refuse it.
-            DeleteRecords { percent, .. } => {
-                let outcome =
-                    self.attempt(cluster, false, async |it| it.delete_records(topic, percent).await);
-                // Without the partition state, a replica that is down or has a full disk misses the new log start offset.
-                let is_recorded =
-                    self.setup.level.is_none_or(|it| ClusterLevel(it) >= ClusterLevel::RECORDED_DELETIONS);
-                if !is_recorded && !self.is_calm(self.active) {
-                    model.borrow_mut().allow_deleted_records();
-                }
-                outcome
-            }
+            DeleteRecords { percent, .. } => self.delete_records(cluster, topic, percent),
             // One retention must not exceed the other.
             SetRetention { ms, .. } => {
                 self.attempt(cluster, false, async |it| it.set_retention(id, ms).await)
@@ -358,7 +348,7 @@ impl Simulation {
     }
 
     /// Runs an application. Whether it must succeed depends only on the faults that were injected.
-    fn attempt(
+    pub(super) fn attempt(
         &mut self,
         cluster: usize,
         is_always_valid: bool,

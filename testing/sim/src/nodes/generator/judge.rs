@@ -31,7 +31,7 @@ pub(super) struct Failover {
 pub(super) enum Occasion {
     /// Nothing that may lose data or bring it back.
     Steady,
-    /// A promotion, a demotion or a restore of everything. Deleted topics may return, as the manual says.
+    /// A promotion, a demotion or a restore of everything.
     Switch,
     Failover(Box<Failover>),
     /// Some nodes or directories were restored, or the operator has accepted a loss in a switch.
@@ -40,6 +40,8 @@ pub(super) enum Occasion {
         reports: Vec<String>,
         /// Older writes are in the backup too.
         backup_ms: u64,
+        /// The topics that the backup has.
+        backup_topics: BTreeSet<Incarnation>,
         /// How many partitions of each topic the backup's znodes have, if all nodes get them. Any other one that `zoolog loss restore`
         /// or CreatePartitions has brought back since the backup has older writes, which are in stray directories again.
         listed_partitions: BTreeMap<Incarnation, usize>,
@@ -81,7 +83,7 @@ impl Failover {
         self.report.warnings.iter().any(|warning| warning.starts_with(&text))
     }
 
-    fn warns_of(&self, name: TopicName) -> bool {
+    pub(super) fn warns_of(&self, name: TopicName) -> bool {
         self.report.warnings.iter().any(|warning| warning.contains(name.as_str()))
     }
 
@@ -196,11 +198,14 @@ impl Model {
             self.judge_records(*name, observed, &mut findings);
             let Some(incarnation) = self.identify(*name, observed) else { continue };
             let current = self.history.current.get(name);
+            let is_uncertain = current.is_some_and(|it| self.history.topics[it].is_uncertain);
+            if current != Some(&incarnation)
+                && !is_uncertain
+                && !self.may_return(*name, incarnation, occasion)
+            {
+                findings.push((Check::DeletedDataReturns, format!("the deleted topic {name} exists")));
+            }
             if current != Some(&incarnation) && (failover.is_none() || self.unlinked == Some(*name)) {
-                let is_uncertain = current.is_some_and(|it| self.history.topics[it].is_uncertain);
-                if matches!(occasion, Occasion::Steady) && !is_uncertain {
-                    findings.push((Check::DeletedDataReturns, format!("the deleted topic {name} exists")));
-                }
                 if self.left_out == Some(*name) && self.unlinked == Some(*name) && current.is_none() {
                     self.judge_outdated_copy(incarnation, observed, &mut findings);
                 }
@@ -227,8 +232,9 @@ impl Model {
             if matches!(occasion, Occasion::Steady | Occasion::Switch) && !topic.is_uncertain {
                 findings.extend(judge_settings(topic, observed, false));
             }
+            findings.extend(self.judge_deleted_records(topic, observed, occasion));
             if matches!(occasion, Occasion::Steady) {
-                judge_changes(topic, observed, &mut findings);
+                judge_reassignments(topic, observed, &mut findings);
             }
         }
         if !has_other_history {
@@ -529,8 +535,8 @@ impl Model {
         self.topic(incarnation).rewound_groups.extend(rewound);
     }
 
-    /// Nothing identifies a written-back topic without records. If the link held it, it can be an earlier topic of that name, and
-    /// have the retention that was requested for that one.
+    /// Nothing identifies a written-back topic without records. If the link held it or the source had no such topic, it can be an
+    /// earlier topic of that name, and have the retention that was requested for that one.
     fn note_earlier_retention(&mut self, incarnation: Incarnation, held: &ObservedTopic) {
         let Some(ms) = held.settings.get("retention.ms").and_then(|it| it.parse::<u64>().ok()) else {
             return;
@@ -563,7 +569,8 @@ impl Model {
             self.restore_point = None;
             self.share_group.confirmed.clear();
             self.share_group.is_configured = false;
-            self.partitions().for_each(|it| (it.start_min, it.replicas, it.share_change) = (0, None, None));
+            self.partitions()
+                .for_each(|it| (it.recorded_start, it.replicas, it.share_change) = (0, None, None));
         }
         if matches!(occasion, Occasion::Failover(it) if it.is_of_one_history) {
             self.note_lost_records(observation, now_ms);
@@ -587,7 +594,8 @@ impl Model {
         }
         let mut current = BTreeMap::new();
         for (name, observed) in observation {
-            let incarnation = self.identify(*name, observed).unwrap_or_else(|| self.next_id());
+            let known = self.identify(*name, observed);
+            let incarnation = known.unwrap_or_else(|| self.next_id());
             let has_returned = self.history.current.get(name) != Some(&incarnation);
             self.history.topics.entry(incarnation).or_insert_with(|| Topic::new(*name, 0, now_ms));
             if has_returned && matches!(occasion, Occasion::Switch) {
@@ -595,10 +603,11 @@ impl Model {
             }
             let has_new_id = self.topic_ids.insert(observed.id, incarnation).is_none();
             current.insert(*name, incarnation);
-            if let Occasion::Failover(failover) = occasion {
-                if has_new_id && failover.was_held(name.as_str()) && self.owners(observed).is_empty() {
-                    self.note_earlier_retention(incarnation, observed);
-                }
+            let was_held = matches!(occasion, Occasion::Failover(it) if it.was_held(name.as_str()));
+            if has_new_id && (was_held || known.is_none()) && self.owners(observed).is_empty() {
+                self.note_earlier_retention(incarnation, observed);
+            }
+            if matches!(occasion, Occasion::Failover(_)) {
                 self.note_rewound_groups(incarnation, observed.partitions.len());
             }
             let topic = self.topic(incarnation);
@@ -613,6 +622,11 @@ impl Model {
             (topic.is_uncertain, topic.may_be_absent, topic.was_seen_deleted) = (false, false, false);
             topic.settings.clone_from(&observed.settings);
             topic.local_retention.take_if(|_| is_lossy || has_returned);
+            if has_returned || !matches!(occasion, Occasion::Steady) {
+                for (partition, observed) in topic.partitions.iter_mut().zip(&observed.partitions) {
+                    partition.start_min = partition.start_min.min(observed.start);
+                }
+            }
             for (index, observed) in observed.partitions.iter().enumerate() {
                 self.adopt_partition(incarnation, index, observed, is_lossy || has_returned, now_ms);
             }
@@ -705,15 +719,10 @@ pub(super) fn judge_settings(topic: &Topic, observed: &ObservedTopic, is_standby
     })
 }
 
-/// Acknowledged deletions of records and reassignments have taken effect.
-fn judge_changes(topic: &Topic, observed: &ObservedTopic, findings: &mut Vec<Finding>) {
+/// Acknowledged reassignments have taken effect.
+fn judge_reassignments(topic: &Topic, observed: &ObservedTopic, findings: &mut Vec<Finding>) {
     for (index, (partition, observed)) in topic.partitions.iter().zip(&observed.partitions).enumerate() {
-        let (name, start_min) = (topic.name, partition.start_min);
-        if observed.start < start_min {
-            let text =
-                format!("{name}-{index} starts at {}, but was deleted up to {start_min}", observed.start);
-            findings.push((Check::NotDeleted, text));
-        }
+        let name = topic.name;
         if let Some(replicas) = partition.replicas.as_ref().filter(|it| **it != observed.replicas) {
             let text =
                 format!("{name}-{index} has the replicas {:?} instead of {replicas:?}", observed.replicas);

@@ -197,6 +197,7 @@ impl Simulation {
         }
         if self.standby().is_some() {
             findings.extend(self.judge_znodes(passive, &Occasion::Steady));
+            findings.extend(self.await_deletions(copy)?);
         }
         findings
             .into_iter()

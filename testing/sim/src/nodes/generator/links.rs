@@ -13,7 +13,7 @@ use ensemble::ZNODES_TOPIC;
 use kafka_wire::Response;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
@@ -28,6 +28,7 @@ const ATTEMPTS_WITH_FAULTS: u32 = 3;
 const ATTEMPTS: u32 = 10;
 /// How long the operator waits for a lost request of the write-back. A pipeline with markers has a timeout of 120 s.
 const LOST_REQUEST_MS: u64 = 180_000;
+const UNKNOWN_OUTCOME: &str = "its outcome is unknown";
 
 pub(super) enum Reply {
     Done(Value),
@@ -186,6 +187,9 @@ impl Simulation {
     fn prepare_link_command(&mut self, action: Action, cluster: usize) -> Result<(), Ended> {
         use Action::*;
         self.prepare_applications(action, cluster)?;
+        if matches!(action, LinkStart { .. } | LinkUpdate { .. }) {
+            self.check_left_behind()?;
+        }
         self.remember_completed_deletions();
         let active = self.active;
         self.producer.take_if(|(at, _)| match action {
@@ -197,6 +201,7 @@ impl Simulation {
         }
         if let LinkRelease { topic } = action {
             self.note_release(cluster, topic);
+            self.model.borrow_mut().left_behind[cluster].take_if(|it| it.name == topic);
         }
         let (known, mut model) = (&mut self.clusters[cluster], self.model.borrow_mut());
         self.link.late_topics.extend(match action {
@@ -255,6 +260,9 @@ impl Simulation {
                 reply = self.send_link_request(cluster, &request)?;
             }
         }
+        if matches!(action, LinkStart { .. } | LinkPromote { .. } | LinkDemote { .. }) {
+            self.note_warnings(&reply);
+        }
         let text = match reply {
             Reply::NotSent => {
                 self.await_restart()?;
@@ -262,7 +270,7 @@ impl Simulation {
             }
             Reply::Done(_) if accepted_loss.is_some() => "done with --accept-data-loss".to_owned(),
             Reply::Done(_) => "done".to_owned(),
-            Reply::Refused(message) if !message.contains("its outcome is unknown") => {
+            Reply::Refused(message) if !message.contains(UNKNOWN_OUTCOME) => {
                 format!("refused: {}", message.chars().take(160).collect::<String>())
             }
             Reply::Refused(_) | Reply::Unknown => {
@@ -277,6 +285,19 @@ impl Simulation {
         }
         self.await_restart()?;
         Ok(format!("{} is {state}; {text}", CLUSTER_NAMES[cluster]))
+    }
+
+    fn note_warnings(&self, reply: &Reply) {
+        let warnings = &mut self.model.borrow_mut().link_warnings;
+        match (reply, &mut *warnings) {
+            (Reply::Done(json), Some(seen)) => {
+                let listed = json["warnings"].as_array().into_iter().flatten();
+                seen.extend(listed.filter_map(Value::as_str).map(str::to_owned));
+            }
+            (Reply::Unknown, _) => *warnings = None,
+            (Reply::Refused(message), _) if message.contains(UNKNOWN_OUTCOME) => *warnings = None,
+            _ => {}
+        }
     }
 
     /// Waits for the result of a command that began at this time, and returns the name of the state. `accepted_loss` is the refusal
@@ -360,10 +381,10 @@ impl Simulation {
         {
             let mut model = self.model.borrow_mut();
             let unlinked = model.unlinked;
-            model.history.current.retain(|name, _| Some(*name) != unlinked);
             // Each cluster has its own records and cleanup policy in a topic that the link does not select.
             let topics = model.history.topics.values_mut();
             topics.filter(|it| Some(it.name) == unlinked).for_each(|it| it.uncompacted_from = None);
+            model.leave_unlinked_topic(1 - self.active);
             if was_active {
                 model.forget_unlinked_tombstones(self.clusters[1 - self.active].activated_ms);
             }
@@ -396,6 +417,7 @@ impl Simulation {
                 Occasion::Loss {
                     reports: Vec::new(),
                     backup_ms: 0,
+                    backup_topics: BTreeSet::new(),
                     listed_partitions: BTreeMap::new(),
                     intact_topics: None,
                 }
@@ -406,6 +428,7 @@ impl Simulation {
         self.model.borrow_mut().left_out.take_if(|_| !is_of_one_history);
         self.audit(occasion)?;
         self.model.borrow_mut().forget_copies();
+        self.model.borrow_mut().link_warnings = Some(Vec::new());
         self.remove_reported_fences(&warnings.unwrap_or_default())?;
         self.check_local_groups()?;
         if has_failed_over { self.check_fencing() } else { Ok(()) }
@@ -527,6 +550,7 @@ impl Simulation {
         let unlinked = TopicName::ALL.into_iter().find(|it| record.topic_filter == Some(topic_filter(*it)));
         if std::mem::replace(&mut model.unlinked, unlinked) != unlinked {
             (link.has_accident, model.unlinked_since_ms) = (true, None);
+            model.left_behind = [None, None];
         }
     }
 

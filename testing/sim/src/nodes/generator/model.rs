@@ -135,6 +135,8 @@ pub(super) struct Partition {
     pub(super) deleted_below: i64,
     /// It was acknowledged up to here.
     pub(super) start_min: i64,
+    /// How much of that the partition state records, so that a replica's checkpoint is not needed.
+    pub(super) recorded_start: i64,
     /// The offsets that were read from the standby.
     pub(super) copied: BTreeSet<i64>,
     /// The deleted offsets that the standby must still have, and until when.
@@ -166,7 +168,7 @@ pub(super) struct Topic {
     pub(super) settings: BTreeMap<String, String>,
     /// The later writes must not be compacted, because every cluster has had time to apply `cleanup.policy=delete`.
     pub(super) uncompacted_from: Option<WriteId>,
-    /// When it was last created or configured.
+    /// When it was last created, configured or deleted.
     pub(super) changed_ms: u64,
     /// Whether a request that changes it may still take effect. Applications then leave it alone until the next check.
     pub(super) is_uncertain: bool,
@@ -311,6 +313,10 @@ pub(super) struct Model {
     pub(super) unlinked_since_ms: Option<u64>,
     /// The topic that a fail-back with copied offsets has left out at cluster level 5, until the next switch or restore.
     pub(super) left_out: Option<TopicName>,
+    /// The topic outside the link that each cluster had when it last ordered the writes.
+    pub(super) left_behind: [Option<Topic>; 2],
+    /// The warnings of fail-backs, promotions and demotions since the last switch. It is `None` if a response was lost.
+    pub(super) link_warnings: Option<Vec<String>>,
     /// The groups that an application has used at the active cluster.
     pub(super) groups: BTreeSet<Group>,
     pub(super) local_groups: [LocalGroup; 2],
@@ -336,7 +342,7 @@ pub(super) struct Model {
 
 impl Model {
     pub(super) fn new(clock_error_ms: u64) -> Model {
-        Model { clock_error_ms, ..Model::default() }
+        Model { clock_error_ms, link_warnings: Some(Vec::new()), ..Model::default() }
     }
 
     /// A number for a write, a transaction or an incarnation.
@@ -466,11 +472,6 @@ impl Model {
 
     pub(super) fn partitions(&mut self) -> impl Iterator<Item = &mut Partition> {
         self.history.topics.values_mut().flat_map(|topic| &mut topic.partitions)
-    }
-
-    /// The records that DeleteRecords has removed may return.
-    pub(super) fn allow_deleted_records(&mut self) {
-        self.partitions().for_each(|partition| partition.start_min = 0);
     }
 
     /// The standby may lose anything that it has.

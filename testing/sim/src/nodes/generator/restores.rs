@@ -38,6 +38,7 @@ pub(super) struct Backup {
     cluster: usize,
     disks: Vec<Medium>,
     history: History,
+    numbers: BTreeMap<Number, BTreeSet<i64>>,
     topics: ListedTopics,
     taken_ms: u64,
     /// Whether a timeline has begun since.
@@ -117,9 +118,10 @@ impl Simulation {
                 return skipped();
             }
             let (history, taken_ms) = (simulation.model.borrow().history.clone(), simulation.hosts.now_ms);
-            let topics = simulation.listed_topics(cluster);
+            let (numbers, topics) =
+                (simulation.model.borrow().numbers.clone(), simulation.listed_topics(cluster));
             simulation.backup =
-                Some(Backup { cluster, disks, history, topics, taken_ms, predates_timeline: false });
+                Some(Backup { cluster, disks, history, numbers, topics, taken_ms, predates_timeline: false });
             done(cluster)
         })
     }
@@ -189,19 +191,28 @@ impl Simulation {
             let partitions = self.model.borrow().history.topics[&*it].partitions.len();
             only_znodes || history.topics.get(&*it).is_some_and(|topic| topic.partitions.len() == partitions)
         });
+        let backup_topics = history.current.values().copied().collect();
         if cluster == self.active {
+            self.model.borrow_mut().history.allow_records_of(&history);
             self.rewind_model((count >= nodes.len()).then_some(history), only_znodes, recover);
         }
         self.model.borrow_mut().forget_copies();
         self.model.borrow_mut().may_repeat_schema_ids = true;
         self.model.borrow_mut().left_out = None;
+        self.model.borrow_mut().left_behind[cluster] = None;
         self.model.borrow_mut().local_groups[cluster].committed.clear();
         (self.link.is_of_one_history, self.link.offsets_copied_ms) = (false, 0);
         self.start_after_recovery(cluster, recover)?;
         self.audit(if is_whole {
             Occasion::Switch
         } else {
-            Occasion::Loss { reports: Vec::new(), backup_ms: taken_ms, listed_partitions, intact_topics }
+            Occasion::Loss {
+                reports: Vec::new(),
+                backup_ms: taken_ms,
+                backup_topics,
+                listed_partitions,
+                intact_topics,
+            }
         })?;
         if reverts_all_znodes {
             let current = self.model.borrow().history.current.clone();
@@ -294,10 +305,17 @@ impl Simulation {
             None => {}
         }
         // As the manual says, versions and sequence numbers continue from the backup, and without a new timeline all numbers do.
-        model.numbers.retain(|kind, _| {
-            recover != RecoveredNodes::None && matches!(kind, Number::Zxid | Number::ProducerId)
-        });
-        if self.backup.as_ref().is_none_or(|it| !it.predates_timeline) {
+        let backup = self.backup.as_ref().expect("it is being restored");
+        model.lost_schema_ids.clear();
+        for (kind, issued) in &mut model.numbers {
+            if recover == RecoveredNodes::None || !matches!(kind, Number::Zxid | Number::ProducerId) {
+                issued.clear();
+            }
+        }
+        for (kind, issued) in &backup.numbers {
+            model.numbers.entry(*kind).or_default().extend(issued);
+        }
+        if !backup.predates_timeline {
             return;
         }
         // A later timeline can be ahead of the clock, and the backup cannot know by how much. The operator then adds a lead.

@@ -83,7 +83,7 @@ impl Simulation {
                     (response["id"].as_i64().expect("it has an ID"), self.model.borrow_mut());
                 let above = model.highest(Number::SchemaId);
                 model.issue(Number::SchemaId, id, above);
-                if !model.may_repeat_schema_ids && model.lost_schema_ids.contains(&id) {
+                if model.lost_schema_ids.contains(&id) {
                     model.report(Check::NumberReused, format!("the lost schema ID {id} was issued again"));
                 }
                 let schema =
@@ -182,7 +182,11 @@ impl Simulation {
         }
         let (mut model, is_loss) = (self.model.borrow_mut(), matches!(occasion, Occasion::Loss { .. }));
         model.may_repeat_schema_ids |= is_loss;
-        if model.history.schemas.is_empty() || is_loss {
+        if is_loss || may_differ {
+            let remaining = model.history.schemas.keys().copied().collect();
+            model.numbers.insert(Number::SchemaId, remaining);
+            model.lost_schema_ids.clear();
+        } else if model.history.schemas.is_empty() {
             let lost = model.numbers.remove(&Number::SchemaId).unwrap_or_default();
             model.lost_schema_ids.extend(lost);
         }

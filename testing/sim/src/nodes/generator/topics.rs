@@ -131,8 +131,11 @@ impl Client {
         let result = self.change(incarnation, Target::Controller, request.into(), 5).await;
         let mut model = self.model.borrow_mut();
         let topic = model.topic(incarnation);
+        topic.changed_ms = self.now_ms();
         topic.is_uncertain |= result.is_err();
         topic.may_be_absent = topic.is_uncertain;
+        // Only an earlier attempt is in doubt if the last one was acknowledged.
+        topic.was_seen_deleted |= topic.is_uncertain && result.is_ok();
         if !topic.is_uncertain {
             model.history.current.remove(&name);
         }
