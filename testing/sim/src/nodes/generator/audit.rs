@@ -21,7 +21,7 @@ use std::path::Path;
 /// How long a cluster may take to recover.
 const RECOVERY_MS: u64 = 40_000;
 /// How long a difference must last to be a violation. Markers, high watermarks and followers' trees lag a little.
-const CONFIRMATION_MS: u64 = 2_000;
+pub(super) const CONFIRMATION_MS: u64 = 2_000;
 const READ_MS: u64 = 3_000;
 /// The time for the roll, the upload and the deletion of a segment.
 const UPLOAD_MS: u64 = 5_000;

@@ -1,4 +1,5 @@
 //! `zoolog link status --wait` and `zoolog link verify`. What they claim is compared with what both clusters contain.
+use super::audit::CONFIRMATION_MS;
 use super::client::entries;
 use super::execute::{Outcome, skipped};
 use super::judge::Occasion;
@@ -196,13 +197,23 @@ impl Simulation {
             findings.extend(original.iter().flat_map(|it| self.model.borrow().judge_agreement(it, &copy)));
         }
         if self.standby().is_some() {
-            findings.extend(self.judge_znodes(passive, &Occasion::Steady));
+            findings.extend(self.judge_copied_znodes(passive)?);
             findings.extend(self.await_deletions(copy)?);
         }
         findings
             .into_iter()
             .for_each(|(check, text)| self.report(check, format!("at {}, {text}", CLUSTER_NAMES[passive])));
         Ok(())
+    }
+
+    /// One node of a standby must have the znodes at once. The others can lag, as after a fetch that a past fault has lost.
+    fn judge_copied_znodes(&mut self, standby: usize) -> Result<Vec<Finding>, Ended> {
+        let findings = self.judge_znodes(standby, &Occasion::Steady);
+        if findings.is_empty() || findings.len() >= self.setup.nodes {
+            return Ok(findings);
+        }
+        self.wait(CONFIRMATION_MS)?;
+        Ok(self.judge_znodes(standby, &Occasion::Steady))
     }
 
     /// After a fail-back, the old cluster has kept in files what the failover had lost.

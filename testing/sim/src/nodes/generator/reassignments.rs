@@ -113,7 +113,9 @@ impl Simulation {
             return skipped();
         }
         let (kafka, is_calm) = (self.command_client(cluster), self.is_calm(cluster));
-        let earlier = if is_calm { self.assignment(cluster, name, false) } else { Assignment::new() };
+        let mut earlier = self.assignment(cluster, name, false);
+        // The balancer can complete a move of its own before this one begins.
+        earlier.retain(|_, replicas| is_calm && !self.may_move_again(cluster, replicas));
         // A standby may lack the topic, and refuses to change its settings.
         let is_throttled = is_calm && cluster == self.active;
         self.change_throttle(&kafka, name, is_throttled.then_some(true))?;
