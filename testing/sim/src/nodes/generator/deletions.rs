@@ -43,10 +43,12 @@ impl Simulation {
 
     /// A standby without lag applies the source's deletions after the delete delay, or at once if it forwards. `copy` is its content.
     pub(super) fn await_deletions(&mut self, mut copy: Observation) -> Result<Option<Finding>, Ended> {
-        let is_due = match self.standby() {
+        let has_short_delay = match self.standby() {
             Some(LinkState::Following) => self.link.delete_delay_ms < DELETION_MS / 2,
             state => state == Some(LinkState::Forwarding),
         };
+        // The link learns of a deletion from a fetch response.
+        let is_due = has_short_delay && !self.link.is_paused && !self.link.is_throttled;
         let end_ms = self.hosts.now_ms + DELETION_MS;
         loop {
             let finding = self.model.borrow().find_undeleted(&copy).filter(|_| is_due);
