@@ -304,30 +304,21 @@ mod tests {
     }
 
     #[test]
-    fn only_the_cluster_that_takes_over_must_not_start_later() {
+    fn a_switch_finds_later_starts_and_a_promotion_also_undeleted_records() {
         let starts = Cut::from([("orders".into(), vec![10, 10, 10, 10])]);
         let local = (0..).zip([Some(9), Some(10), Some(11), None]).map(|(partition, start_offset)| {
             PartitionStatus { topic: "orders".into(), partition, start_offset, ..Default::default() }
         });
         let (local, mut link) = (Vec::from_iter(local), LinkView::default());
-        for (state, index, offsets) in [(LinkState::Switching, 2, 10..11), (LinkState::Demoting, 0, 9..10)] {
+        for (state, index, offsets, undeleted) in [
+            (LinkState::Switching, 2, 10..11, vec!["orders-0 before offset 10"]),
+            (LinkState::Demoting, 0, 9..10, vec![]),
+        ] {
             link.record.state = state;
             let expected = LaterStarts::from([(("orders".to_owned(), index), offsets)]);
             assert_eq!(later_starts(&link, &starts, &local), expected);
+            assert_eq!(undeleted_offsets(&link, &starts, &local), undeleted);
         }
-    }
-
-    #[test]
-    fn only_a_promotion_keeps_records_that_the_source_has_deleted() {
-        let starts = Cut::from([("orders".into(), vec![10, 10, 10, 10])]);
-        let local = (0..).zip([Some(9), Some(10), Some(11), None]).map(|(partition, start_offset)| {
-            PartitionStatus { topic: "orders".into(), partition, start_offset, ..Default::default() }
-        });
-        let (local, mut link) = (Vec::from_iter(local), LinkView::default());
-        link.record.state = LinkState::Switching;
-        assert_eq!(undeleted_offsets(&link, &starts, &local), ["orders-0 before offset 10"]);
-        link.record.state = LinkState::Demoting;
-        assert!(undeleted_offsets(&link, &starts, &local).is_empty());
     }
 
     #[test]
