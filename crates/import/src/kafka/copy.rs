@@ -191,6 +191,7 @@ impl Copy {
             last_batch: last.and_then(|it| BatchHeader::parse(it.chunks.first()?).ok()),
             is_written_back: false,
             source_epoch: None,
+            matched_epoch: None,
             offsets,
         })
     }

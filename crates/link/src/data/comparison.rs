@@ -12,6 +12,7 @@ use broker::{Cursor, MirrorPosition, RequiredRole};
 use client::Error;
 use controller::link::{LinkState, LinkView};
 use controller::view::is_coordinator_topic;
+use ensemble::{Timeline, epoch_after_revert};
 use kafka_wire::messages::MetadataRequest;
 use kafka_wire::messages::metadata::MetadataRequestTopic;
 use log::BatchHeader;
@@ -22,6 +23,8 @@ use uuid::Uuid;
 const NOT_REPLICATED: &str = "the ISR has not replicated the local log";
 /// The size of one read in the search for an unexpired batch.
 const SEARCH_BYTES: usize = 1 << 20;
+/// How far the source's clock may be behind this cluster's.
+const CLOCK_MARGIN_MS: i64 = 300_000;
 
 /// The result of one comparison of a partition.
 type Examined = Result<Evidence, Problem>;
@@ -94,7 +97,14 @@ impl DataLink {
         }
         let results = if copies.is_empty() { Vec::new() } else { connection.examine(&copies).await? };
         let mut results = results.into_iter().map(|result| result.map_err(Problem::from));
-        Ok(problems.into_iter().filter_map(|problem| problem.map(Err).or_else(|| results.next())).collect())
+        let mut results: Vec<Examined> =
+            problems.into_iter().filter_map(|problem| problem.map(Err).or_else(|| results.next())).collect();
+        for ((assigned, _), result) in all.iter().zip(&mut results) {
+            if let Ok(evidence) = result {
+                evidence.may_be_replaced |= assigned.progress.lock().has_diverged;
+            }
+        }
+        Ok(results)
     }
 
     /// Repeats each comparison that would set records aside for the records that it would keep, until these match the source's or
@@ -150,6 +160,7 @@ impl DataLink {
             last_batch,
             is_written_back: is_written_back(assigned, link, last_epoch),
             source_epoch: source_epoch_at(assigned, link, end, last_epoch),
+            matched_epoch: matched_epoch(assigned, link),
         })
     }
 
@@ -201,6 +212,7 @@ impl DataLink {
         match action {
             Action::Stop { from } => {
                 base::mark!("link.partition_diverged");
+                assigned.progress.lock().has_diverged = true;
                 Err(Problem::Stopped(format!(
                     "the source has truncated or replaced records between offsets {from} and {}; the copy keeps them until \
                      `zoolog link release {}` sets them aside",
@@ -229,11 +241,23 @@ impl DataLink {
                 if partition.log_start_offset() >= copy.end {
                     return Ok(());
                 }
+                let cause = if source.start > copy.end {
+                    format!(
+                        "the source deleted offsets {} to {} before they were copied",
+                        copy.end,
+                        source.start - 1
+                    )
+                } else {
+                    base::mark!("link.deleted_records_may_differ");
+                    format!(
+                        "the source has deleted offsets {} to {}, and may have replaced those records before that, as in a restore",
+                        copy.start,
+                        copy.end - 1
+                    )
+                };
                 Err(Problem::Stopped(format!(
-                    "the source deleted offsets {} to {} before they were copied; the copy keeps its older records until the \
-                     delete delay has passed or `zoolog link release {}` deletes them",
-                    copy.end,
-                    source.start - 1,
+                    "{cause}; the copy keeps its older records until the delete delay has passed or \
+                     `zoolog link release {}` deletes them",
                     partition.topic()
                 )))
             }
@@ -268,6 +292,8 @@ impl DataLink {
                 partition.set_matches_source();
                 let mut progress = assigned.progress.lock();
                 (progress.compared, progress.is_truncated) = (Some(assigned.conditions), false);
+                (progress.matched_epoch, progress.has_diverged) =
+                    (Some(assigned.conditions.source_epoch), false);
                 if progress.equal_prefix.is_some_and(|it| it.end_offset == copy.end) {
                     base::mark!("link.equal_records_kept");
                 }
@@ -461,6 +487,16 @@ pub(super) fn delete_delay_ms(assigned: &Assigned, link: &LinkView) -> i64 {
         true => i64::try_from(link.delete_delay_ms).unwrap_or(i64::MAX),
         false => 0,
     }
+}
+
+/// The source's leader epoch when the logs last matched. A new leader derives it from the time of the last complete copy, because
+/// the epochs of a timeline start at the clock's: only a later timeline can be [`Timeline::EPOCH_JUMP_MIN`] above the result.
+fn matched_epoch(assigned: &Assigned, link: &LinkView) -> Option<i32> {
+    assigned.progress.lock().matched_epoch.or_else(|| {
+        let topic = link.topics.get(assigned.partition.topic())?;
+        let time_ms = link.complete_copy.filter(|it| it.covers(topic))?.time_ms;
+        Some(epoch_after_revert(0, time_ms.saturating_sub(CLOCK_MARGIN_MS)) - Timeline::EPOCH_JUMP_MIN)
+    })
 }
 
 /// Whether the log has records that were written back, and so has higher leader epochs than the source's.

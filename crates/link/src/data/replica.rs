@@ -169,6 +169,10 @@ pub(super) struct AbsentKeys {
 pub(super) struct Progress {
     /// Set while the shorter log is known to be a prefix of the longer one.
     pub(super) compared: Option<Conditions>,
+    /// The source's leader epoch when `compared` was last set.
+    pub(super) matched_epoch: Option<i32>,
+    /// Whether a comparison since then has stopped the partition. The source can delete the records that showed the difference.
+    pub(super) has_diverged: bool,
     /// The source's high watermark.
     pub(super) source_end: Option<i64>,
     /// When this node began to lead.

@@ -17,6 +17,8 @@ pub struct Evidence {
     pub epoch_end: Option<i64>,
     /// If the source has another batch in place of the copy's last one: where the writer of that batch began.
     pub differing_writer: Option<i64>,
+    /// Whether something other than the records indicates that the source has replaced the copy's, such as a new timeline.
+    pub may_be_replaced: bool,
 }
 
 /// Who has allowed the source to replace records of the copy.
@@ -48,7 +50,8 @@ pub enum Action {
         /// The first offset.
         from: i64,
     },
-    /// The source has deleted the next records. The copy waits until that deletion has removed its own.
+    /// The source has deleted the next records, or all that could show whether it had replaced the copy's. The copy waits
+    /// until that deletion has removed its own.
     AwaitDeletion,
     /// The copy continues at the source's log start offset, without its records. It is empty, or the source has them all.
     Restart,
@@ -86,6 +89,9 @@ impl Evidence {
             }
             _ if source.start > copy.end && copy.is_empty() => Action::Restart,
             _ if source.start > copy.end => Action::AwaitDeletion,
+            _ if source.start == copy.end && !copy.is_empty() && self.may_be_replaced => {
+                Action::AwaitDeletion
+            }
             (None, Release::Operator | Release::FailBack) if source.start < copy.start => Action::Restart,
             (None, Release::FailBack) => Action::Fetch { save: copy.start..source.start },
             _ => Action::Fetch { save: 0..0 },

@@ -4,6 +4,7 @@ use super::may_be_written_back;
 use super::requests::{Connection, Results, Target};
 use client::Error;
 use client::kafka::list_offsets::EARLIEST;
+use ensemble::Timeline;
 use futures_util::future::try_join3;
 use log::epochs::LeaderEpochs;
 use log::{BatchHeader, Log, may_be_same_batch};
@@ -27,6 +28,8 @@ pub struct CopyLog<'a> {
     pub is_written_back: bool,
     /// The lowest leader epoch that the last record has at the source, if its content has shown that the local epochs do not apply.
     pub source_epoch: Option<i32>,
+    /// The source's leader epoch in the last comparison that found no difference, if that is known.
+    pub matched_epoch: Option<i32>,
 }
 
 impl CopyLog<'_> {
@@ -38,6 +41,12 @@ impl CopyLog<'_> {
             (None, (_, own_end @ 0..)) => source_end.min(own_end),
             _ => source_end,
         }
+    }
+
+    /// Whether the source's leader epoch has risen as in a new timeline since the logs were last known to match.
+    fn has_epoch_jumped(&self) -> bool {
+        let known = self.last_epoch.max(self.source_epoch).max(self.matched_epoch);
+        known.is_some_and(|it| self.target.leader_epoch.saturating_sub(it) >= Timeline::EPOCH_JUMP_MIN)
     }
 }
 
@@ -57,13 +66,16 @@ impl Connection {
         .await?;
         let evidence_of = |(index, copy): (usize, &CopyLog<'_>)| {
             let (high_watermark, end) = ends[index]?;
+            let epoch_end = epoch_ends[index]?.filter(|_| !copy.is_written_back);
             Ok(Evidence {
                 copy: copy.offsets.clone(),
                 // The two offsets come from different requests.
                 source: starts[index]?.min(end)..end,
                 high_watermark,
-                epoch_end: epoch_ends[index]?.filter(|_| !copy.is_written_back).map(|it| copy.common_end(it)),
+                epoch_end: epoch_end.map(|it| copy.common_end(it)),
                 differing_writer: None,
+                may_be_replaced: copy.has_epoch_jumped()
+                    && epoch_end.is_some_and(|(_, end)| end <= copy.offsets.end),
             })
         };
         let mut results: Results<Evidence> = copies.iter().enumerate().map(evidence_of).collect();

@@ -4,7 +4,14 @@ mod crashes;
 use super::*;
 
 fn evidence(copy: Range<i64>, source: Range<i64>) -> Evidence {
-    Evidence { copy, high_watermark: source.end, source, epoch_end: None, differing_writer: None }
+    Evidence {
+        copy,
+        high_watermark: source.end,
+        source,
+        epoch_end: None,
+        differing_writer: None,
+        may_be_replaced: false,
+    }
 }
 
 #[test]
@@ -12,6 +19,7 @@ fn each_pair_of_logs_has_an_action_for_each_release() {
     use Action::{AwaitDeletion, Restart};
     let fetch = |save| Action::Fetch { save };
     let diverged = |from| [Action::Stop { from }, Action::SetAside { from }, Action::SetAside { from }];
+    let restored = |copy, source| Evidence { may_be_replaced: true, ..evidence(copy, source) };
     let table = [
         ("equal", evidence(0..9, 0..9), [fetch(0..0), fetch(0..0), fetch(0..0)]),
         ("behind", evidence(0..4, 0..9), [fetch(0..0), fetch(0..0), fetch(0..0)]),
@@ -23,6 +31,13 @@ fn each_pair_of_logs_has_an_action_for_each_release() {
         ("starts later", evidence(80..100, 0..100), [fetch(0..0), Restart, Restart]),
         ("starts earlier", evidence(0..60, 40..60), [fetch(0..0), fetch(0..0), fetch(0..40)]),
         ("adjacent", evidence(2..5, 5..9), [fetch(0..0), fetch(0..0), Action::SetAside { from: 2 }]),
+        (
+            "restored and adjacent",
+            restored(2..5, 5..9),
+            [AwaitDeletion, AwaitDeletion, Action::SetAside { from: 2 }],
+        ),
+        ("restored and equal", restored(4..5, 4..9), [fetch(0..0), fetch(0..0), fetch(4..4)]),
+        ("restored and empty", restored(5..5, 5..9), [fetch(0..0), fetch(0..0), fetch(5..5)]),
         ("overtaken", evidence(2..5, 7..9), [AwaitDeletion, AwaitDeletion, Action::SetAside { from: 2 }]),
     ];
     for (name, evidence, expected) in table {
