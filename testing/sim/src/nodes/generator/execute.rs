@@ -279,6 +279,9 @@ impl Simulation {
                 // A standby that forwards the request deletes its copy too.
                 model.borrow_mut().allow_absent_local_offsets(cluster, name);
                 model.borrow_mut().allow_absent_local_offsets(self.active, name);
+                if cluster != self.active {
+                    self.clusters[cluster].deleted_copies.insert(id);
+                }
                 self.attempt(cluster, true, async |it| {
                     it.delete_topic(id).await?;
                     if action == (DeleteTopic { topic: name })

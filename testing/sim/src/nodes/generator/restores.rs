@@ -193,6 +193,10 @@ impl Simulation {
         });
         let backup_topics = history.current.values().copied().collect();
         if cluster == self.active {
+            // The link copies a restored topic again with the same ID, so such a replica reports the records that the new copy lacks.
+            let standby = &mut self.clusters[1 - cluster];
+            standby.may_report_losses |=
+                history.current.values().any(|it| standby.deleted_copies.contains(it));
             self.model.borrow_mut().history.allow_records_of(&history);
             self.rewind_model((count >= nodes.len()).then_some(history), only_znodes, recover);
         }

@@ -75,6 +75,8 @@ pub(super) struct Cluster {
     pub(super) was_active: bool,
     /// The topics in which the long-running applications may have left a transaction open here at a failover.
     pub(super) abandoned_topics: BTreeSet<TopicName>,
+    /// The topics whose deletion it was asked to forward. A replica that was down can still have the directory of such a copy.
+    pub(super) deleted_copies: BTreeSet<Incarnation>,
     /// When it last became the active cluster. A link may have copied old records to it until then.
     pub(super) activated_ms: u64,
     /// Whether a step has given it a reason to report lost or set-aside records.
