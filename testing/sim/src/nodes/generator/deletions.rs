@@ -12,6 +12,8 @@ use controller::link::LinkState;
 
 /// How long a standby may take to apply a deletion. This includes a short delete delay.
 const DELETION_MS: u64 = 10_000;
+/// How long a link waits for the response to a fetch.
+const FETCH_TIMEOUT_MS: u64 = 30_000;
 /// Parts of the warnings of a promotion and of a demotion.
 const KEPT_RECORDS: [&str; 2] =
     ["keeps records that the source has deleted", "keeps records that this cluster has deleted"];
@@ -49,8 +51,13 @@ impl Simulation {
         };
         // The link learns of a deletion from a fetch response.
         let is_due = has_short_delay && !self.link.is_paused && !self.link.is_throttled;
-        let end_ms = self.hosts.now_ms + DELETION_MS;
+        let began_ms = self.hosts.now_ms;
+        let mut end_ms = began_ms + DELETION_MS;
         loop {
+            // A verification can succeed while the link still waits for a fetch that a past fault has lost.
+            if self.hosts.network.has_lost_link_call() && self.hosts.now_ms < began_ms + FETCH_TIMEOUT_MS {
+                end_ms = self.hosts.now_ms + DELETION_MS;
+            }
             let finding = self.model.borrow().find_undeleted(&copy).filter(|_| is_due);
             if finding.is_none() || self.hosts.now_ms > end_ms {
                 return Ok(finding);
