@@ -92,7 +92,7 @@ impl Simulation {
         }
         while let Some(&node) = untested.last() {
             self.forget_uncopied_sequence_numbers(occasion);
-            if !self.try_write_znode(ZnodeWrite::Lock, node)? {
+            if !self.try_write_znode(ZnodeWrite::Lock, node)? && !self.is_fenced_by_switch(node) {
                 return Ok(Some(format!("node {node} accepts no znode write")));
             }
             untested.pop();
@@ -380,7 +380,7 @@ impl Simulation {
         let cluster = 1 - self.active;
         if self.standby().is_some() && self.link.is_of_one_history && self.is_calm(cluster) {
             let mut client = self.client(cluster, READ_MS / 10);
-            if let Ok(observation) = self.complete(client.observe(&[]))? {
+            if let Ok(observation) = self.complete(client.observe_standby())? {
                 self.model.borrow_mut().judge_standby(&observation, self.hosts.now_ms);
             }
         }

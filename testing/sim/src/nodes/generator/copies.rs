@@ -98,6 +98,21 @@ impl Model {
         })
     }
 
+    /// The partitions of a standby whose high watermark is not above a record that it has served.
+    pub(super) fn shorter_copies(&self, observation: &Observation) -> Vec<(TopicName, usize)> {
+        let mut shorter = Vec::new();
+        for (name, incarnation) in self.linked_topics() {
+            let Some(found) = self.find(observation, incarnation) else { continue };
+            let both = self.history.topics[&incarnation].partitions.iter().zip(&found.partitions);
+            for (index, (partition, observed)) in both.enumerate() {
+                if partition.copied.iter().any(|offset| *offset >= observed.end) {
+                    shorter.push((name, index));
+                }
+            }
+        }
+        shorter
+    }
+
     /// Checks that a standby has a prefix of each log, and still has what it had or a later record of the same key. Notes what it has
     /// now.
     pub(super) fn judge_standby(&mut self, observation: &Observation, now_ms: u64) {

@@ -263,6 +263,8 @@ impl Simulation {
         if matches!(action, LinkStart { .. } | LinkPromote { .. } | LinkDemote { .. }) {
             self.note_warnings(&reply);
         }
+        self.link.is_switching =
+            matches!(action, LinkPromote { .. } | LinkDemote { .. }) && !matches!(reply, Reply::NotSent);
         let text = match reply {
             Reply::NotSent => {
                 self.await_restart()?;
@@ -309,6 +311,7 @@ impl Simulation {
         accepted_loss: Option<String>,
     ) -> Result<&'static str, Ended> {
         let status = self.lasting_status(cluster)?;
+        self.link.is_switching = false;
         let state = status.as_ref().map_or("without a link", |it| it.link.state.as_str());
         self.follow_change(cluster, status, began_ms, accepted_loss).map(|()| state)
     }

@@ -1,5 +1,5 @@
 //! Everything that a consumer can read from a cluster.
-use super::client::{Client, Content, EARLIEST, Entry, Failure, Target, entries};
+use super::client::{Client, Content, EARLIEST, Entry, Failure, LATEST, Target, entries};
 use super::model::WriteId;
 use super::steps::{Group, TopicName};
 use super::topics::TOPIC_RESOURCE;
@@ -78,6 +78,17 @@ impl Client {
                 .insert(name, ObservedTopic { id: topic.topic_id, partitions, settings: BTreeMap::new() });
         }
         Ok(observation)
+    }
+
+    /// Reads a standby at any moment. A new leader's high watermark can be lower than its predecessor's, and ListOffsets fails until
+    /// it has caught up (KIP-207). The topics are read again after that request if records appear to be gone.
+    pub(super) async fn observe_standby(&mut self) -> Result<Observation, String> {
+        let observation = self.observe(&[]).await?;
+        let shorter = self.model.borrow().shorter_copies(&observation);
+        for &(name, index) in &shorter {
+            self.list_offset(name.as_str(), index, LATEST).await.map_err(|failure| failure.to_string())?;
+        }
+        if shorter.is_empty() { Ok(observation) } else { self.observe(&[]).await }
     }
 
     /// Also reads the topics' settings.

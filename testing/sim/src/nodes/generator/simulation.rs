@@ -96,6 +96,8 @@ pub(super) struct KnownLink {
     pub(super) is_paused: bool,
     pub(super) is_throttled: bool,
     pub(super) writes_back: bool,
+    /// Whether a promotion or a demotion was sent, and the operator has not read its result yet.
+    pub(super) is_switching: bool,
     pub(super) has_local_groups: bool,
     pub(super) delete_delay_ms: u64,
     /// Whether an application has deleted a topic or records since the link began, or the status has named an obstacle.

@@ -137,6 +137,11 @@ impl Simulation {
         Some(self.serving(node)?.ensemble()?.read(|view| read(view.tree())))
     }
 
+    /// Whether a switch whose result is not known yet has made a node's znodes read-only.
+    pub(super) fn is_fenced_by_switch(&self, node: usize) -> bool {
+        self.link.is_switching && self.read_tree(node, |it| it.get(tree::READ_ONLY).is_some()) == Some(true)
+    }
+
     pub(super) fn values_at(&self, node: usize) -> Values {
         let values =
             |tree: &Tree| locks(tree).into_iter().chain(tree.get(CONFIG).and_then(value_of)).collect();
