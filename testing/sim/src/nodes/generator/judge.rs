@@ -298,7 +298,15 @@ impl Model {
             return;
         }
         let count = observation.get(&name).map_or(0, |it| it.partitions.len());
-        if count < topic.partitions.len() && matches!(occasion, Occasion::Steady | Occasion::Switch) {
+        // If a creation had no response, an empty topic with an unknown ID can also be its deleted predecessor.
+        let may_be_predecessor = topic.may_be_absent
+            && !self.topic_ids.values().any(|it| *it == incarnation)
+            && found.is_some_and(|it| self.owners(it).is_empty())
+            && self.may_return(name, incarnation, occasion);
+        if count < topic.partitions.len()
+            && !may_be_predecessor
+            && matches!(occasion, Occasion::Steady | Occasion::Switch)
+        {
             let text = format!("{name} has {count} of its {} partitions", topic.partitions.len());
             findings.push((Check::TopicLost, text));
         }
