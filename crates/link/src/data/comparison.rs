@@ -489,8 +489,9 @@ pub(super) fn delete_delay_ms(assigned: &Assigned, link: &LinkView) -> i64 {
     }
 }
 
-/// The source's leader epoch when the logs last matched. A new leader derives it from the time of the last complete copy, because
-/// the epochs of a timeline start at the clock's: only a later timeline can be [`Timeline::EPOCH_JUMP_MIN`] above the result.
+/// The source's leader epoch when the logs last matched. A new leader does not know it, and estimates it from the time of the last
+/// complete copy. A timeline's first epoch is derived from the clock, so every timeline that began after that time is at least
+/// [`Timeline::EPOCH_JUMP_MIN`] above the estimate.
 fn matched_epoch(assigned: &Assigned, link: &LinkView) -> Option<i32> {
     assigned.progress.lock().matched_epoch.or_else(|| {
         let topic = link.topics.get(assigned.partition.topic())?;

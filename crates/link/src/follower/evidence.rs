@@ -28,7 +28,7 @@ pub struct CopyLog<'a> {
     pub is_written_back: bool,
     /// The lowest leader epoch that the last record has at the source, if its content has shown that the local epochs do not apply.
     pub source_epoch: Option<i32>,
-    /// The source's leader epoch in the last comparison that found no difference, if that is known.
+    /// The source's leader epoch in the last comparison that found no difference, or an estimate of it.
     pub matched_epoch: Option<i32>,
 }
 

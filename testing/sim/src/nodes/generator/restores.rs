@@ -193,7 +193,7 @@ impl Simulation {
         });
         let backup_topics = history.current.values().copied().collect();
         if cluster == self.active {
-            // The link copies a restored topic again with the same ID, so such a replica reports the records that the new copy lacks.
+            // The link copies a restored topic again with the same ID. A replica that has missed the deletion then reports its old records.
             let standby = &mut self.clusters[1 - cluster];
             standby.may_report_losses |=
                 history.current.values().any(|it| standby.deleted_copies.contains(it));
