@@ -4,7 +4,7 @@
 //! `credentials` finds the passwords that they cannot copy.
 //! `translation` allows for different defaults, `fence_record` distinguishes the
 //! fence from the source's own entries, and `uncopied` and `differences` report what differs. `released_logs` reads what a
-//! release covers, and `compacted_topics` records changes of `cleanup.policy`.
+//! release covers, `compacted_topics` records changes of `cleanup.policy`, and `deleted_copies` detects outdated metadata.
 //!
 //! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`], `recreated` and `log_starts` delete
 //! records. Whatever is not copied is reported.
@@ -12,6 +12,7 @@
 mod compacted_topics;
 mod configs;
 mod credentials;
+mod deleted_copies;
 mod differences;
 pub(crate) mod fence_record;
 mod log_starts;

@@ -124,6 +124,7 @@ impl Round<'_> {
             };
             report.add_topic(&local.name, outcome);
         }
+        Box::pin(self.omit_deleted_topics(metadata, &mut new, report)).await;
         for (index, chunk) in new.chunks(TOPICS_PER_REQUEST).enumerate() {
             let ids = chunk.iter().map(|(_, topic)| topic.topic_id).filter(|id| !id.is_nil());
             let ids: Vec<String> = ids.map(format_id).collect();
