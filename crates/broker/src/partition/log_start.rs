@@ -16,8 +16,13 @@ impl Partition {
             // The log start offset of a tiered partition is in the tree.
             return start;
         }
-        self.peer_brokers.log_start_changed.notify_one();
+        self.begin_storing_start();
         start.min(stored)
+    }
+
+    /// Has the broker store the log start offset now, and not only with the next periodic checkpoint.
+    pub(crate) fn begin_storing_start(&self) {
+        self.peer_brokers.log_start_changed.notify_one();
     }
 
     /// The local log start offset, if it has changed since it was last stored.

@@ -98,6 +98,8 @@ impl Partitions {
         let log = partition.log().clone();
         let deleted = self.world.workers.blocking(move || log.delete_records_before(offset)).await;
         deleted.map_err(|_| ImportError::Outdated)?.inspect_err(|error| partition.note_failure(error))?;
+        // After a promotion, the source no longer repeats a deletion that a crash has undone.
+        partition.begin_storing_start();
         partition.wake_waiters();
         Ok(())
     }

@@ -37,12 +37,14 @@ const DRIFT_MAX: u64 = 30;
 const CLOCK_ERROR_MS: u64 = 100;
 
 /// Idle nodes cost CPU time for each timer, so these are longer than in the scripted scenarios.
-const SETTINGS: [(&str, &str); 22] = [
+const SETTINGS: [(&str, &str); 23] = [
     ("zookeeper.session.timeout.ms", "3000"),
     ("replica.lag.time.max.ms", "2000"),
     ("replica.fetch.wait.max.ms", "500"),
     ("replica.socket.timeout.ms", "2000"),
     ("replica.high.watermark.checkpoint.interval.ms", "2000"),
+    // The default, so that a short interval does not hide a log start offset that is stored too late.
+    ("log.flush.start.offset.checkpoint.interval.ms", "60000"),
     ("log.dir.ballast.bytes", "65536"),
     ("log.scrub.interval.ms", "20000"),
     ("log.initial.task.delay.ms", "200"),
