@@ -6,7 +6,7 @@
 use super::source::{Source, invalid};
 use super::{changes, full_copy};
 use ensemble::link::{Chunk, Following, Position, ReadStart, Rejection, StoredState, transaction_of};
-use ensemble::{Ensemble, Refusal};
+use ensemble::{DatedZxid, Ensemble, Refusal};
 use history::link::Scope;
 use log::CheckedBatches;
 use tree::{Op, Refused, Zxid};
@@ -40,10 +40,18 @@ impl<'a> Follower<'a> {
     /// Copies the next part of the log, or the whole tree.
     pub(super) async fn step(&mut self, source: &mut Source<'_>) -> Result<(), Rejection> {
         if self.progress.is_diverged {
+            self.store_jump(source.furthest_jump().await).await?;
             return Err(Rejection::Diverged);
         }
         let Some(position) = self.progress.position else { return full_copy::run(self, source).await };
-        match source.read(ReadStart::Log(position)).await {
+        let response = source.read(ReadStart::Log(position)).await;
+        let jump = match &response {
+            Ok((chunk, _)) => chunk.furthest_jump,
+            Err(Rejection::Diverged | Rejection::OutOfRange) => source.furthest_jump().await,
+            Err(_) => None,
+        };
+        self.store_jump(jump).await?;
+        match response {
             Ok((chunk, ReadStart::Log(next))) => match self.apply(position, chunk, next).await? {
                 true => Ok(()),
                 false => full_copy::run(self, source).await,
@@ -66,6 +74,16 @@ impl<'a> Follower<'a> {
         }
     }
 
+    /// Stores a new jump of the source's zxids at once, because a failover must pass it even if the copy does not continue.
+    async fn store_jump(&mut self, jump: Option<DatedZxid>) -> Result<(), Refusal> {
+        let known = self.stored.state.furthest_jump;
+        self.stored.state.record_jump(jump, self.ensemble.world().clock.wall_ms());
+        if self.stored.state.furthest_jump == known {
+            return Ok(());
+        }
+        self.stored.commit(self.ensemble, Vec::new(), Zxid::NONE).await.map(drop)
+    }
+
     fn stored_position(&self) -> Option<Position> {
         self.stored.state.following.as_ref()?.position
     }
@@ -74,7 +92,6 @@ impl<'a> Follower<'a> {
     async fn apply(&mut self, from: Position, chunk: Chunk, next: Position) -> Result<bool, Rejection> {
         let (scope, mut ops, mut bytes, mut offset) = (self.scope(), Vec::new(), 0, from.offset);
         self.progress.source_end = self.progress.source_end.max(chunk.end);
-        self.stored.state.record_jump(chunk.furthest_jump, self.ensemble.world().clock.wall_ms());
         self.progress.fenced_by = chunk.fenced_by;
         for batch in CheckedBatches::new(chunk.batches) {
             let batch = batch.map_err(invalid)?;

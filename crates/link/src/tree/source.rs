@@ -1,6 +1,7 @@
 //! Sends the requests for the znodes to one broker of the source at a time.
 use client::kafka::Kafka;
-use ensemble::link::{Chunk, ReadStart, Rejection, TreeRequest, TreeResponse};
+use ensemble::DatedZxid;
+use ensemble::link::{Chunk, Position, ReadStart, Rejection, TreeRequest, TreeResponse};
 use kafka_wire::messages::DescribeClusterRequest;
 use net::Address;
 use std::time::Duration;
@@ -14,6 +15,8 @@ pub(super) struct Source<'a> {
     kafka: &'a Kafka,
     /// The brokers that have not failed yet. The last one is in use.
     brokers: Vec<Address>,
+    /// The end offset in the last response to [`Source::furthest_jump`].
+    last_end: Option<i64>,
 }
 
 pub(super) fn invalid(cause: impl std::fmt::Display) -> Rejection {
@@ -27,7 +30,7 @@ fn has_valid_offsets(chunk: &Chunk) -> bool {
 
 impl<'a> Source<'a> {
     pub(super) fn new(kafka: &'a Kafka) -> Source<'a> {
-        Source { kafka, brokers: Vec::new() }
+        Source { kafka, brokers: Vec::new(), last_end: None }
     }
 
     /// Tries each broker at most once. Returns `None` if one does not know the request and none serves it.
@@ -63,6 +66,18 @@ impl<'a> Source<'a> {
     pub(super) async fn call(&mut self, request: &TreeRequest) -> Result<Chunk, Rejection> {
         let unknown = || Rejection::Unavailable("the source does not run Zoolog 0.3.0 or later".to_owned());
         self.try_call(request).await?.ok_or_else(unknown)
+    }
+
+    /// The source's furthest jump, if it responds. Only a successful read returns it, and one near the end of the log is small.
+    pub(super) async fn furthest_jump(&mut self) -> Option<DatedZxid> {
+        let near_end = self.last_end.take().map(|offset| ReadStart::Log(Position { offset, epoch: None }));
+        let mut response = self.read(near_end.unwrap_or(ReadStart::Start)).await;
+        if near_end.is_some() && matches!(response, Err(Rejection::Diverged | Rejection::OutOfRange)) {
+            response = self.read(ReadStart::Start).await;
+        }
+        let (chunk, _) = response.ok()?;
+        self.last_end = Some(chunk.end);
+        chunk.furthest_jump
     }
 
     /// The next batches, and the cursor after them.
