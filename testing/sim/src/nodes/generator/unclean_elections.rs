@@ -134,10 +134,16 @@ impl Simulation {
 }
 
 impl Model {
-    /// The offset after the last known record that a log has.
+    /// The offset after the last known record that a log has, or has removed by compaction.
     fn matching_end(&mut self, incarnation: Incarnation, index: usize, log: &Log) -> i64 {
+        let is_compacted = self.history.topics[&incarnation].name == TopicName::Compacted;
         let mut records = self.partition(incarnation, index).records.iter();
-        let last = records.rfind(|(offset, id)| log.get(offset).and_then(Entry::id) == Some(**id));
+        let last = records.rfind(|&(offset, id)| {
+            log.range(offset..).next().is_some_and(|(found, batch)| {
+                let is_removed = found > offset || batch.content == Content::Empty;
+                is_removed && is_compacted || found == offset && batch.id() == Some(*id)
+            })
+        });
         last.map_or(0, |(offset, _)| offset + 1)
     }
 
