@@ -256,10 +256,13 @@ return self.truncate(leader_epoch, leader_end, false);
     /// Runs a truncation and then increments the truncation counter. An earlier reader sees the new count at the latest when it
     /// takes the role lock.
     pub(super) fn cut<T>(&self, cut: impl FnOnce() -> T) -> T {
-        let flushed = self.log.flushed_offset();
+        let (flushed, start) = (self.log.flushed_offset(), self.log.log_start_offset());
         let done = cut();
-        if self.log.flushed_offset() < flushed {
-            self.peer_brokers.recovery_point_lowered.notify_one();
+        if self.log.flushed_offset() < flushed || self.log.log_start_offset() < start {
+            self.peer_brokers.checkpoints_outdated.notify_one();
+        }
+        if self.log.log_start_offset() != start {
+            self.begin_storing_start();
         }
         self.truncation_count.fetch_add(1, Ordering::AcqRel);
         done

@@ -17,7 +17,7 @@ impl Partitions {
     /// Sets aside a mirror's records from `offset` on. If some of them are uploaded, the whole partition is copied again,
     /// because the remote log cannot be truncated. Those that are only in the bucket need [`Partitions::copy_aside`] first.
     pub async fn truncate_mirror(
-        &self,
+        self: &Arc<Self>,
         partition: &Arc<Partition>,
         at: MirrorPosition,
         offset: i64,
@@ -59,7 +59,7 @@ impl Partitions {
 
     /// Sets aside all local records of a mirror, discards its remote log, and continues at `offset`.
     pub async fn restart_mirror(
-        &self,
+        self: &Arc<Self>,
         partition: &Arc<Partition>,
         at: MirrorPosition,
         offset: i64,
@@ -70,15 +70,23 @@ impl Partitions {
     }
 
     async fn change_mirror(
-        &self,
+        self: &Arc<Self>,
         partition: &Arc<Partition>,
         at: MirrorPosition,
         offset: i64,
         restart: Option<i64>,
         reason: &str,
     ) -> Result<(), ImportError> {
-        let (partition, reason) = (partition.clone(), reason.to_owned());
-        let truncate = move || partition.truncate_mirror(at, offset, restart, &reason);
+        let (partitions, partition, reason) = (self.clone(), partition.clone(), reason.to_owned());
+        let truncate = move || {
+            let start = partition.log().log_start_offset();
+            let outcome = partition.truncate_mirror(at, offset, restart, &reason);
+            if partition.log().log_start_offset() < start {
+                // This precedes the next append, because a crash would delete the records below the stored offset.
+                partitions.checkpoint_log_starts();
+            }
+            outcome
+        };
         self.world.workers.blocking(truncate).await.map_err(|_| ImportError::Outdated)?
     }
 

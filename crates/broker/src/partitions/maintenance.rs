@@ -109,13 +109,15 @@ impl Partitions {
     }
 
     /// With the old recovery point, a start after a power loss would trust segments that were fetched again and not flushed.
+    /// With the old log start offset, it would delete the records that were fetched below it.
     async fn checkpoint_after_truncations(self: Arc<Partitions>) {
         loop {
-            self.peer_brokers.recovery_point_lowered.notified().await;
+            self.peer_brokers.checkpoints_outdated.notified().await;
             let partitions = self.clone();
             let write = move || {
                 partitions.checkpoint_flushed_states();
                 partitions.checkpoint_recovery_points();
+                partitions.checkpoint_log_starts();
             };
             if let Err(error) = self.world.workers.blocking(write).await {
                 tracing::error!(%error, "writing checkpoints after a truncation failed");

@@ -63,8 +63,8 @@ pub struct PeerBrokers {
     copying: [Throttle; 2],
     /// The topic, partition and offset of records that a follower has fetched twice. The scrub verifies them first.
     pub(crate) suspect_offsets: Queue<(Arc<str>, i32, i64)>,
-    /// Signalled when a follower has truncated flushed records, so that the checkpoints claim too much.
-    pub(crate) recovery_point_lowered: Notify,
+    /// Signalled when a truncation has lowered a recovery point or a log start offset below its checkpoint.
+    pub(crate) checkpoints_outdated: Notify,
     /// Signalled when a replica has a log start offset that is not stored yet.
     pub(crate) log_start_changed: Notify,
     /// Set when a replica's I/O has failed, until the log directories have been checked.
@@ -93,7 +93,7 @@ impl PeerBrokers {
             sending: Default::default(),
             copying: Default::default(),
             suspect_offsets: Queue::default(),
-            recovery_point_lowered: Notify::new(),
+            checkpoints_outdated: Notify::new(),
             log_start_changed: Notify::new(),
             has_storage_failure: AtomicBool::new(false),
             contact_ms: AtomicU64::new(0),
