@@ -292,6 +292,7 @@ impl DataLink {
                 partition.set_matches_source();
                 let mut progress = assigned.progress.lock();
                 (progress.compared, progress.is_truncated) = (Some(assigned.conditions), false);
+                progress.released_match = Some(assigned.conditions).filter(|it| it.is_released);
                 (progress.matched_epoch, progress.has_diverged) =
                     (Some(assigned.conditions.source_epoch), false);
                 if progress.equal_prefix.is_some_and(|it| it.end_offset == copy.end) {
@@ -461,7 +462,11 @@ fn release(assigned: &Assigned, link: &LinkView, source_end: i64) -> Release {
     let (partition, conditions) = (&assigned.partition, assigned.conditions);
     match link.topics.get(partition.topic()).filter(|it| it.is_released && conditions.is_released) {
         None => Release::None,
-        Some(topic) if topic.is_failback => Release::FailBack,
+        Some(topic) if topic.is_failback => {
+            // The first match has saved what the source may never have had. Its later deletions are ordinary ones.
+            let has_matched = assigned.progress.lock().released_match == Some(conditions);
+            if has_matched { Release::Operator } else { Release::FailBack }
+        }
         Some(topic) if topic.is_release_outdated(partition.index(), conditions.source_epoch, source_end) => {
             base::mark!("link.release_is_outdated");
             Release::None

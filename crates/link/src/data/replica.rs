@@ -171,6 +171,8 @@ pub(super) struct Progress {
     pub(super) compared: Option<Conditions>,
     /// The source's leader epoch when `compared` was last set.
     pub(super) matched_epoch: Option<i32>,
+    /// The last value of `compared` while the topic is released. A failed fetch does not clear it.
+    pub(super) released_match: Option<Conditions>,
     /// Whether a comparison since then has stopped the partition. The source can delete the records that showed the difference.
     pub(super) has_diverged: bool,
     /// The source's high watermark.
