@@ -218,7 +218,10 @@ impl Model {
                 findings.extend(self.judge_abandoned_records(*name, observed));
             }
             if occasion.restores_only_znodes() || !occasion.reports(name.as_str()) {
-                self.judge_content(topic, observed, &mut findings);
+                // The source can have written other records to these offsets before it deleted its topic.
+                if current == Some(&incarnation) || !failover.is_some_and(|it| it.names_own_topic(*name)) {
+                    self.judge_content(topic, observed, &mut findings);
+                }
                 self.judge_share_group(topic, observed, occasion, now_ms, &mut findings);
                 findings.extend(judge_share_changes(topic, observed, occasion));
                 if current == Some(&incarnation) || !failover.is_some_and(|it| it.lacks_topic_check) {

@@ -497,9 +497,9 @@ impl Simulation {
             })
         };
         self.link.own_topics = TopicName::ALL.into_iter().filter(may_have).collect();
-        let model = &mut *self.model.borrow_mut();
+        let (deleted, model) = (self.completed_deletions(), &mut *self.model.borrow_mut());
         for (incarnation, topic) in &mut model.history.topics {
-            if model.history.current.get(&topic.name) != Some(incarnation) {
+            if model.history.current.get(&topic.name) != Some(incarnation) || deleted.contains(&topic.name) {
                 // The standby can still have this topic, but the source has no offsets for it.
                 for partition in &mut topic.partitions {
                     partition.share_since_ms = None;
