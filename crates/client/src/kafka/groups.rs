@@ -1,4 +1,5 @@
 //! Consumer group administration: members and committed offsets.
+use super::deletion::is_found;
 use super::{BrokerClient, Kafka, Tasks, address, check, only};
 use crate::Error;
 use futures_util::future::try_join_all;
@@ -138,8 +139,9 @@ impl Kafka {
 
     /// Deletes a group without members, and its offsets.
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
-        self.with_retries(|| async { self.at(self.coordinator(group).await?).delete_group(group).await })
-            .await
+        let existed = is_found(self.group(group).await)?;
+        let attempt = || async { self.at(self.coordinator(group).await?).delete_group(group).await };
+        self.retry_deletion(existed, attempt).await
     }
 
     /// Deletes a group's committed offsets in partitions of a topic.
@@ -148,7 +150,8 @@ impl Kafka {
             partitions.iter().map(|&partition_index| OffsetDeleteRequestPartition { partition_index });
         let topics = vec![OffsetDeleteRequestTopic { name: topic.into(), partitions: partitions.collect() }];
         let request = OffsetDeleteRequest { group_id: group.into(), topics };
-        self.with_retries(|| async {
+        // A group without members can be removed with its last offset.
+        self.retry_deletion(true, || async {
             let response = self.call(&self.coordinator(group).await?, &request).await?;
             check_group(response.error_code, group)?;
             only(response.topics, topic)?

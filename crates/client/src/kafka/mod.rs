@@ -15,6 +15,7 @@ mod configs;
 mod connection;
 mod consumer;
 mod coordinators;
+mod deletion;
 mod groups;
 mod health_facts;
 mod levels;

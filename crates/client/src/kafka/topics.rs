@@ -2,6 +2,7 @@
 //!
 //! Invariant: when one of these returns, every responsive broker shows the change, so that the next command sees it.
 use super::cluster::{cluster_of, metadata_request};
+use super::deletion::is_found;
 use super::{BrokerClient, Kafka, Topic, check, only};
 use crate::Error;
 use kafka_wire::ErrorCode;
@@ -64,7 +65,9 @@ impl Kafka {
 
     /// Deletes a topic with its records.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
-        self.with_retries(|| async { self.at(self.controller().await?).delete_topic(name).await }).await?;
+        let existed = is_found(self.cluster_with(&[name]).await)?;
+        let attempt = || async { self.at(self.controller().await?).delete_topic(name).await };
+        self.retry_deletion(existed, attempt).await?;
         self.settle(name, |topic| topic.is_none()).await;
         Ok(())
     }

@@ -94,11 +94,7 @@ impl Simulation {
         if topic.is_some() && listed.is_empty() {
             return Ok("the group has no offsets in that topic".to_owned());
         }
-        let coordinator_may_move = self.may_move_replicas(cluster);
         let result = self.complete(delete(&kafka, group, topic, &listed))?;
-        // If the coordinator moves before it responds, the client's retry finds that its first attempt has deleted the group.
-        let may_be_repeated = coordinator_may_move && result.as_ref().is_err_and(Error::is_missing);
-        let must_succeed = must_succeed && !may_be_repeated;
         if result.is_ok() || !must_succeed {
             self.model.borrow_mut().allow_offset_deletion(group, topic);
         }
