@@ -404,7 +404,9 @@ impl Simulation {
         let may_keep_transactions = self.model.borrow().unlinked.is_some()
             || self.link.own_topics.iter().any(|name| abandoned.contains(name));
         self.has_abandoned_transactions |= was_active && self.setup.poll_offsets && may_keep_transactions;
-        let occasion = match (record.failover.filter(|_| has_failed_over), accepted_loss) {
+        let report = record.failover.filter(|_| has_failed_over);
+        let lowered_offsets = report.as_ref().map(|it| it.lowered_offsets.clone()).unwrap_or_default();
+        let occasion = match (report, accepted_loss) {
             (Some(report), _) => Occasion::Failover(Box::new(Failover {
                 report,
                 began_ms,
@@ -430,6 +432,7 @@ impl Simulation {
         // Until a fail-back has caught up, the cluster can have its own offsets, which are valid in its own records.
         self.model.borrow_mut().left_out.take_if(|_| !is_of_one_history);
         self.audit(occasion)?;
+        self.model.borrow_mut().lower_local_offsets(self.active, &lowered_offsets);
         self.model.borrow_mut().forget_copies();
         self.model.borrow_mut().link_warnings = Some(Vec::new());
         self.remove_reported_fences(&warnings.unwrap_or_default())?;

@@ -7,6 +7,7 @@ use super::model::{Check, Model, NO_OFFSET, WriteId};
 use super::observation::Observation;
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
 use super::steps::{Group, TopicName};
+use controller::link::LoweredOffset;
 use kafka_wire::Str;
 
 impl Model {
@@ -22,6 +23,23 @@ impl Model {
         let local = &mut self.local_groups[cluster];
         let deleted = local.committed.iter().filter(|((topic, _), _)| *topic == name);
         local.committed_at_deletion.extend(deleted.map(|(_, (_, id))| *id));
+    }
+
+    /// A failover that has lost a local group's last record lowers its offset, and reports that. A later fail-back can bring the record back.
+    pub(super) fn lower_local_offsets(&mut self, cluster: usize, reported: &[LoweredOffset]) {
+        let history = &self.history;
+        self.local_groups[cluster].committed.retain(|(name, index), last| {
+            let key = (Group::LOCAL[cluster].as_str(), name.as_str(), *index as i32);
+            let lowered = reported.iter().find(|it| (&*it.group, &*it.topic, it.partition) == key);
+            let partition =
+                history.current.get(name).and_then(|it| history.topics[it].partitions.get(*index));
+            let (Some(lowered), Some(partition)) = (lowered, partition) else { return true };
+            if last.0 < lowered.to || partition.records.get(&last.0) == Some(&last.1) {
+                return true;
+            }
+            let remaining = partition.records.range(..lowered.to).next_back();
+            remaining.map(|(offset, id)| *last = (*offset, *id)).is_some()
+        });
     }
 }
 
