@@ -96,6 +96,9 @@ impl Coordinators {
             };
             outcome.map_err(|error| format!("{partition}: {error}"))?;
         }
+        if !options.is_dry_run {
+            self.groups().lower_unlisted_share_offsets(report).await;
+        }
         crate::share::failover::report_compacted_topics(broker, &copies, report).await;
         for (partition, epoch) in led.iter().filter(|_| !options.is_dry_run) {
             let last_offset = partition.log().log_end_offset() - 1;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use controller::ClusterLevel;
 use controller::layout::encode;
 use controller::link::{CopyEvidence, GroupsRequest, LinkView, NodeRequest};
-use controller::view::SHARE_STATE_TOPIC;
-use std::collections::BTreeSet;
+use controller::view::{SHARE_STATE_TOPIC, TopicView};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Executes another node's request.
 pub(crate) async fn serve(
@@ -96,4 +96,9 @@ pub(crate) async fn evidence(
         }
     }
     Ok(Some(all))
+}
+
+/// The partitions of these topics, by name.
+pub(crate) fn all_partitions<'a>(topics: impl Iterator<Item = &'a TopicView>) -> BTreeMap<String, Vec<i32>> {
+    topics.map(|topic| (topic.name.to_string(), (0..topic.partitions.len() as i32).collect())).collect()
 }

@@ -50,6 +50,21 @@ impl BrokerClient<'_> {
     }
 }
 
+/// Without partitions, the request asks for all that the group lists.
+fn describe_request(
+    group: &str,
+    partitions: Option<BTreeMap<String, Vec<i32>>>,
+) -> DescribeShareGroupOffsetsRequest {
+    let topic = |(name, partitions): (String, Vec<i32>)| DescribeShareGroupOffsetsRequestTopic {
+        topic_name: name.as_str().into(),
+        partitions,
+    };
+    let topics = partitions.map(|it| it.into_iter().map(topic).collect());
+    DescribeShareGroupOffsetsRequest {
+        groups: vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics }],
+    }
+}
+
 impl Kafka {
     pub(super) async fn share_group(
         &self,
@@ -64,10 +79,28 @@ impl Kafka {
 
     /// A share group's progress, by topic and partition.
     pub async fn share_offsets(&self, group: &str) -> Result<BTreeMap<(String, i32), ShareOffset>, Error> {
-        let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
-        let request = DescribeShareGroupOffsetsRequest { groups };
+        self.describe_share_offsets(&describe_request(group, None), group).await
+    }
+
+    /// A share group's progress in those of the partitions in which it has a start offset. The group need not list them or exist.
+    pub async fn share_offsets_in(
+        &self,
+        group: &str,
+        partitions: BTreeMap<String, Vec<i32>>,
+    ) -> Result<BTreeMap<(String, i32), ShareOffset>, Error> {
+        let mut offsets =
+            self.describe_share_offsets(&describe_request(group, Some(partitions)), group).await?;
+        offsets.retain(|_, it| it.start.is_some());
+        Ok(offsets)
+    }
+
+    async fn describe_share_offsets(
+        &self,
+        request: &DescribeShareGroupOffsetsRequest,
+        group: &str,
+    ) -> Result<BTreeMap<(String, i32), ShareOffset>, Error> {
         self.with_retries(|| async {
-            let found = only(self.call(&self.coordinator(group).await?, &request).await?.groups, group)?;
+            let found = only(self.call(&self.coordinator(group).await?, request).await?.groups, group)?;
             check_group(found.error_code, group)?;
             let (mut all, known) = (BTreeMap::new(), |value: i64| (value >= 0).then_some(value));
             for topic in &found.topics {
@@ -93,14 +126,7 @@ impl Kafka {
         group: &str,
         partitions: BTreeMap<String, Vec<i32>>,
     ) -> Result<BTreeSet<(Uuid, i32)>, Error> {
-        let mut topics = Vec::new();
-        for (name, partitions) in partitions {
-            topics
-                .push(DescribeShareGroupOffsetsRequestTopic { topic_name: name.as_str().into(), partitions });
-        }
-        let groups =
-            vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: Some(topics) }];
-        let request = DescribeShareGroupOffsetsRequest { groups };
+        let request = describe_request(group, Some(partitions));
         let found = only(self.call(&self.coordinator(group).await?, &request).await?.groups, group)?;
         check_group(found.error_code, group)?;
         let mut absent = BTreeSet::new();

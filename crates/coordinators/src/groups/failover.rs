@@ -15,6 +15,7 @@ use crate::shard::read_entities;
 use crate::share::{PartitionId, StateOperation};
 use crate::transactions::outputs::Sequence;
 use broker::{EpochEndRequest, Partition};
+use controller::ClusterLevel;
 use controller::link::{FailoverReport, GroupOffset, LoweredOffset, OffsetReason};
 use controller::view::ClusterView;
 use kafka_wire::ErrorCode;
@@ -267,6 +268,18 @@ impl Groups {
             }
         }
         Ok(())
+    }
+
+    /// Below cluster level 5, a fail-back can also leave a start offset beyond the end of a copy that its group does not list.
+    pub(crate) async fn lower_unlisted_share_offsets(&self, report: &mut FailoverReport) {
+        if self.partitions.view().level < ClusterLevel::VERIFIED_LINKS
+            && let Err(error) = self.share_store.lower_to_copies().await
+        {
+            report.warnings.push(format!(
+                "a share group can skip new records if its start offset is beyond the end of a partition; cannot check all start \
+                 offsets: {error}"
+            ));
+        }
     }
 
     /// Sets the start offsets of a share group of a cluster link's source, but not beyond the end of the copy.

@@ -160,6 +160,24 @@ impl Persister {
         Ok(served)
     }
 
+    /// Lowers the start offsets that this node coordinates in linked topics to the high watermarks.
+    pub(crate) async fn lower_to_copies(&self) -> Result<(), ErrorCode> {
+        let (view, mut highest) = (self.partitions.view(), BTreeMap::new());
+        self.shards.visit(|state| {
+            let Some((key, start)) = state.key().zip(state.start_offset()) else { return };
+            highest.entry(key.partition).and_modify(|it| *it = start.max(*it)).or_insert(start);
+        })?;
+        highest.retain(|(id, index), start| {
+            let topic = view.topic_by_id(*id).filter(|it| *start > 0 && it.partition(*index).is_some());
+            topic.zip(view.link.as_ref()).is_some_and(|(topic, link)| link.links(&topic.name))
+        });
+        let ends = self.log_ends(highest.keys().copied().collect()).await;
+        for (partition, end) in ends.iter().filter(|(partition, end)| highest[partition] > **end) {
+            self.lower(*partition, *end).await?;
+        }
+        if ends.len() < highest.len() { Err(ErrorCode::LEADER_NOT_AVAILABLE) } else { Ok(()) }
+    }
+
     /// Deletes the states that this node coordinates in these deleted topics, without waiting for the periodic pruning. Returns the
     /// partitions of the state topic that this node serves.
     ///

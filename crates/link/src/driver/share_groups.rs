@@ -4,6 +4,7 @@
 //! the fail-back only for a group that is known to skip records, and warns about every other group that it cannot rewind.
 //! Tested in `testing/sim/regressions/fail-back-with-a-share-group-and-copied-offsets-at-level-4.steps`.
 use super::{Driver, DriverError, Result, listed, logged_and_listed};
+use crate::groups::all_partitions;
 use crate::verify::{CommonEnd, Ends};
 use client::kafka::{Cluster, Kafka, ShareOffset};
 use controller::link::LinkView;
@@ -121,21 +122,21 @@ impl Driver {
         if view.topic(SHARE_STATE_TOPIC).is_none() {
             return Ok(Vec::new());
         }
-        let groups = self.read_share_groups(&mut report).await;
-        let mut consumed = BTreeSet::new();
-        for offsets in groups.values() {
-            consumed.extend(offsets.keys().map(|(topic, _)| topic.as_str()));
-        }
         let mut copies: Vec<&TopicView> = Vec::new();
         for topic in view.topics.values() {
-            if (consumed.contains(&*topic.name) || !report.unread.is_empty())
-                && !is_internal_topic(&topic.name)
+            if !is_internal_topic(&topic.name)
                 && crate::sync::selects_name(planned, &topic.name)
                 && cluster.topic(&topic.name).is_ok_and(|it| it.id == topic.id)
             {
                 copies.push(topic);
             }
         }
+        let groups = self.read_share_groups(&copies, &mut report).await;
+        let mut consumed = BTreeSet::new();
+        for offsets in groups.values() {
+            consumed.extend(offsets.keys().map(|(topic, _)| topic.as_str()));
+        }
+        copies.retain(|topic| consumed.contains(&*topic.name) || !report.unread.is_empty());
         let warnings = match crate::verify::common_ends(&self.context.local, source, &copies).await {
             Ok(mut ends) => {
                 ends.values_mut().flatten().for_each(|end| *end = end.for_copy());
@@ -158,8 +159,12 @@ impl Driver {
         Ok(warnings)
     }
 
-    /// The offsets of those share groups that can be read.
-    async fn read_share_groups(&self, report: &mut Report) -> BTreeMap<String, Offsets> {
+    /// The offsets of those share groups that can be read. After an earlier switch, a group may not list all of its partitions.
+    async fn read_share_groups(
+        &self,
+        topics: &[&TopicView],
+        report: &mut Report,
+    ) -> BTreeMap<String, Offsets> {
         let (local, view) = (&self.context.local, self.context.controller.view());
         // ListGroups omits the groups of such a partition without an error.
         if view.topic(OFFSETS_TOPIC).is_some_and(|topic| topic.partitions.iter().any(|it| it.leader < 0)) {
@@ -174,13 +179,14 @@ impl Driver {
             if group.kind != "share" {
                 continue;
             }
-            match local.share_offsets(&group.name).await {
-                Ok(offsets) => {
-                    groups.insert(group.name, offsets);
-                }
-                Err(error) if error.is_missing() => {}
-                Err(error) => report.unread.push(format!("group {}: {error}", group.name)),
+            let mut offsets =
+                local.share_offsets_in(&group.name, all_partitions(topics.iter().copied())).await;
+            if let Err(error) = &offsets {
+                report.unread.push(format!("group {}: {error}", group.name));
+                // The unavailable states may be of other partitions than those that the group lists.
+                offsets = local.share_offsets(&group.name).await;
             }
+            groups.extend(offsets.ok().map(|offsets| (group.name, offsets)));
         }
         groups
     }
@@ -204,7 +210,9 @@ impl Driver {
         let mut remaining = BTreeMap::new();
         if let Err(error) = self.context.coordinators.groups().copy_share_offsets(&id, starts).await {
             // Some partitions may have been rewound.
-            let current = self.context.local.share_offsets(group).await;
+            let topics = rewinds.keys().filter_map(|(name, _)| view.topic(name));
+            let current =
+                self.context.local.share_offsets_in(group, all_partitions(topics.map(|it| &**it))).await;
             remaining = needed_rewinds(current.as_ref().unwrap_or(offsets), ends);
             // Polling replaces the state if the source has a start offset.
             let theirs = source.share_offsets(group).await.unwrap_or_default();

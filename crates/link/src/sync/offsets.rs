@@ -9,6 +9,7 @@
 //! Tested in `compat/links/test_following.py` and `crates/kafka/tests/it/linked_offsets.rs`.
 use super::share_deletions::GroupPartitions;
 use super::{Report, Result, Round, SyncError, broker_address, concurrently};
+use crate::groups::all_partitions;
 use client::Error;
 use client::kafka::{BrokerClient, Committed, Kafka};
 use controller::ClusterLevel;
@@ -134,8 +135,10 @@ impl Round<'_> {
     /// Returns a share group to the beginning of those partitions of the topics in which it has no start offset at the source.
     /// Below cluster level 5, nothing lowers its start offsets when records are set aside.
     async fn rewind_share_group(&self, group: &str, topics: &BTreeSet<String>) -> Result<()> {
-        let mut offsets = self.context.local.share_offsets(group).await.or_else(empty_if_missing)?;
-        offsets.retain(|(topic, _), it| topics.contains(topic) && it.start.is_some());
+        let view = self.context.controller.view();
+        // After an earlier switch, the group may not list all of its partitions.
+        let partitions = all_partitions(topics.iter().filter_map(|name| Some(&**view.topic(name)?)));
+        let mut offsets = self.context.local.share_offsets_in(group, partitions).await?;
         if offsets.is_empty() {
             return Ok(());
         }
@@ -145,7 +148,7 @@ impl Round<'_> {
             // Polling cannot read them either.
             Err(_) => {}
         }
-        let (view, mut starts) = (self.context.controller.view(), BTreeMap::new());
+        let mut starts = BTreeMap::new();
         for (topic, partition) in offsets.into_keys() {
             base::mark!("link.stale_share_offset_rewound");
             tracing::warn!(

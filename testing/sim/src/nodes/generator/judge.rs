@@ -211,9 +211,13 @@ impl Model {
                 }
                 continue;
             }
-            let Some(topic) = self.history.topics.get(&incarnation).filter(|_| !has_other_history) else {
+            if let Some(failover) = failover.filter(|_| has_other_history) {
+                if self.unlinked != Some(*name) && !failover.names_own_topic(*name) {
+                    judge_offsets_beyond_end(*name, observed, &mut findings);
+                }
                 continue;
-            };
+            }
+            let Some(topic) = self.history.topics.get(&incarnation) else { continue };
             if occasion.restores_only_znodes() {
                 findings.extend(self.judge_abandoned_records(*name, observed));
             }
@@ -738,6 +742,20 @@ fn judge_reassignments(topic: &Topic, observed: &ObservedTopic, findings: &mut V
             let text =
                 format!("{name}-{index} has the replicas {:?} instead of {replicas:?}", observed.replicas);
             findings.push((Check::SettingLost, text));
+        }
+    }
+}
+
+/// Whichever history a copy has, a group that a failover leaves beyond its end skips the next records.
+fn judge_offsets_beyond_end(name: TopicName, observed: &ObservedTopic, findings: &mut Vec<Finding>) {
+    for (index, observed) in observed.partitions.iter().enumerate() {
+        let committed = observed.committed.iter().map(|(group, offset)| (*group, *offset));
+        for (group, found) in committed.chain(observed.share_start.map(|it| (Group::Share, it))) {
+            if found > observed.end {
+                let text =
+                    format!("{group:?} has offset {found} in {name}-{index}, which ends at {}", observed.end);
+                findings.push((Check::GroupSkips, text));
+            }
         }
     }
 }
