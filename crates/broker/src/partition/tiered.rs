@@ -40,6 +40,15 @@ pub(crate) struct Restart {
     pub(crate) keeps_records: bool,
 }
 
+impl Restart {
+    /// A leader's restart after the segments that are uploaded now. The offset never decreases.
+    pub(crate) fn after_uploads(self, remote: &RemoteLog) -> Restart {
+        let offset = self.offset.max(remote.end_offset());
+        let segment = remote.segments.last().map(|segment| segment.id).filter(|id| id.end_offset == offset);
+        Restart { offset, segment, ..self }
+    }
+}
+
 impl Partition {
     pub(crate) fn id(&self) -> PartitionId {
         PartitionId { topic_id: self.topic_id, index: self.index }
@@ -401,13 +410,11 @@ impl Partition {
             base::mark!("broker.leader_restarts_from_bucket");
             tracing::warn!(partition = %self, log_end, uploaded_end = offset, "the new leader lacks records that are in the bucket; it continues after them");
             leadership.awaits_restart = true;
-            let segment =
-                remote.segments.last().map(|segment| segment.id).filter(|id| id.end_offset == offset);
             tier.bootstrap_leader(Restart {
                 leader_epoch: leadership.role.leader_epoch,
                 position: log_end,
                 offset,
-                segment,
+                segment: None,
                 keeps_records: false,
             });
         } else {

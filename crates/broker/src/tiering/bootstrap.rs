@@ -29,6 +29,8 @@ impl Tier {
         let (tier, Some(partition)) = (self.clone(), self.partition.upgrade()) else { return };
         base::spawn(async move {
             while partition.awaits_restart(restart.leader_epoch) {
+                // A take-over can give up or replace the last segment between two attempts.
+                let restart = restart.after_uploads(&tier.log.load());
                 tier.bootstrap(&partition, restart).await;
             }
         });
