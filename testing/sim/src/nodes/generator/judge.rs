@@ -3,13 +3,13 @@
 //! Invariant: an acknowledged record may be absent only if its deletion was requested, a fault has destroyed every copy, or a failover
 //! or a restore has reported its loss. What the product says is evidence only of what the operator was told. A restore of only the znodes
 //! can remove whole partitions, but no record of a partition that remains.
-use super::consumers::BEYOND_END;
 use super::group_commands::judge_share_changes;
+use super::group_offsets::{judge_groups, judge_offsets_beyond_end};
 use super::model::{Check, Finding, Incarnation, Model, NO_OFFSET, Outcome, Partition, Topic, WriteId};
 use super::observation::{Observation, ObservedPartition, ObservedTopic, Visibility};
 use super::steps::{Group, TopicName};
 use controller::link::{FailoverReport, GroupOffset, OffsetReason};
-use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use controller::view::TRANSACTIONS_TOPIC;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What the operator knew at a failover.
@@ -96,7 +96,7 @@ impl Failover {
     }
 
     /// Whether the operator is told that the standby's topic is not a copy, and so lacks the records of the source's topic.
-    fn names_own_topic(&self, name: TopicName) -> bool {
+    pub(super) fn names_own_topic(&self, name: TopicName) -> bool {
         let warnings = self.report.warnings.iter();
         let mut lists = warnings.filter_map(|it| it.split_once("this cluster's topics are not copies: "));
         lists.any(|(_, list)| list.split(", ").any(|it| it == name.as_str()))
@@ -120,7 +120,7 @@ impl Failover {
     }
 
     /// Whether the operator is told that a group's offset may belong to another topic with this name.
-    fn doubts_topic(&self, group: Group, name: TopicName, index: usize) -> bool {
+    pub(super) fn doubts_topic(&self, group: Group, name: TopicName, index: usize) -> bool {
         self.report.group_offsets.iter().any(|it| {
             (it.reason, it.is_applied) == (OffsetReason::UnconfirmedTopic, false)
                 && (&*it.group, &*it.topic, it.partition as usize) == (group.as_str(), name.as_str(), index)
@@ -742,67 +742,6 @@ fn judge_reassignments(topic: &Topic, observed: &ObservedTopic, findings: &mut V
             let text =
                 format!("{name}-{index} has the replicas {:?} instead of {replicas:?}", observed.replicas);
             findings.push((Check::SettingLost, text));
-        }
-    }
-}
-
-/// Whichever history a copy has, a group that a failover leaves beyond its end skips the next records.
-fn judge_offsets_beyond_end(name: TopicName, observed: &ObservedTopic, findings: &mut Vec<Finding>) {
-    for (index, observed) in observed.partitions.iter().enumerate() {
-        let committed = observed.committed.iter().map(|(group, offset)| (*group, *offset));
-        for (group, found) in committed.chain(observed.share_start.map(|it| (Group::Share, it))) {
-            if found > observed.end {
-                let text =
-                    format!("{group:?} has offset {found} in {name}-{index}, which ends at {}", observed.end);
-                findings.push((Check::GroupSkips, text));
-            }
-        }
-    }
-}
-
-fn judge_groups(topic: &Topic, observed: &ObservedTopic, occasion: &Occasion, findings: &mut Vec<Finding>) {
-    let name = topic.name;
-    for (index, (partition, observed)) in topic.partitions.iter().zip(&observed.partitions).enumerate() {
-        for (group, &found) in &observed.committed {
-            let position = partition.groups.get(group).cloned().unwrap_or_default();
-            if (found, position.committed) == (0, NO_OFFSET)
-                && topic.rewound_groups.contains(&(index, *group))
-            {
-                continue;
-            }
-            let in_stray = topic.reached_in_strays.get(&(index, *group));
-            // A reset beyond the end was the operator's request, and returns with its partition.
-            let is_possible = found <= observed.end || found == BEYOND_END;
-            if position.committed == NO_OFFSET && is_possible && in_stray.is_some_and(|it| found <= *it) {
-                continue;
-            }
-            let (reached, is_lost) = match occasion {
-                Occasion::Failover(failover) if failover.doubts_topic(*group, name, index) => continue,
-                // A failover lowers offsets only in copies. In the cluster's own topic, a reset beyond the end remains.
-                Occasion::Failover(failover) if found == BEYOND_END && failover.names_own_topic(name) => {
-                    (position.reached, false)
-                }
-                Occasion::Failover(failover) => (
-                    // There is no record to skip below the log start offset.
-                    position.reached.min(observed.end).max(observed.start),
-                    found == NO_OFFSET && position.since_ms.is_some_and(|ms| ms < failover.offsets_copied_ms),
-                ),
-                _ if occasion.reports(OFFSETS_TOPIC) => (position.reached, false),
-                // A link that polls offsets deletes them only at the start of a fail-back.
-                Occasion::Switch if position.committed == NO_OFFSET => (position.reached, false),
-                Occasion::Steady | Occasion::Switch | Occasion::Loss { .. } => {
-                    (position.reached, found != position.committed && !position.pending.contains(&found))
-                }
-            };
-            let text = format!("{group:?} has offset {found} in {name}-{index}");
-            if found > reached {
-                findings.push((Check::GroupSkips, format!("{text}, but has read only up to {reached}")));
-            } else if position.has_returned(found, occasion) {
-                findings.push((Check::DeletedDataReturns, format!("{text}, which the operator has deleted")));
-            } else if is_lost {
-                findings
-                    .push((Check::OffsetLost, format!("{text}, but has committed {}", position.committed)));
-            }
         }
     }
 }

@@ -11,7 +11,7 @@
 //! | `commands`, `group_commands`, `transaction_aborts`, `schema_commands`, `reassignments`, `cleanup_policy` | Commands for groups, transactions, schemas and topics |
 //! | `import`, `tree_restores` | Restores from a bucket, a snapshot or the history |
 //! | `faults`, `disks` | Faults |
-//! | `model`, `observation`, `judge`, `skipped_keys`, `deletions`, `left_behind`, `copies`, `audit` | What must exist, what exists, their comparison, and when it is made |
+//! | `model`, `observation`, `judge`, `group_offsets`, `skipped_keys`, `deletions`, `left_behind`, `copies`, `audit` | What must exist, what exists, their comparison, and when it is made |
 //! | `campaign`, `shrink` | Many seeds, and the reduction of a failing one |
 //!
 //! Invariant: the steps are drawn from their own random numbers, so the list of a run replays it exactly.
@@ -30,6 +30,7 @@ mod draw;
 mod execute;
 mod faults;
 mod group_commands;
+mod group_offsets;
 mod import;
 mod judge;
 mod left_behind;
