@@ -123,7 +123,7 @@ pub(crate) async fn watch_confirmations(partitions: Arc<Partitions>) {
         // A replica that still leads under the new lease was not replaced while it served without one.
         partitions.each_partition(|partition| {
             if partition.has_served_without_lease() && partitions.lease().holds() && partition.is_leader() {
-                partition.set_served_without_lease(false);
+                partition.clear_served_without_lease();
             }
         });
     }

@@ -171,7 +171,7 @@ impl<'a> PendingProduce<'a> {
             Acks::Leader | Acks::None => Some(Ok(())),
         };
         if matches!((self.request.acks, committed), (Acks::All | Acks::Leader, Some(Ok(())))) {
-            partition.note_acknowledgement();
+            partition.note_acknowledgement(last_offset);
         }
         if committed.is_none() {
             self.uncommitted.push(Uncommitted {
@@ -309,7 +309,7 @@ async fn wait_for_commits(
                     (!one.partition.may_serve()).then_some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))
                 }) {
                     Some(Ok(())) => {
-                        one.partition.note_acknowledgement();
+                        one.partition.note_acknowledgement(one.last_offset);
                         false
                     }
                     Some(Err(error)) => {

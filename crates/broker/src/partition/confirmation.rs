@@ -72,16 +72,16 @@ impl Partition {
         let Some(contact_ms) = self.confirmed_ms() else { return false };
         // An isolated leader's confirmation can outlast its lease. Only a later contact shows that the ISR may be cut off with it.
         if self.peer_brokers.lease.had_expired_at(contact_ms) {
-            self.set_served_without_lease(true);
+            self.note_served_without_lease(0);
         }
         true
     }
 
     /// Notes that a producer gets an acknowledgement, which may be based on the followers' confirmation instead of the lease.
     #[inline]
-    pub(crate) fn note_acknowledgement(&self) {
+    pub(crate) fn note_acknowledgement(&self, last_offset: i64) {
         if !self.peer_brokers.lease.holds() && self.is_confirmed() {
-            self.set_served_without_lease(true);
+            self.note_served_without_lease(last_offset + 1);
         }
     }
 

@@ -1,6 +1,7 @@
 //! What a replica knows about whether its log has everything that it once had.
 use super::Partition;
 use controller::evidence::LogExtent;
+use controller::view::PartitionView;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
 
 /// The facts that a replica reports when a partition compares logs.
@@ -15,9 +16,9 @@ pub(super) struct Integrity {
     pub(super) was_compared: AtomicBool,
     /// The leader whose expired end this process last adopted, or -1.
     pub(super) copied_leader: AtomicI32,
-    /// Whether it has acknowledged records without a lease, or served a client while its whole ISR fetched from it after the lease
-    /// had expired, and the quorum has not had it in the ISR since.
-    served_without_lease: AtomicBool,
+    /// The end of the records that it has acknowledged without a lease, or 0 if it has only served clients while its whole ISR fetched
+    /// from it after the lease had expired. It is -1 if neither has happened, or if the records have since proved to be safe.
+    end_without_lease: AtomicI64,
 }
 
 impl Default for Integrity {
@@ -28,7 +29,7 @@ impl Default for Integrity {
             former_end: AtomicI64::new(-1),
             was_compared: AtomicBool::new(false),
             copied_leader: AtomicI32::new(-1),
-            served_without_lease: AtomicBool::new(false),
+            end_without_lease: AtomicI64::new(-1),
         }
     }
 }
@@ -41,11 +42,41 @@ impl Partition {
 
     /// Whether the replica may have acknowledged records while the quorum considered its broker down.
     pub(crate) fn has_served_without_lease(&self) -> bool {
-        self.integrity.served_without_lease.load(Ordering::Acquire)
+        self.integrity.end_without_lease.load(Ordering::Acquire) >= 0
     }
 
-    pub(crate) fn set_served_without_lease(&self, has_served: bool) {
-        self.integrity.served_without_lease.store(has_served, Ordering::Release);
+    /// Notes that a client was served without a lease, and that the records below `acknowledged_end` were acknowledged to it.
+    pub(super) fn note_served_without_lease(&self, acknowledged_end: i64) {
+        self.integrity.end_without_lease.fetch_max(acknowledged_end, Ordering::AcqRel);
+    }
+
+    pub(crate) fn clear_served_without_lease(&self) {
+        self.integrity.end_without_lease.store(-1, Ordering::Release);
+    }
+
+    /// Forgets that this leader served without a lease if `state`, which is not applied yet, shows that the next leader has all
+    /// acknowledged records: it is a member of this leader's ISR, no epoch lies between the two, and those records are committed.
+    pub(crate) fn note_successor(&self, state: &PartitionView) {
+        let end = self.integrity.end_without_lease.load(Ordering::Acquire);
+        if end < 0 || end > self.high_watermark() {
+            return;
+        }
+        let leadership = self.leadership.read();
+        // An automatic unclean election can choose a member that has since lost its log.
+        let is_clean = !state.recovering && !leadership.terms.allows_unclean;
+        if is_clean
+            && leadership.is_leader()
+            && leadership.role.isr.contains(&state.leader)
+            && leadership.role.leader_epoch.checked_add(1) == Some(state.leader_epoch)
+        {
+            // It fails if another record was acknowledged meanwhile, which may not be committed.
+            let _is_cleared = self.integrity.end_without_lease.compare_exchange(
+                end,
+                -1,
+                Ordering::AcqRel,
+                Ordering::Acquire,
+            );
+        }
     }
 
     /// Notes that the replica has lost records, so that it does not report itself as complete.

@@ -76,7 +76,7 @@ impl Partitions {
             }
         } else if state.isr.contains(&node_id) && epoch < state.state_zxid {
             partition.mark_undamaged();
-            partition.set_served_without_lease(false);
+            partition.clear_served_without_lease();
             // An election waits for members of the ELR in any case.
             let has_former_member = evidence.former_isr.keys().any(|id| !evidence.elr.contains(id));
             // An fsync under an earlier registration may belong to a history that a restore of the znodes has undone.

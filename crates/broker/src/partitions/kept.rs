@@ -12,6 +12,7 @@ impl Partitions {
         let topic = view.topic_by_id(partition.topic_id());
         let Some(state) = topic.and_then(|topic| topic.partition(partition.index())) else { return false };
         let (dir, name) = (partition.log().dir(), partition.log().partition());
+        partition.note_successor(state);
         if partition.has_served_without_lease() && !self.is_ours(state) {
             base::mark!("broker.removed_while_serving");
             let text = format!(

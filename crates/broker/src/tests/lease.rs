@@ -230,6 +230,46 @@ async fn a_leader_that_still_leads_under_a_new_lease_reports_no_loss_after_a_lat
     assert!(!has_stray(&cluster));
 }
 
+/// Makes broker 2 the leader in this epoch, without broker 1 in the ISR.
+async fn replace_leader(cluster: &TestCluster, leader_epoch: i32, replicas: &[i32], recovering: bool) {
+    cluster.shared.change_partition("t", 0, |state| {
+        (state.leader, state.leader_epoch, state.partition_epoch) = (2, leader_epoch, leader_epoch);
+        (state.replicas, state.isr, state.recovering) = (replicas.to_vec(), vec![2], recovering);
+    });
+    tokio::time::sleep(Duration::from_secs(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_leader_reports_no_loss_only_if_its_successor_must_have_the_acknowledged_records() {
+    let unclean = [("unclean.leader.election.enable", "true")];
+    for (case, settings, acks, leader_epoch, recovering, is_kept) in [
+        ("a member of the ISR follows it", &[][..], Acks::All, 1, false, false),
+        ("another leader may have come between", &[], Acks::All, 2, false, true),
+        ("the election was unclean", &[], Acks::All, 1, true, true),
+        ("the election may have been unclean", &unclean, Acks::All, 1, false, true),
+        ("the record is not committed", &[], Acks::Leader, 1, false, true),
+    ] {
+        let (cluster, _leases) = without_quorum(settings).await;
+        cluster.shared.cut(1, 2, acks == Acks::Leader);
+        assert_eq!(cluster.produce(1, acks, record("a")).await.error, ErrorCode::NONE);
+        replace_leader(&cluster, leader_epoch, &[2, 3], recovering).await;
+        assert!(!cluster.path(1).join("t-0").exists(), "{case}");
+        assert_eq!(has_stray(&cluster), is_kept, "{case}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_a_member_of_its_isr_has_replaced_reports_no_loss_after_a_later_move() {
+    let (cluster, _leases) = without_quorum(&[]).await;
+    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
+    // Broker 1 must not rejoin the ISR, which would also end its reason to report.
+    cluster.shared.cut(1, 2, true);
+    replace_leader(&cluster, 1, &[1, 2, 3], false).await;
+    replace_leader(&cluster, 2, &[2, 3], false).await;
+    assert!(!cluster.path(1).join("t-0").exists());
+    assert!(!has_stray(&cluster));
+}
+
 /// Whether broker 1 reports a directory that it has kept.
 fn has_stray(cluster: &TestCluster) -> bool {
     cluster.problems(1).iter().any(|it| it.subject.ends_with("-stray"))
