@@ -63,6 +63,7 @@ impl Simulation {
             self.require_in_time(began_ms, Check::NoRecovery, text)?;
             self.wait(200)?;
         }
+        self.verify_copies();
         self.clusters[cluster].calm_since_ms.get_or_insert(self.hosts.now_ms);
         self.clusters[cluster].degraded_node = None;
         self.clusters[cluster].balancing.removed_nodes.clear();

@@ -41,6 +41,7 @@ impl Simulation {
         }
         let outcome = self.dispatch(step, cluster)?;
         if outcome != SKIPPED {
+            self.verify_copies();
             (0..self.hosts.all.len()).for_each(|node| self.check_whole_transactions(node));
             self.inspect_standby()?;
             self.check_local_retention();

@@ -13,7 +13,7 @@ use crate::nodes::network::address;
 use crate::nodes::node::DATA;
 use crate::nodes::process::{Process, Start, WALL_MS};
 use base::Mutex;
-use controller::ClusterLevel;
+use controller::{ClusterLevel, ClusterView};
 use ensemble::ZNODES_TOPIC;
 use health::{LossAction, TopicRestore};
 use std::collections::{BTreeMap, BTreeSet};
@@ -485,12 +485,19 @@ impl Simulation {
         // A restore would bring back disks without these records.
         self.backup.take_if(|_| !destroyed.is_empty());
         let disks: Vec<_> = self.hosts.nodes_of(0).map(|node| self.copies_on_disk(node, &batches)).collect();
+        if self.controller_view(0).is_none() {
+            for (node, disk) in self.hosts.nodes_of(0).zip(&disks) {
+                for (id, index) in disk {
+                    self.unverified_copies.entry(*id).or_default().push((node, *index));
+                }
+            }
+        }
         let (count, mut model) = (destroyed.len(), self.model.borrow_mut());
         // A replica with a copy can remove the segment's znode to upload it again, and the `.meta` is then not rebuilt.
-        rebuildable.retain(|id| !disks.iter().any(|disk| disk.contains(id)));
-        let on_few_disks = destroyed.iter().filter(|id| !disks.iter().all(|disk| disk.contains(id)));
+        rebuildable.retain(|id| !disks.iter().any(|disk| disk.contains_key(id)));
+        let on_few_disks = destroyed.iter().filter(|id| !disks.iter().all(|disk| disk.contains_key(id)));
         model.endangered.extend(on_few_disks.filter(|id| !rebuildable.contains(*id)));
-        destroyed.retain(|id| !disks.iter().any(|disk| disk.contains(id)));
+        destroyed.retain(|id| !disks.iter().any(|disk| disk.contains_key(id)));
         let text =
             format!("{count} records leave the bucket, and {} of them are on no disk", destroyed.len());
         last_copies.retain(|(_, id)| destroyed.contains(id) && !model.destroyed.contains(id));
@@ -532,22 +539,39 @@ impl Simulation {
         Some((Check::RecordLost, text))
     }
 
-    /// The records of `uploaded` that a node's disk has. A batch of an earlier leader epoch does not count: the producer has
-    /// retried it at a later leader, and the former leader must truncate its own. With fsync, any kill can be a power loss, so an
-    /// unflushed batch does not count either. Nor does the log of a former replica, which is no longer served.
-    fn copies_on_disk(&self, node: usize, uploaded: &[Entry]) -> Vec<WriteId> {
+    /// The records of `uploaded` that a node's disk has, with their partitions. A batch of an earlier leader epoch does not count: the
+    /// producer has retried it at a later leader, and the former leader must truncate its own. With fsync, any kill can be a power
+    /// loss, so an unflushed batch does not count either. Nor does the log of a former replica, which is no longer served.
+    fn copies_on_disk(&self, node: usize, uploaded: &[Entry]) -> BTreeMap<WriteId, usize> {
         let is_copy = |stored: &Entry| {
             uploaded.iter().any(|it| it.id() == stored.id() && it.leader_epoch <= stored.leader_epoch)
         };
         let mut logs = self.stored_batches(node, TopicName::Tiered, self.setup.fsync);
         if let Some(view) = self.controller_view(0) {
-            for (topic, index, it) in super::balancing::partitions(&view) {
-                let is_replica = it.replicas.iter().chain(&it.isr).any(|id| *id == node as i32);
-                if *topic.name == *TopicName::Tiered.as_str() && !is_replica {
-                    logs.remove(&index);
-                }
+            logs.retain(|index, _| !is_former_replica(&view, node, *index));
+        }
+        let copies = |(index, log): (usize, BTreeMap<i64, Entry>)| {
+            log.into_values().filter(is_copy).filter_map(move |it| Some((it.id()?, index)))
+        };
+        logs.into_iter().flat_map(copies).collect()
+    }
+
+    /// Once there is a controller again, gives up the records that only former replicas had when their objects were lost.
+    pub(super) fn verify_copies(&mut self) {
+        if self.unverified_copies.is_empty() {
+            return;
+        }
+        let Some(view) = self.controller_view(0) else { return };
+        for (id, copies) in std::mem::take(&mut self.unverified_copies) {
+            if copies.iter().all(|(node, index)| is_former_replica(&view, *node, *index)) {
+                self.model.borrow_mut().destroyed.insert(id);
             }
         }
-        logs.into_values().flat_map(BTreeMap::into_values).filter(is_copy).filter_map(|it| it.id()).collect()
     }
+}
+
+/// Whether the tiered topic has this partition, and the node is neither its replica nor in its ISR.
+fn is_former_replica(view: &ClusterView, node: usize, index: usize) -> bool {
+    let partition = view.partition(TopicName::Tiered.as_str(), index as i32);
+    partition.is_some_and(|it| !it.replicas.iter().chain(&it.isr).any(|id| *id == node as i32))
 }
