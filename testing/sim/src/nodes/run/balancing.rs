@@ -198,11 +198,11 @@ impl Simulation {
         goal: &str,
         is_reached: impl Fn(&Simulation, &ClusterView) -> bool,
     ) -> Result<(), String> {
-        let (deadline_ms, mut copy_ms) = (self.now_ms + TIMEOUT_MS, None);
+        let (deadline_ms, mut copy_ms) = (self.now_ms + TIMEOUT_MS, 0);
         while !self.controller_view().is_some_and(|view| is_reached(self, &view)) {
-            if self.now_ms > deadline_ms
-                && self.now_ms > deadline_ms + *copy_ms.get_or_insert_with(|| self.copy_ms())
-            {
+            if self.now_ms <= deadline_ms {
+                copy_ms = copy_ms.max(self.copy_ms());
+            } else if self.now_ms > deadline_ms + copy_ms {
                 let progress =
                     self.active_controller().map(|it| (it.balance_progress(), it.view().placement.clone()));
                 return Err(format!("timed out waiting until {goal}: {progress:?}; {}", self.state()));
@@ -213,8 +213,8 @@ impl Simulation {
         Ok(())
     }
 
-    /// The time that the throttle allows for the remaining bytes. It extends a timeout once, because the workload can write more
-    /// than the lowest throttle moves in that time. A move that has stopped still times out.
+    /// The time that the throttle allows for the remaining bytes. Its highest value before a timeout extends that once, because
+    /// throttled moves can use up the time that the last one needs for bucket faults. A move that has stopped still times out.
     fn copy_ms(&self) -> u64 {
         let bytes = self.active_controller().map_or(0, |it| it.balance_progress().bytes_left);
         self.plan.settings.balancer_throttle.map_or(0, |rate| bytes * 1_000 * THROTTLE_SHARE / rate)
