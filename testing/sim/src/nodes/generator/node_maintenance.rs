@@ -148,6 +148,8 @@ impl Simulation {
         if voters.contains(&id) && voters.iter().filter(remains).count() * 2 <= voters.len() {
             return Some(format!("the voters {voters:?} would lose their majority"));
         }
+        // If a random fault has stopped the node, its partitions already lack it.
+        self.serving(node)?;
         let view = self.controller_view(cluster)?;
         partitions(&view).find_map(|(topic, index, partition)| {
             let count = partition.isr.iter().filter(remains).count();
