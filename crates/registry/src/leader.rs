@@ -105,7 +105,7 @@ impl Registry {
     }
 
     pub(crate) async fn execute(self: &Arc<Self>, request: Request, call: &RegistryCall) -> Result<String> {
-        let _writer = tokio::time::timeout(STEP_TIMEOUT, self.writer.lock())
+        let writer = tokio::time::timeout(STEP_TIMEOUT, self.writer.lock())
             .await
             .map_err(|_| Error::unavailable("its leader is busy"))?;
         let partition = self.led_partition(call)?;
@@ -143,16 +143,27 @@ impl Registry {
             NOT_PERMITTED,
             "Another schema registry is using {TOPIC}: the group {group} has members. Send changes to that registry, or stop it."
         );
-        self.append(partition, end, &change, call).await.map(|()| change.response)
+        let last_offset = self.append(&partition, end, &change, call).await?;
+        match partition.wait_for_commit(last_offset, call.leader_epoch, STEP_TIMEOUT).await {
+            Ok(()) => Ok(change.response),
+            Err(error) if is_deletion && partition.check_leader(call.leader_epoch).is_err() => {
+                drop(writer);
+                self.complete_deletion(call, last_offset + 1, change.response)
+                    .await
+                    .ok_or_else(|| lost(call, error))
+            }
+            Err(error) => Err(lost(call, error)),
+        }
     }
 
+    /// Appends and fsyncs a change, and returns its last offset.
     async fn append(
         self: &Arc<Self>,
-        partition: Arc<Partition>,
+        partition: &Partition,
         end: i64,
         change: &Change,
         call: &RegistryCall,
-    ) -> Result<()> {
+    ) -> Result<i64> {
         let too_large =
             || Code::STORE_ERROR.with(format!("The change exceeds max.message.bytes of the topic {TOPIC}."));
         let (mut batch, now) = (BatchBuilder::new(0), self.cluster.broker.world().clock.wall_ms());
@@ -175,9 +186,6 @@ impl Registry {
         let log = partition.log().clone();
         let flushed = self.spawn_blocking(move || log.flush()).await.map_err(|it| lost(call, it))?;
         flushed.inspect_err(|error| partition.note_failure(error)).map_err(|it| lost(call, it))?;
-        partition
-            .wait_for_commit(last_offset, call.leader_epoch, STEP_TIMEOUT)
-            .await
-            .map_err(|it| lost(call, it))
+        Ok(last_offset)
     }
 }

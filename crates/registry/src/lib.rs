@@ -3,8 +3,8 @@
 //! The logic performs no I/O: `records` parses the topic into `state`, `request` routes a request and `access` authorizes it,
 //! `queries` serves it, and `changes` turns it into new records. `service` connects these to the cluster: `follower` keeps the
 //! state current on every node, `leader` serves the log and executes changes, and `peers` carries requests between them.
-//! `validation` checks produced batches, `memory` bounds parsing, `oversized` reports stored schemas beyond that bound, and
-//! `audit` logs changes.
+//! `interrupted` completes a deletion after a leader change, `validation` checks produced batches, `memory` bounds parsing,
+//! `oversized` reports stored schemas beyond that bound, and `audit` logs changes.
 //! The `admin` crate provides HTTP and authentication.
 //!
 //! Invariants:
@@ -22,6 +22,7 @@ mod changes;
 mod error;
 mod failover;
 mod follower;
+mod interrupted;
 mod leader;
 mod memory;
 mod oversized;

@@ -3,8 +3,8 @@ use crate::records::to_json;
 use crate::state::Position;
 use crate::{Code, Error, Registry, Request, Result, TOPIC};
 use bytes::Bytes;
-use controller::ClusterLevel;
 use controller::view::OFFSETS_TOPIC;
+use controller::{ClusterLevel, ClusterView};
 use kafka_wire::messages::schema_registry::{RegistryCall, RegistryResult};
 use kafka_wire::messages::{ApiVersionsRequest, EnvelopeRequest, EnvelopeResponse};
 use kafka_wire::{ErrorCode, Response, abs_java_hash, decode_prefixed, encode_prefixed};
@@ -17,11 +17,11 @@ use std::time::Duration;
 const PRINCIPAL: &[u8] = b"schema-registry";
 
 /// The kinds of [`RegistryCall`]. Each has its own connection, because a change waits for the other two.
-const FETCH: i8 = 0;
+pub(crate) const FETCH: i8 = 0;
 const CHANGE: i8 = 1;
 const GROUP_SIZE: i8 = 2;
 
-const READ_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(3);
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Whether [`Registry::serve_peer`] handles this envelope.
@@ -115,9 +115,19 @@ impl Registry {
         self: &Arc<Self>,
         topic: &str,
         partition: i32,
+        call: RegistryCall,
+    ) -> Result<RegistryResult> {
+        self.call_leader_in(&self.cluster.controller.view(), topic, partition, call).await
+    }
+
+    /// Calls the leader that `view` names. It refuses a fetch or a change in any other leader epoch.
+    pub(crate) async fn call_leader_in(
+        self: &Arc<Self>,
+        view: &ClusterView,
+        topic: &str,
+        partition: i32,
         mut call: RegistryCall,
     ) -> Result<RegistryResult> {
-        let view = self.cluster.controller.view();
         let state = view
             .partition(topic, partition)
             .filter(|it| it.leader >= 0)
