@@ -3,7 +3,7 @@
 //! Other changes are simply retried, but a repeated deletion could remove another version.
 //!
 //! Invariant: a deletion is repeated only in a leader epoch whose log lacks the first attempt. A later leader may have it again.
-//! Tested by the step lists `schema-deletion-*` in `testing/sim/regressions`.
+//! Tested in `testing/sim/regressions/schema-deletion-is-repeated-at-the-next-leader.steps`.
 use crate::peers::{FETCH, READ_TIMEOUT};
 use crate::service::RETRY_BACKOFF;
 use crate::{Registry, TOPIC};
