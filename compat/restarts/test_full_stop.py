@@ -112,5 +112,8 @@ def test_crashed_replicas_wait_for_a_missing_node_until_it_is_removed(cluster):
     start(cluster, [2, 3])
     wait_until(lambda: "have no leader: brokers [1] are down" in cluster.said(), 60, "the controller's warning")
     assert wire.leader(cluster.address(2, "kafka"), TOPIC) == -1
-    Zoolog(ZOOLOG_KAFKA=addresses(cluster, [2, 3]), ZOOLOG_ZK=cluster.address(2, "zk"))("node", "remove", CORRUPT, "--yes")
+    zoolog = Zoolog(ZOOLOG_KAFKA=addresses(cluster, [2, 3]), ZOOLOG_ZK=cluster.address(2, "zk"))
+    warnings = zoolog.run("node", "remove", CORRUPT, "--yes").stderr.decode()
+    assert "node 1 may have the only copy of acknowledged records of" in warnings and f"{TOPIC}-0" in warnings
+    assert f"unregistered broker; acknowledged records may be lost partition={TOPIC}-0 broker=1" in cluster.said()
     assert_serves_everything(cluster, [2, 3])

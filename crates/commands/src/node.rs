@@ -215,7 +215,7 @@ async fn remove(kafka: &Kafka, id: i32, confirmation: Confirmation) -> Result<bo
         kafka.remove_voter(voter).await?;
     }
     if is_stopped {
-        match kafka.unregister(id).await {
+        match voters::unregister(kafka, id).await {
             // A voter that was not a broker.
             Err(error) if error.is_missing() && voter.is_some() => {}
             done => done?,

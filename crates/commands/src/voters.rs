@@ -82,3 +82,21 @@ pub(crate) async fn removal(kafka: &Kafka, id: i32) -> Result<String, Failure> {
     };
     Ok(format!("permanently remove node {id} with its {}{loss}", counted(replicas, "replica")))
 }
+
+/// Unregisters a stopped node, and first names each partition that can lose records. The confirmation text is not enough, because
+/// `--yes` hides it, and a partition can lose its leader after it.
+pub(crate) async fn unregister(kafka: &Kafka, id: i32) -> Result<(), client::Error> {
+    let mut accepted = Vec::new();
+    loop {
+        let names = kafka.unregister(id, &accepted).await?;
+        if names.is_empty() {
+            return Ok(());
+        }
+        warn(format!(
+            "node {id} may have the only copy of acknowledged records of {}. Another replica is elected without them. \
+             Keep the node's disk if you may need them.",
+            names.join(", ")
+        ));
+        accepted.extend(names);
+    }
+}

@@ -95,14 +95,21 @@ impl Kafka {
         .await
     }
 
-    /// Unregisters a stopped broker that will not return.
-    pub async fn unregister(&self, id: i32) -> Result<(), Error> {
+    /// Unregisters a stopped broker that will not return. If partitions outside `accepted_losses` could lose records, it stays
+    /// registered, and their names (`TOPIC-INDEX`) are returned. A node of version 0.3.0 does not check that.
+    pub async fn unregister(&self, id: i32, accepted_losses: &[String]) -> Result<Vec<String>, Error> {
+        let accepted_losses = accepted_losses.iter().map(Into::into).collect();
+        let request = UnregisterBrokerRequest { broker_id: id, check_losses: true, accepted_losses };
         self.with_retries(|| async {
-            let done = self.call_any(&UnregisterBrokerRequest { broker_id: id }).await?;
+            let done = self.call_any(&request).await?;
+            if !done.unaccepted_losses.is_empty() {
+                return Ok(done.unaccepted_losses.into_iter().map(String::from).collect());
+            }
             if done.error_code == kafka_wire::ErrorCode::BROKER_ID_NOT_REGISTERED {
                 return Err(Error::Missing(format!("node {id}")));
             }
             check(done.error_code, done.error_message.as_ref(), format_args!("node {id}"))
+                .map(|()| Vec::new())
         })
         .await
     }

@@ -35,21 +35,50 @@ impl Controller {
     /// Unregisters a broker that will not return. Other brokers replace it in its partitions, it is removed from the assignment
     /// of the znode log, and the cluster stops waiting for it. If it does start again, it registers again.
     ///
+    /// A partition that waits for its log then elects another replica, and can lose records. If `accepts_loss` rejects the name of
+    /// such a partition (`TOPIC-INDEX`), the broker is not unregistered, and the rejected names are returned.
+    ///
     /// # Errors
     /// Those of [`Controller::check_gone`].
-    pub async fn unregister_broker(&self, id: i32, timeout_ms: u64) -> Result<(), AdminError> {
+    pub async fn unregister_broker(
+        &self,
+        id: i32,
+        timeout_ms: u64,
+        accepts_loss: impl Fn(&str) -> bool,
+    ) -> Result<Vec<String>, AdminError> {
         self.check_gone(id)?;
-        self.stop_waiting_for(id).await?;
-        self.forget_broker(id, timeout_ms).await
+        let rejected = self.stop_waiting_for(id, accepts_loss).await?;
+        if rejected.is_empty() {
+            self.forget_broker(id, timeout_ms).await?;
+        }
+        Ok(rejected)
     }
 
     /// Takes a broker off the record of the partitions that wait for its log, unless it was their only eligible replica.
-    async fn stop_waiting_for(&self, id: i32) -> Result<(), AdminError> {
+    async fn stop_waiting_for(
+        &self,
+        id: i32,
+        accepts_loss: impl Fn(&str) -> bool,
+    ) -> Result<Vec<String>, AdminError> {
+        let mut logged = BTreeSet::new();
         for _ in 0..ATTEMPTS_MAX {
             let view = self.view();
             let states = states_without(&view, id);
+            let names = || states.iter().map(|it| format!("{}-{}", it.topic, it.partition));
+            let rejected = Vec::from_iter(names().filter(|name| !accepts_loss(name)));
+            if !rejected.is_empty() {
+                return Ok(rejected);
+            }
+            // The warning precedes the write, whose outcome can be unknown.
+            for partition in names().filter(|name| logged.insert(name.clone())) {
+                base::mark!("controller.election_gives_up_unregistered_broker");
+                tracing::warn!(
+                    %partition, broker = id,
+                    "electing a leader without the log of an unregistered broker; acknowledged records may be lost"
+                );
+            }
             if states.is_empty() || self.write_elections(&view, &states).await? == Done::Settled {
-                return Ok(());
+                return Ok(Vec::new());
             }
             // The next attempt needs the view with the conflicting change.
             let _unchanged = self.wait_until(ATTEMPT_WAIT_MS, |newer| !Arc::ptr_eq(newer, &view)).await;

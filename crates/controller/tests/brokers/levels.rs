@@ -82,7 +82,7 @@ async fn a_cluster_of_the_second_release_keeps_level_2_while_a_member_is_down() 
     old.session.close().await;
     let second = cluster.broker(1).await;
     assert_eq!(second.controller.view().level, ClusterLevel::TRANSACTIONS);
-    second.controller.unregister_broker(2, TIMEOUT_MS).await.unwrap();
+    second.controller.unregister_broker(2, TIMEOUT_MS, |_| false).await.unwrap();
     first.until(|view| view.level == ClusterLevel::LATEST).await;
     cluster.stop().await;
 }
@@ -102,7 +102,7 @@ async fn a_drained_broker_that_is_down_holds_the_level_until_it_is_unregistered(
         let view = first.controller.view();
         assert_eq!((view.level, view.member_levels()[&7].level), (ClusterLevel(4), ClusterLevel(4)));
     }
-    first.controller.unregister_broker(7, TIMEOUT_MS).await.unwrap();
+    first.controller.unregister_broker(7, TIMEOUT_MS, |_| false).await.unwrap();
     first.until(|view| view.level == ClusterLevel::LATEST).await;
     cluster.stop().await;
 }

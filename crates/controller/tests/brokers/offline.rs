@@ -84,11 +84,15 @@ async fn kafka_a_broker_that_will_not_return_can_be_unregistered() {
         first.create(topic, replicas).await;
     }
     let code = |done: Result<(), AdminError>| done.map_err(|error| error.code());
-    assert_eq!(code(first.controller.unregister_broker(7, TIMEOUT_MS).await), Err(102));
-    assert_eq!(code(first.controller.unregister_broker(2, TIMEOUT_MS).await), Err(42), "it is alive");
+    assert_eq!(code(first.controller.unregister_broker(7, TIMEOUT_MS, |_| false).await.map(drop)), Err(102));
+    assert_eq!(
+        code(first.controller.unregister_broker(2, TIMEOUT_MS, |_| false).await.map(drop)),
+        Err(42),
+        "it is alive"
+    );
     third.die().await;
     second.until(|view| view.brokers.len() == 2).await;
-    assert_eq!(second.controller.unregister_broker(2, TIMEOUT_MS).await, Ok(()));
+    assert_eq!(second.controller.unregister_broker(2, TIMEOUT_MS, |_| false).await, Ok(vec![]));
     let znodes = first.until_partition("__znodes", |partition| partition.replicas.len() == 2).await;
     assert_eq!(znodes.isr, [0, 1], "nothing is under-replicated for its sake");
     let shared = first.until_partition("shared", |partition| partition.adding == [1]).await;

@@ -106,7 +106,11 @@ async fn an_election_does_not_wait_for_a_broker_that_was_unregistered() {
     let (watcher, _) = after_an_outage(&cluster).await;
     let survivor = restart(&cluster, 1, None).await;
     assert!(survivor.report(50).await.is_some(), "the partition waits for broker 2");
-    watcher.controller.unregister_broker(2, TIMEOUT_MS).await.expect("it is gone");
+    let refused = watcher.controller.unregister_broker(2, TIMEOUT_MS, |name| name == "t-1").await;
+    assert_eq!(refused, Ok(vec!["t-0".to_owned()]));
+    assert!(survivor.report(50).await.is_some(), "the partition still waits");
+    assert!(watcher.controller.view().knows_broker(2));
+    assert_eq!(watcher.controller.unregister_broker(2, TIMEOUT_MS, |name| name == "t-0").await, Ok(vec![]));
     watcher.until_partition("t", |partition| partition.leader == 1).await;
     cluster.stop().await;
 }

@@ -333,7 +333,9 @@ fn about_others(api: ApiKey, version: i16) -> Request {
         ApiKey::DescribeLogDirs => DescribeLogDirsRequest::default().into(),
         ApiKey::ListPartitionReassignments => ListPartitionReassignmentsRequest::default().into(),
         ApiKey::ListConfigResources => ListConfigResourcesRequest::default().into(),
-        ApiKey::UnregisterBroker => UnregisterBrokerRequest { broker_id: UNKNOWN_NODE }.into(),
+        ApiKey::UnregisterBroker => {
+            UnregisterBrokerRequest { broker_id: UNKNOWN_NODE, ..Default::default() }.into()
+        }
         ApiKey::DescribeQuorum => describe().into(),
         ApiKey::UpdateFeatures => UpdateFeaturesRequest::default().into(),
         ApiKey::AddRaftVoter => AddRaftVoterRequest {

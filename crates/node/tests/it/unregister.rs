@@ -14,7 +14,7 @@ use tree::CreateMode;
 
 /// Sends UnregisterBroker to a node.
 async fn unregister(server: &Running, broker_id: i32) -> ErrorCode {
-    let request = Request::from(UnregisterBrokerRequest { broker_id });
+    let request = Request::from(UnregisterBrokerRequest { broker_id, ..Default::default() });
     let header = RequestHeader { api: request.api(), version: 0, correlation_id: 1, client_id: None };
     let frame = request.to_frame(&header).expect("a frame").concat();
     let client = server.node.kafka().in_process().connect(SocketAddr::from(([127, 0, 0, 1], 1)), "PLAINTEXT");

@@ -1,10 +1,13 @@
 //! `zoolog node remove` for a node that is stopped, drained or neither. The removed node returns when the faults end.
 //!
-//! Invariant: a removal allows the model no loss, and changes no replication factor.
+//! Invariant: a removal changes no replication factor. It allows the model a loss only if another node may have lost records, and only
+//! in a partition that the command's warning names.
 use super::balancing::{POLL_MS, partitions};
 use super::execute::{Outcome, skipped};
 use super::model::Check;
 use super::simulation::{Ended, Simulation};
+use super::steps::TopicName;
+use super::unclean_elections::OfflinePartition;
 use client::kafka::Kafka;
 use controller::ClusterLevel;
 use controller::placement::NodeState;
@@ -12,18 +15,15 @@ use controller::placement::NodeState;
 /// How long the operator waits for the end of a stopped node's session.
 const SESSION_MS: u64 = 10_000;
 
-/// The requests of the command. It refuses a registered node by itself, but `kafka-cluster.sh unregister` does not, so the request is sent anyway.
-async fn remove(kafka: &Kafka, id: i32) -> Result<(), client::Error> {
+/// The first request of the command. Returns whether the node was a stopped voter.
+async fn remove_vote(kafka: &Kafka, id: i32) -> Result<bool, client::Error> {
     let replicas = kafka.quorum().await?.map(|it| it.replicas).unwrap_or_default();
     let is_stopped = kafka.cluster_with(&[]).await?.address_of(id).is_none();
     let voter = replicas.iter().find(|it| it.id == id && it.is_voter && is_stopped);
     if let Some(voter) = voter {
         kafka.remove_voter(voter).await?;
     }
-    match kafka.unregister(id).await {
-        Err(error) if error.is_missing() && voter.is_some() => Ok(()),
-        result => result,
-    }
+    Ok(voter.is_some())
 }
 
 impl Simulation {
@@ -63,15 +63,14 @@ impl Simulation {
         while is_down && self.hosts.now_ms < end_ms && !self.is_unregistered_everywhere(node) {
             self.wait(POLL_MS)?;
         }
-        let kafka = self.command_client(cluster).with_timeout(client::TIMEOUT_DEFAULT);
-        if let Err(error) = self.complete(remove(&kafka, id))? {
+        if let Err(error) = self.request_removal(node)? {
             if was_calm && is_down {
                 self.report(
                     Check::NoProgress,
                     format!("the removal of the stopped node {node} gets: {error}"),
                 );
             }
-            return Ok(error.to_string());
+            return Ok(error);
         }
         if is_down {
             return self.judge_removal(node, was_calm);
@@ -83,6 +82,49 @@ impl Simulation {
             );
         }
         Ok(format!("node {node} is removed"))
+    }
+
+    /// The requests of the command. It refuses a registered node by itself, but `kafka-cluster.sh unregister` does not, so the request
+    /// is sent anyway.
+    fn request_removal(&mut self, node: usize) -> Result<Result<(), String>, Ended> {
+        let kafka = self.command_client(node / self.setup.nodes).with_timeout(client::TIMEOUT_DEFAULT);
+        let was_voter = match self.complete(remove_vote(&kafka, node as i32))? {
+            Ok(was_voter) => was_voter,
+            Err(error) => return Ok(Err(error.to_string())),
+        };
+        // If no other node may have lost records, the operator accepts every warning, and the model allows no loss.
+        let may_lose = self.clusters[node / self.setup.nodes].degraded_node.is_some_and(|it| it != node);
+        let (mut accepted, mut offline) = (Vec::new(), Vec::new());
+        let result = 'requests: loop {
+            let names = match self.complete(kafka.unregister(node as i32, &accepted))? {
+                Ok(names) if !names.is_empty() => names,
+                Err(error) if !(error.is_missing() && was_voter) => break Err(error.to_string()),
+                _ => break Ok(()),
+            };
+            let mut named = Vec::new();
+            for name in names.iter().filter(|_| may_lose) {
+                let Some(partition) = self.inspect_named_partition(name) else {
+                    break 'requests Err(format!("the operator declines, because {name} can lose records"));
+                };
+                named.push(partition);
+            }
+            offline.extend(named);
+            accepted.extend(names);
+        };
+        // A request that fails may have taken effect in the partitions.
+        for partition in offline {
+            self.accept_next_leader(partition)?;
+        }
+        Ok(result)
+    }
+
+    /// The partition `TOPIC-INDEX`, if the model can follow a loss of its records as in an unclean election.
+    fn inspect_named_partition(&mut self, partition: &str) -> Option<OfflinePartition> {
+        let (topic, index) = partition.rsplit_once('-').filter(|_| self.can_elect_uncleanly())?;
+        let name = TopicName::ALL.into_iter().find(|it| it.as_str() == topic)?;
+        let (incarnation, count) = self.model.borrow().usable(name)?;
+        let index = index.parse().ok().filter(|index| *index < count)?;
+        Some(self.inspect_offline_partition(incarnation, name, index))
     }
 
     /// Whether the cluster has a controller, and no node still has the broker's registration in its view.

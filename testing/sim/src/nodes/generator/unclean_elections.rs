@@ -17,6 +17,16 @@ const POLL_MS: u64 = 20;
 /// The batches of a replica, by offset.
 type Log = BTreeMap<i64, Entry>;
 
+/// What the disks and the bucket have of an offline partition before a request that can lose its records.
+pub(super) struct OfflinePartition {
+    incarnation: Incarnation,
+    name: TopicName,
+    index: usize,
+    /// By node.
+    logs: Vec<Log>,
+    uploaded_end: i64,
+}
+
 impl Simulation {
     /// A link stops at records that its source has lost, and below level 5 a share group skips their successors.
     pub(super) fn can_elect_uncleanly(&self) -> bool {
@@ -70,9 +80,6 @@ impl Simulation {
         let mut outcomes = Vec::new();
         for index in 0..count {
             if self.leader_of(name, index) == Some(-1) {
-                // The logs must not change between their inspection and the election.
-                (self.producer, self.hosts.faults_until_ms) = (None, 0);
-                self.changed_ms = self.hosts.now_ms;
                 outcomes
                     .push(format!("{name}-{index}: {}", self.elect_in_partition(incarnation, name, index)?));
             }
@@ -80,13 +87,26 @@ impl Simulation {
         if outcomes.is_empty() { skipped() } else { Ok(outcomes.join("; ")) }
     }
 
-    fn elect_in_partition(&mut self, incarnation: Incarnation, name: TopicName, index: usize) -> Outcome {
+    /// Reads the logs of a partition, and stops the producer and the random faults, which could change them before the election.
+    pub(super) fn inspect_offline_partition(
+        &mut self,
+        incarnation: Incarnation,
+        name: TopicName,
+        index: usize,
+    ) -> OfflinePartition {
+        (self.producer, self.hosts.faults_until_ms) = (None, 0);
+        self.changed_ms = self.hosts.now_ms;
         let log_of = |node: usize| self.batches_on_disk(node, name).remove(&index).unwrap_or_default();
         let logs: Vec<Log> = self.hosts.nodes_of(0).map(log_of).collect();
         let uploaded_end = self.controller_view(0).and_then(|view| {
             let partition = PartitionId { topic_id: view.topic(name.as_str())?.id, index: index as i32 };
             Some(view.remote.log(partition).end_offset())
         });
+        OfflinePartition { incarnation, name, index, logs, uploaded_end: uploaded_end.unwrap_or(0) }
+    }
+
+    fn elect_in_partition(&mut self, incarnation: Incarnation, name: TopicName, index: usize) -> Outcome {
+        let offline = self.inspect_offline_partition(incarnation, name, index);
         let (kafka, partitions) = (self.command_client(0), [index as i32]);
         let election =
             kafka.on_controller(async |it| it.elect_leaders(name.as_str(), &partitions, true).await);
@@ -98,8 +118,14 @@ impl Simulation {
             Some(_) => self.end_faults(0),
             None => {}
         }
+        self.accept_next_leader(offline)
+    }
+
+    /// Waits for a leader, and gives up the records that its log lacked.
+    pub(super) fn accept_next_leader(&mut self, offline: OfflinePartition) -> Outcome {
+        let OfflinePartition { incarnation, name, index, logs, uploaded_end } = offline;
         let leader = self.await_leader(name, index)?;
-        let (log, uploaded_end) = (&logs[leader], uploaded_end.unwrap_or(0));
+        let log = &logs[leader];
         let mut model = self.model.borrow_mut();
         let kept_end = model.matching_end(incarnation, index, log).max(uploaded_end);
         // The leader can have missed a DeleteRecords.
@@ -121,8 +147,9 @@ impl Simulation {
                 return Ok(leader);
             }
             if self.hosts.now_ms > began_ms + DETECTION_MS + PROGRESS_MS {
-                let text =
-                    format!("without any fault, {name}-{index} has no leader after an unclean election");
+                let text = format!(
+                    "without any fault, {name}-{index} has no leader after an unclean election or a removal"
+                );
                 return Err(self.fail(Check::NoRecovery, text));
             }
             if self.hosts.now_ms > began_ms + DETECTION_MS {

@@ -97,7 +97,9 @@ impl Simulation {
             self.request(
                 "the lost node is unregistered",
                 |view| !is_awaited(view),
-                |controller| async move { controller.unregister_broker(lost, TIMEOUT_MS).await },
+                |controller| async move {
+                    controller.unregister_broker(lost, TIMEOUT_MS, |_| true).await.map(drop)
+                },
             )?;
             self.settle(REPLACED, |_, view| is_replaced(view))?;
         }
