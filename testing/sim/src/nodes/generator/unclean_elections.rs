@@ -1,6 +1,7 @@
 //! An unclean leader election, and the fault after which an operator needs one.
 //!
-//! Invariant: the model gives up only what the disk of the elected replica lacked before the request, and only in that partition.
+//! Invariant: the model gives up only what the disk of the elected replica lacked before the request or after its recovery, and only
+//! in that partition.
 use super::client::{Content, Entry};
 use super::execute::{Outcome, PROGRESS_MS, skipped};
 use super::model::{Check, Incarnation, Model, Outcome as TransactionOutcome, WriteId};
@@ -25,6 +26,8 @@ pub(super) struct OfflinePartition {
     /// By node.
     logs: Vec<Log>,
     uploaded_end: i64,
+    /// The node that may have lost pages and has not reported its log. Its recovery can still remove the batches after a lost page.
+    unrecovered_node: Option<usize>,
 }
 
 impl Simulation {
@@ -102,7 +105,21 @@ impl Simulation {
             let partition = PartitionId { topic_id: view.topic(name.as_str())?.id, index: index as i32 };
             Some(view.remote.log(partition).end_offset())
         });
-        OfflinePartition { incarnation, name, index, logs, uploaded_end: uploaded_end.unwrap_or(0) }
+        let has_reported = |node: usize| {
+            self.controller_view(0).is_some_and(|view| {
+                let found = view.partition(name.as_str(), index as i32).zip(view.brokers.get(&(node as i32)));
+                found.is_some_and(|(it, broker)| it.evidence.report(node as i32, broker.epoch).is_some())
+            })
+        };
+        let unrecovered_node = self.clusters[0].degraded_node.filter(|node| !has_reported(*node));
+        OfflinePartition {
+            incarnation,
+            name,
+            index,
+            logs,
+            uploaded_end: uploaded_end.unwrap_or(0),
+            unrecovered_node,
+        }
     }
 
     fn elect_in_partition(&mut self, incarnation: Incarnation, name: TopicName, index: usize) -> Outcome {
@@ -123,8 +140,11 @@ impl Simulation {
 
     /// Waits for a leader, and gives up the records that its log lacked.
     pub(super) fn accept_next_leader(&mut self, offline: OfflinePartition) -> Outcome {
-        let OfflinePartition { incarnation, name, index, logs, uploaded_end } = offline;
+        let OfflinePartition { incarnation, name, index, mut logs, uploaded_end, unrecovered_node } = offline;
         let leader = self.await_leader(name, index)?;
+        if unrecovered_node == Some(leader) {
+            logs[leader] = self.batches_on_disk(leader, name).remove(&index).unwrap_or_default();
+        }
         let log = &logs[leader];
         let mut model = self.model.borrow_mut();
         let kept_end = model.matching_end(incarnation, index, log).max(uploaded_end);
