@@ -121,6 +121,12 @@ impl Simulation {
         self.change_throttle(&kafka, name, is_throttled.then_some(true))?;
         start(self)?;
         self.wait(ms)?;
+        // No throttle delays an empty partition, so the balancer can have begun its next move.
+        let view = self.controller_view(cluster);
+        earlier.retain(|index, _| {
+            let partition = view.as_ref().and_then(|it| it.partition(name.as_str(), *index));
+            partition.is_none_or(|it| it.move_reason.is_none())
+        });
         let outcome = self.cancel_moves(cluster, name, &earlier)?;
         self.change_throttle(&kafka, name, is_throttled.then_some(false))?;
         Ok(outcome)
