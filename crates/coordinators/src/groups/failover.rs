@@ -163,13 +163,16 @@ impl Groups {
             if !options.is_dry_run {
                 base::mark!("coordinators.failover_changed_offset");
                 let now_ms = self.world.clock.wall_ms();
+                let may_be_replaced =
+                    !is_polled && view.link.as_ref().is_some_and(|link| link.is_local_group(&group_id));
+                let condition = if may_be_replaced { ", unless a local group has this ID" } else { "" };
                 tracing::warn!(
                     group = &*group_id,
                     topic = &*topic,
                     partition = index,
                     from,
                     to,
-                    "the failover changes a committed offset"
+                    "the failover changes a committed offset{condition}"
                 );
                 let mut value = moved(current, to, now_ms);
                 // The loading coordinator lowers it further only if it still has the source's identity.

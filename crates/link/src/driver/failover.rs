@@ -212,7 +212,8 @@ impl Driver {
     pub(super) async fn resolve_failover(&self, run: &mut Run) -> Result<()> {
         self.context.controller.store_failover_epoch(run.link.failover_epoch()).await?;
         let resolved = self.resolve(&run.link, false).await?;
-        let report = merged(std::mem::take(&mut run.report), resolved);
+        let local_offsets = local_groups::own_offsets(&self.context, &run.link).await;
+        let report = with_local_offsets(merged(std::mem::take(&mut run.report), resolved), local_offsets);
         let json = controller::layout::encode(&report);
         tracing::warn!(report = %String::from_utf8_lossy(&json), "this cluster has failed over");
         run.set_report(report);
@@ -253,10 +254,17 @@ impl Driver {
 }
 
 /// Adds the offsets of the local groups that are beyond the report's end offsets. They are lowered even if they are unknown now.
-fn with_local_offsets(report: FailoverReport, offsets: Result<GroupOffsets, String>) -> FailoverReport {
+/// Removes the entries of the source's groups with the same IDs, because the local groups replace their offsets.
+fn with_local_offsets(mut report: FailoverReport, offsets: Result<GroupOffsets, String>) -> FailoverReport {
     let mut local = FailoverReport::default();
     match offsets {
-        Ok(mut offsets) => local.lowered_offsets = local_groups::lower_to_copy(&mut offsets, &report),
+        Ok(mut offsets) => {
+            report.lowered_offsets.retain(|it| !offsets.contains_key(&it.group));
+            report
+                .group_offsets
+                .retain(|it| it.reason == OffsetReason::ShareGroup || !offsets.contains_key(&it.group));
+            local.lowered_offsets = local_groups::lower_to_copy(&mut offsets, &report);
+        }
         Err(reason) => local.warnings.push(format!(
             "cannot list the offsets of local groups that are lowered to the end of the copy: {reason}"
         )),
@@ -381,7 +389,7 @@ fn shortened(mut report: FailoverReport) -> FailoverReport {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use controller::link::{CompleteCopy, GroupOffset, LinkedTopic};
+    use controller::link::{CompleteCopy, GroupOffset, LinkedTopic, LoweredOffset, MovedOffset};
     use std::sync::Arc;
 
     #[test]
@@ -420,6 +428,47 @@ mod tests {
         assert_eq!(merged(report.clone(), later.clone()).group_offsets, all[..3]);
         report.warnings.push(SHORTENED_WARNING.to_owned());
         assert_eq!(merged(report, later).group_offsets, all);
+    }
+
+    #[test]
+    fn a_report_lists_the_offsets_of_local_groups_instead_of_those_that_they_replace() {
+        let lowered = |group: &str, from| LoweredOffset {
+            group: group.into(),
+            topic: "t".into(),
+            partition: 0,
+            from,
+            to: 3,
+        };
+        let advice = |group: &str| GroupOffset {
+            group: group.into(),
+            topic: "t".into(),
+            partition: 0,
+            from: Some(3),
+            to: 2,
+            reason: OffsetReason::UnknownOutput,
+            is_applied: false,
+            missing_output: Vec::new(),
+        };
+        let own = |offset| MovedOffset {
+            topic: "t".into(),
+            topic_id: None,
+            partition: 0,
+            offset,
+            leader_epoch: -1,
+            metadata: String::new(),
+        };
+        let groups = ["ahead", "behind", "empty", "source"];
+        let report = FailoverReport {
+            end_offsets: [("t".into(), vec![Some(3)])].into(),
+            lowered_offsets: groups.map(|group| lowered(group, 20)).into(),
+            group_offsets: groups.map(advice).into(),
+            ..Default::default()
+        };
+        let local =
+            [("ahead".into(), vec![own(7)]), ("behind".into(), vec![own(1)]), ("empty".into(), vec![])];
+        let report = with_local_offsets(report, Ok(local.into()));
+        assert_eq!(report.lowered_offsets, [lowered("source", 20), lowered("ahead", 7)]);
+        assert_eq!(report.group_offsets, [advice("source")]);
     }
 
     #[test]
