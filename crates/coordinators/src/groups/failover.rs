@@ -15,7 +15,6 @@ use crate::shard::read_entities;
 use crate::share::{PartitionId, StateOperation};
 use crate::transactions::outputs::Sequence;
 use broker::{EpochEndRequest, Partition};
-use controller::ClusterLevel;
 use controller::link::{FailoverReport, GroupOffset, LoweredOffset, OffsetReason};
 use controller::view::ClusterView;
 use kafka_wire::ErrorCode;
@@ -273,11 +272,9 @@ impl Groups {
         Ok(())
     }
 
-    /// Below cluster level 5, a fail-back can also leave a start offset beyond the end of a copy that its group does not list.
+    /// An interrupted fail-back can also leave a share state beyond the end of a copy that its group does not list.
     pub(crate) async fn lower_unlisted_share_offsets(&self, report: &mut FailoverReport) {
-        if self.partitions.view().level < ClusterLevel::VERIFIED_LINKS
-            && let Err(error) = self.share_store.lower_to_copies().await
-        {
+        if let Err(error) = self.share_store.lower_to_copies().await {
             report.warnings.push(format!(
                 "a share group can skip new records if its start offset is beyond the end of a partition; cannot check all start \
                  offsets: {error}"

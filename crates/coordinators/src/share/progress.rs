@@ -98,9 +98,15 @@ impl Progress {
         }
     }
 
+    /// The offset after the last record that the group has passed or received.
+    pub(crate) fn end(&self) -> i64 {
+        let delivered = self.deliveries.iter().next_back().map(|span| span.last.saturating_add(1));
+        delivered.map_or(self.start, |end| end.max(self.start))
+    }
+
     /// Whether the group has passed or received a record from `offset` on.
     pub(crate) fn is_beyond(&self, offset: i64) -> bool {
-        self.start > offset || self.is_delivered_from(offset)
+        self.end() > offset
     }
 
     /// Whether a record from `offset` on has a delivery state.

@@ -160,15 +160,15 @@ impl Persister {
         Ok(served)
     }
 
-    /// Lowers the start offsets that this node coordinates in linked topics to the high watermarks.
+    /// Lowers the states that this node coordinates in linked topics to the high watermarks.
     pub(crate) async fn lower_to_copies(&self) -> Result<(), ErrorCode> {
         let (view, mut highest) = (self.partitions.view(), BTreeMap::new());
         self.shards.visit(|state| {
-            let Some((key, start)) = state.key().zip(state.start_offset()) else { return };
-            highest.entry(key.partition).and_modify(|it| *it = start.max(*it)).or_insert(start);
+            let Some((key, end)) = state.key().zip(state.end_offset()) else { return };
+            highest.entry(key.partition).and_modify(|it| *it = end.max(*it)).or_insert(end);
         })?;
-        highest.retain(|(id, index), start| {
-            let topic = view.topic_by_id(*id).filter(|it| *start > 0 && it.partition(*index).is_some());
+        highest.retain(|(id, index), end| {
+            let topic = view.topic_by_id(*id).filter(|it| *end > 0 && it.partition(*index).is_some());
             topic.zip(view.link.as_ref()).is_some_and(|(topic, link)| link.links(&topic.name))
         });
         let ends = self.log_ends(highest.keys().copied().collect()).await;

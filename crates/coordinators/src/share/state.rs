@@ -247,6 +247,11 @@ impl ShareState {
         self.0.as_ref().map(|kept| kept.now.progress.start)
     }
 
+    /// See [`Progress::end`].
+    pub(crate) fn end_offset(&self) -> Option<i64> {
+        self.0.as_ref().map(|kept| kept.now.progress.end())
+    }
+
     /// The earliest log offset that this state needs.
     pub(crate) fn snapshot_offset(&self) -> Option<i64> {
         self.0.as_ref().map(|kept| kept.snapshot_offset)
