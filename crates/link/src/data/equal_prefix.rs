@@ -189,7 +189,7 @@ fn compare(ours: &[Batch], theirs: &[Batch], from: i64) -> ControlFlow<Option<Eq
 }
 
 /// Whether two batches with overlapping offsets have the same records. `None` if compaction has left no offset that both have.
-fn is_equal(local: &Batch, source: &Batch) -> Option<bool> {
+pub(super) fn is_equal(local: &Batch, source: &Batch) -> Option<bool> {
     if !may_be_written_back(local.header(), source.header()) {
         Some(false)
     } else if local.header().crc == source.header().crc {

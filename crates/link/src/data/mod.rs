@@ -14,6 +14,7 @@ mod assignment;
 mod comparison;
 mod deleted_keys;
 mod equal_prefix;
+mod last_batches;
 mod leader;
 mod lost_markers;
 mod lost_segments;

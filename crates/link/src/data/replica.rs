@@ -10,7 +10,7 @@ use controller::ClusterView;
 use controller::link::{EqualPrefix, LinkState, LinkView, PartitionStatus};
 use controller::view::is_coordinator_topic;
 use kafka_wire::ErrorCode;
-use log::BatchHeader;
+use log::{Batch, BatchHeader};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use uuid::Uuid;
@@ -420,12 +420,21 @@ impl DataLink {
         replica.back_off(problem, self.now_ms());
     }
 
-    /// The header of the committed local batch that contains `offset`, unless it was deleted or compacted.
+    /// The header of [`DataLink::local_batch`].
     pub(super) async fn local_header(
         &self,
         assigned: &Assigned,
         offset: i64,
     ) -> Result<Option<BatchHeader>, Problem> {
+        Ok(self.local_batch(assigned, offset).await?.map(|it| *it.header()))
+    }
+
+    /// The committed local batch that contains `offset`, unless it was deleted or compacted.
+    pub(super) async fn local_batch(
+        &self,
+        assigned: &Assigned,
+        offset: i64,
+    ) -> Result<Option<Batch>, Problem> {
         let partition = &assigned.partition;
         if offset < partition.log_start_offset() {
             return Ok(None);
@@ -436,9 +445,7 @@ impl DataLink {
         }
         let fence = RequiredRole::Leader(assigned.conditions.leader_epoch);
         let read = Cursor::new(partition, offsets, fence, self.broker.world().workers).read(1).await?;
-        Ok(read
-            .and_then(|it| it.batches.first().map(|batch| *batch.header()))
-            .filter(|it| it.base_offset <= offset))
+        Ok(read.and_then(|it| it.batches.into_iter().next()).filter(|it| it.header().base_offset <= offset))
     }
 }
 

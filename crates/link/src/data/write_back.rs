@@ -12,6 +12,7 @@ use super::assignment::Assignment;
 use super::leader::SourceLeader;
 use super::pipeline::{self, Accepted, Item, Request};
 use super::replica::{Assigned, Problem};
+use super::throttle::CONCURRENT_READS;
 use crate::check::optional;
 use crate::follower::{Connection, Found, REQUEST_TIMEOUT, by_topic, may_be_written_back};
 use crate::sync::source_keeps_less;
@@ -22,7 +23,7 @@ use controller::config::TopicConfig;
 use controller::link::LinkView;
 use controller::view::TopicView;
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use kafka_wire::messages::describe_producers::TopicRequest;
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use kafka_wire::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -161,13 +162,11 @@ impl WriteBack {
         for (assigned, ends) in due.iter().zip(connection.ends(&targets).await?) {
             let outcome = async {
                 let ends @ (_, end) = ends?;
-                let cuts = link.topics.get(assigned.partition.topic()).map(|it| &it.cut);
-                let cut = cuts.and_then(|it| it.get(assigned.partition.index().unsigned_abs() as usize));
-                if cut == Some(&end)
-                    || (assigned.is_compared() && assigned.progress.lock().written_end == end)
+                let cut = cut_of(link, assigned);
+                if cut == Some(end) || (assigned.is_compared() && assigned.progress.lock().written_end == end)
                 {
                     self.note_prefix(assigned, ends);
-                } else if let Some(&cut) = cut.filter(|cut| !link.writes_back && **cut < end) {
+                } else if let Some(cut) = cut.filter(|cut| !link.writes_back && *cut < end) {
                     let next = assigned.progress.lock().written_end.max(cut);
                     after_cut.extend((next < ends.0).then_some((assigned, next)));
                 } else if end > assigned.position().end_offset {
@@ -202,18 +201,40 @@ impl WriteBack {
             }
         }
         let queries: Vec<_> = last_batches.iter().map(|(it, local)| (it.target(), *local)).collect();
-        let headers = connection.headers(&queries).await?;
+        let (headers, mut undecided) = (connection.headers(&queries).await?, Vec::new());
         for (((assigned, local), ends), header) in last_batches.iter().zip(their_ends).zip(headers) {
             match header {
                 Ok(Some(header)) if !may_be_written_back(local, &header) => {
                     note_stray_write(assigned, local.last_offset())
+                }
+                Ok(header) if local.is_control() || header.is_some_and(|it| it.crc != local.crc) => {
+                    undecided.push((*assigned, ends))
                 }
                 // The source's retention can have removed the batch.
                 Ok(_) | Err(ErrorCode::OFFSET_OUT_OF_RANGE) => self.note_prefix(assigned, ends),
                 Err(code) => self.link.back_off(assigned, code.into()),
             }
         }
+        for chunk in undecided.chunks(CONCURRENT_READS) {
+            join_all(chunk.iter().map(|(it, ends)| self.compare_content(connection, link, it, *ends))).await;
+        }
         Ok(())
+    }
+
+    /// Completes the comparison of a partition whose last batch is a marker, or has another CRC at the source.
+    async fn compare_content(
+        &self,
+        connection: &Connection,
+        link: &LinkView,
+        assigned: &Assigned,
+        ends: (i64, i64),
+    ) {
+        let cut = cut_of(link, assigned).unwrap_or(0);
+        match self.link.find_difference_before(connection, assigned, cut, ends.1).await {
+            Ok(None) => self.note_prefix(assigned, ends),
+            Ok(Some(offset)) => note_stray_write(assigned, offset),
+            Err(problem) => self.link.back_off(assigned, problem),
+        }
     }
 
     fn note_prefix(&self, assigned: &Assigned, (high_watermark, end): (i64, i64)) {
@@ -409,6 +430,12 @@ impl WriteBack {
         }
         batches.clear();
     }
+}
+
+/// The partition's end offset at the promotion.
+fn cut_of(link: &LinkView, assigned: &Assigned) -> Option<i64> {
+    let cuts = &link.topics.get(assigned.partition.topic())?.cut;
+    cuts.get(assigned.partition.index().unsigned_abs() as usize).copied()
 }
 
 fn name_and_index(assigned: &Assigned) -> (&str, i32) {
