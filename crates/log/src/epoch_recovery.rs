@@ -101,6 +101,12 @@ impl Log {
         Err(error)
     }
 
+    /// Whether a writer span with another epoch begins at this batch. A lost span cannot explain that, unlike a difference later in a span.
+    pub fn is_contradicted_by_span(&self, batch: EpochStart) -> bool {
+        let span = self.writers.read().containing(batch.start_offset);
+        span.is_some_and(|span| span.start_offset == batch.start_offset && span.epoch != batch.epoch)
+    }
+
     /// Records the batches whose epoch recovery has found to be wrong.
     pub(crate) fn record_wrong_epochs(&self, batches: &[EpochStart]) {
         let _writer = self.writer.lock();

@@ -3,6 +3,7 @@ use super::Partitions;
 use crate::partition::Partition;
 use controller::timeline::EpochAhead;
 use controller::view::PartitionView;
+use log::EpochStart;
 
 impl Partitions {
     /// Whether a replica has, or has had, records of a higher leader epoch than its partition's state. If so, it is queued.
@@ -32,12 +33,14 @@ impl Partitions {
         }
         // The epoch checkpoint has no checksum, and can list an epoch without records.
         let epoch = last_batch_epoch(partition).filter(is_ahead).filter(|_| !partition.is_corrupt())?;
-        // No CRC covers the epoch of a batch either, so a single batch needs other evidence if a flipped bit can explain its epoch.
-        let without_highest_bit = epoch.checked_ilog2().map_or(epoch, |bit| epoch ^ (1 << bit));
-        if !is_ahead(&without_highest_bit)
-            && !self.peer_brokers.has_lost_znodes()
-            && partition.log().check_unconfirmed_epochs(|batch| batch.epoch == epoch).is_err()
-        {
+        // No CRC covers the epoch of a batch either, so a single batch needs other evidence if a flipped bit can explain its epoch,
+        // or if its writer span has another one.
+        let (log, without_highest_bit) =
+            (partition.log(), epoch.checked_ilog2().map_or(epoch, |bit| epoch ^ (1 << bit)));
+        let is_wrong = |batch: EpochStart| {
+            batch.epoch == epoch && (!is_ahead(&without_highest_bit) || log.is_contradicted_by_span(batch))
+        };
+        if !self.peer_brokers.has_lost_znodes() && log.check_unconfirmed_epochs(is_wrong).is_err() {
             return None;
         }
         Some(epoch)
