@@ -8,10 +8,11 @@
 //! is behind a cluster time that the node has recorded earlier do they use the latest, so that new data does not look old.
 use crate::data_dirs::ZNODES_DIR;
 use crate::node_query::{self, Reply};
-use base::{Clock, OpenMode, World};
+use base::{Clock, Disk, OpenMode, World};
 use ensemble::Ensemble;
 use net::Peers;
 use std::collections::BTreeMap;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -28,7 +29,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const FIRST_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a start waits for the cluster time once the node has a quorum.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
-/// Holds a time that a majority of the clocks had reached. It is not fsynced, because an older or missing one only proves less.
+/// Holds a time that a majority of the clocks had reached. It is fsynced, because a power loss can also reset the clock.
 const RECORD_FILE: &str = ".zoolog_cluster_time";
 const RECORD_BYTES_MAX: u64 = 32;
 /// How far the cluster time moves before it is recorded again.
@@ -173,8 +174,7 @@ impl ClusterClock {
         let Some(time_ms) = self.readings().1.filter(is_due) else { return };
         self.recorded_ms.store(time_ms, Relaxed);
         let (disk, file) = (world.disk.clone(), file.to_owned());
-        let text = format!("{time_ms:020}\n");
-        let write = move || disk.open(&file, OpenMode::ReadWrite)?.write_all_at(text.as_bytes(), 0);
+        let write = move || write_record(&*disk, &file, time_ms);
         if let Ok(Err(error)) | Err(error) = world.workers.blocking(write).await {
             tracing::debug!(%error, "cannot record the cluster time");
         }
@@ -273,6 +273,14 @@ impl Clock for ClusterClock {
     fn monotonic_us(&self) -> u64 {
         self.system.monotonic_us()
     }
+}
+
+/// Overwrites [`RECORD_FILE`] in place, which needs no free space after the first time.
+fn write_record(disk: &dyn Disk, path: &Path, time_ms: i64) -> io::Result<()> {
+    let file = disk.open(path, OpenMode::ReadWrite)?;
+    file.write_all_at(format!("{time_ms:020}\n").as_bytes(), 0)?;
+    file.sync_data()?;
+    path.parent().map_or(Ok(()), |directory| disk.sync_dir(directory))
 }
 
 /// The median of `count` clocks, of which `offsets` are known. `None` unless these are a majority. Where the unknown clocks
