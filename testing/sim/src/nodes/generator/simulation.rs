@@ -321,7 +321,11 @@ impl Simulation {
             self.changed_ms = self.hosts.now_ms;
             self.producer = self.poll(producer.1.as_mut()).is_pending().then_some(producer);
         }
-        let Some(Exit { node, reason, restarts }) = self.hosts.exits.pop() else { return Ok(()) };
+        // All are checked at once, because the next step can repair the disk that explains one.
+        std::mem::take(&mut self.hosts.exits).into_iter().try_for_each(|exit| self.check_exit(exit))
+    }
+
+    fn check_exit(&mut self, Exit { node, reason, restarts }: Exit) -> Result<(), Ended> {
         if self.corrupt_node == Some(node) {
             self.hosts.all[node].medium.lock().replace();
             return Ok(());
