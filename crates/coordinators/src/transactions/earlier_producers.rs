@@ -1,10 +1,11 @@
 //! Fences the transactional producers from the time when a standby ordered the writes itself.
 //!
 //! With polled offsets, such a standby keeps its own `__transaction_state`. A producer that was replaced at the other cluster would
-//! therefore be valid again after a failover. The coordinator is loaded, so it fences them as it does for InitProducerId.
+//! therefore be valid again after a failover. The coordinator is loaded, so it writes the records that fence them.
 //!
 //! Invariant: a coordinator that is unavailable delays the failover only briefly, and the report warns of it.
 //! Tested in `testing/sim/regressions/own-producer-after-a-second-failover.steps`.
+use super::api::Status;
 use super::coordinator::{TRANSACTIONS_TOPIC, Transactions};
 use controller::link::{FailoverReport, LinkRecord};
 use futures_util::{StreamExt as _, stream};
@@ -28,6 +29,11 @@ const UNKNOWN_DEMOTION_WARNING: &str = "transactional producers from before the 
 fn used_until_ms(link: &LinkRecord) -> Option<i64> {
     let standby_since_ms = link.demoted_ms.or(link.is_failback.then_some(link.started_ms));
     standby_since_ms.filter(|_| !link.copies_coordinators).map(|ms| ms.saturating_add(CLOCK_MARGIN_MS))
+}
+
+/// The coordinator also updates an ID without its producer, when a transaction times out or gets its markers.
+fn is_last_used_by(status: &Status, time_ms: i64) -> bool {
+    status.updated_at <= time_ms || (0..=time_ms).contains(&status.started_at)
 }
 
 /// Whether the producers from before a demotion cannot be distinguished from later ones.
@@ -71,7 +77,7 @@ impl Transactions {
         fenced: &mut BTreeSet<Arc<str>>,
     ) -> Result<(), ErrorCode> {
         let mut pending = Vec::new();
-        for (id, _) in self.list(|status| status.updated_at <= until_ms)? {
+        for (id, _) in self.list(|status| is_last_used_by(status, until_ms))? {
             if is_dry_run {
                 fenced.insert(id);
             } else if !fenced.contains(&id) {
@@ -87,19 +93,34 @@ impl Transactions {
 
     async fn fence_id(&self, id: Arc<str>) -> Result<Arc<str>, ErrorCode> {
         base::mark!("coordinators.earlier_producer_is_fenced");
-        // No client gets the new epoch, so its transaction timeout has no effect.
-        let outcome = self.init(&id, None, 1).await;
-        match outcome {
-            // An open transaction is aborted with the next epoch. Linked partitions get its markers only after the failover.
-            Ok(_) | Err(ErrorCode::CONCURRENT_TRANSACTIONS) => Ok(id),
-            Err(error) => Err(error),
-        }
+        self.fence_all_epochs(&id).await.map(|()| id)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::transactions::api::{Producer, Topics, TransactionState};
+
+    #[test]
+    fn a_transaction_that_times_out_later_does_not_count_as_use() {
+        for (started_at, updated_at, expected) in
+            [(-1, 10, true), (-1, 11, false), (10, 99, true), (11, 99, false)]
+        {
+            let status = Status {
+                producer: Producer { id: 1, epoch: 1 },
+                previous_id: None,
+                next_id: None,
+                timeout_ms: 50,
+                state: TransactionState::CompleteAbort,
+                topics: Topics::new(),
+                started_at,
+                updated_at,
+                is_v2: false,
+            };
+            assert_eq!(is_last_used_by(&status, 10), expected, "{started_at}, {updated_at}");
+        }
+    }
 
     #[test]
     fn only_a_former_source_with_polled_offsets_fences_its_own_producers() {

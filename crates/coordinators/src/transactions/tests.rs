@@ -192,6 +192,41 @@ fn a_new_producer_aborts_what_is_open_and_the_old_one_can_do_nothing() {
 }
 
 #[test]
+fn no_epoch_is_valid_after_all_are_fenced() {
+    use TransactionState::{Empty, Ongoing, PrepareAbort, PrepareCommit};
+    for (state, marker) in [
+        (Empty, None),
+        (Ongoing, Some((4, false))),
+        (PrepareAbort, Some((4, false))),
+        (PrepareCommit, Some((3, true))),
+    ] {
+        for is_reloaded in [false, true] {
+            let (mut fixture, old) = Fixture::at_epoch(3);
+            if state != Empty {
+                fixture.join(old, 0, Joining::Announce);
+            }
+            match state {
+                PrepareAbort => fixture.pass(i64::from(TIMEOUT_MS) + 1),
+                PrepareCommit => assert_eq!(fixture.end(old, true, false), Ok(old)),
+                _ => {}
+            }
+            assert_eq!(fixture.state(), Some(state));
+            assert_eq!(fixture.execute(Transaction::fence_all_epochs), Ok(()));
+            if is_reloaded {
+                fixture.fail_over();
+            }
+            assert_eq!((fixture.deliver(), fixture.deliver()), (marker, None), "{state:?}");
+            for epoch in 0..10 {
+                let producer = Producer { epoch, ..old };
+                assert_ne!(fixture.join(producer, 0, Joining::Add), ErrorCode::NONE, "{state:?}, {epoch}");
+                assert_eq!(fixture.init(Some(producer)), Err(FENCED), "{state:?}, {epoch}");
+            }
+            assert_ne!(fixture.init(None).expect("no transaction is ending").id, old.id, "{state:?}");
+        }
+    }
+}
+
+#[test]
 fn a_retried_epoch_bump_gets_the_same_response() {
     let (mut fixture, producer) = Fixture::at_epoch(0);
     fixture.join(producer, 0, Joining::Announce);

@@ -25,6 +25,8 @@ use tokio::sync::oneshot;
 
 /// The highest epoch that a client gets.
 pub(super) const EPOCH_MAX: i16 = i16::MAX - 1;
+/// Fences all producers of a producer ID. The next InitProducerId gets a new ID.
+const FENCED_EPOCH: i16 = i16::MAX;
 
 /// How long a response waits for its record to be replicated.
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -317,6 +319,33 @@ impl Transaction {
         }
     }
 
+    /// Fences every epoch of the producer ID, because a coordinator that was restored does not know all that it has granted.
+    /// An open transaction is aborted, and one that is decided keeps its outcome.
+    pub(super) fn fence_all_epochs(
+        &mut self,
+        fresh_id: Option<i64>,
+        context: &Context<'_>,
+        effects: &mut Effects<Transaction>,
+    ) -> Result<(), RequestBlocked> {
+        let Some(status) = &self.status else { return Ok(()) };
+        // The epoch of a marker identifies its transaction, so the ID is replaced after the markers instead.
+        let with_next_id = |status: Status| match status.producer.epoch {
+            FENCED_EPOCH => Ok(Status { next_id: None, ..status }),
+            _ => fresh_id.map(|id| Status { next_id: Some(id), ..status }).ok_or(RequestBlocked::NeedsId),
+        };
+        if self.is_ending() {
+            // The decision keeps its time, and its markers are already being sent.
+            let status = Some(with_next_id(status.clone())?);
+            effects.records.push(TransactionRecord { id: self.id.clone(), status, is_flexible: true });
+        } else if status.state == TransactionState::Ongoing {
+            self.record(with_next_id(aborted(status, context))?, context, effects);
+        } else {
+            self.record(Status { started_at: -1, ..fenced(status) }, context, effects);
+        }
+        self.former = None;
+        Ok(())
+    }
+
     /// Forgets an id that has been idle for `transactional.id.expiration.ms`.
     pub(super) fn expire(&self, context: &Context<'_>, effects: &mut Effects<Transaction>) {
         let idle_max = i64::from(context.view.broker_config.transactions.transactional_id_expiration_ms);
@@ -331,14 +360,9 @@ impl Transaction {
 
     /// Aborts the open transaction under the next epoch, so that the partitions reject further writes from its producer.
     fn fence(&self, context: &Context<'_>, effects: &mut Effects<Transaction>) {
-        let Some(status) = &self.status else { return };
-        let next = Status {
-            producer: Producer { id: status.producer.id, epoch: status.producer.epoch.saturating_add(1) },
-            state: TransactionState::PrepareAbort,
-            is_v2: context.view.features.transaction_version >= 2,
-            ..status.clone()
-        };
-        self.record(next, context, effects);
+        if let Some(status) = &self.status {
+            self.record(aborted(status, context), context, effects);
+        }
     }
 
     /// Emits the record of a new status, and the marker task if it is a decision.
@@ -356,7 +380,8 @@ impl Transaction {
         let status = Status { updated_at: context.now.wall.max(earliest), ..status };
         effects.tasks.extend(decision(&status));
         // The non-flexible format has no fields for the state of version 2.
-        let is_flexible = status.is_v2 || context.view.features.transaction_version >= 1;
+        let is_flexible =
+            status.is_v2 || status.next_id.is_some() || context.view.features.transaction_version >= 1;
         let previous_id = status.previous_id.filter(|_| is_flexible);
         let status = Some(Status { previous_id, ..status });
         effects.records.push(TransactionRecord { id: self.id.clone(), status, is_flexible });
@@ -385,6 +410,29 @@ impl Transaction {
         let (waiter, ended) = oneshot::channel();
         self.waiting.push(waiter);
         RequestBlocked::Ending(ended)
+    }
+}
+
+/// The decision to abort an open transaction under the next epoch.
+fn aborted(status: &Status, context: &Context<'_>) -> Status {
+    Status {
+        producer: Producer { id: status.producer.id, epoch: status.producer.epoch.saturating_add(1) },
+        state: TransactionState::PrepareAbort,
+        is_v2: context.view.features.transaction_version >= 2,
+        ..status.clone()
+    }
+}
+
+/// The status without a transaction, in which no epoch of the producer ID is valid.
+pub(super) fn fenced(status: &Status) -> Status {
+    Status {
+        producer: Producer { id: status.producer.id, epoch: FENCED_EPOCH },
+        previous_id: None,
+        next_id: None,
+        state: TransactionState::Empty,
+        topics: Topics::new(),
+        is_v2: false,
+        ..*status
     }
 }
 

@@ -7,19 +7,16 @@ use super::{READ_BYTES, Suspect};
 use crate::failover::{FailoverOptions, append_record, check_failing_over};
 use crate::scan::scan_from;
 use crate::shard::read_entities;
-use crate::transactions::api::{Producer, Status, Topics, TransactionState};
+use crate::transactions::api::{Producer, TransactionState};
 use crate::transactions::coordinator::Transactions;
 use crate::transactions::outputs::Outputs;
 use crate::transactions::record::TransactionRecord;
-use crate::transactions::transaction::Transaction;
+use crate::transactions::transaction::{Transaction, fenced};
 use broker::{Marker, Partition};
 use controller::link::{FailoverReport, LastMarker, LinkView, ResolvedTransaction};
 use controller::view::is_internal_topic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// No producer gets this epoch. The next one gets a new producer ID, for which no partition can know a higher epoch.
-const FENCED_EPOCH: i16 = i16::MAX;
 
 impl Transactions {
     /// The last copied marker of each producer that has one since `since_ms`, or an open transaction. The markers of an earlier
@@ -194,15 +191,7 @@ impl Transactions {
                     partitions: Vec::new(),
                 });
             }
-            let fenced = Status {
-                producer: Producer { id: status.producer.id, epoch: FENCED_EPOCH },
-                previous_id: None,
-                next_id: None,
-                state: TransactionState::Empty,
-                topics: Topics::new(),
-                is_v2: false,
-                ..status
-            };
+            let fenced = fenced(&status);
             if !options.is_dry_run && fenced != status {
                 let record = TransactionRecord { id, status: Some(fenced), is_flexible: false };
                 append_record(partition, &record, self.world.clock.wall_ms())?;
