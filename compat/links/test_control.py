@@ -67,6 +67,15 @@ def test_update_changes_the_topics_and_the_address_of_a_running_link(cluster, tm
     logs.wait_equal(source.kafka, target.kafka, "orders")
 
 
+def test_an_update_warns_of_an_added_topic_that_the_source_lacks(cluster):
+    _, target = linked(cluster, "--topics", "orders")
+    for name in ("outdated", "unselected"):
+        topics.create(target.kafka, name)
+    stderr = target.cli.run("link", "update", "--topics", "orders|outdated").stderr
+    [warning] = [line for line in stderr.splitlines() if "the source lacks these topics" in line]
+    assert warning.endswith(": outdated")
+
+
 @pytest.mark.parametrize("writes_back", [False, True], ids=["standby", "write-back"])
 def test_a_wait_covers_a_topic_that_was_created_just_before_it(cluster, writes_back):
     source, target = linked(cluster)

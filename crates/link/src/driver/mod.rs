@@ -176,7 +176,7 @@ impl Driver {
             (LinkRequest::Start(options), link) => warnings = self.start(link, &options).await?,
             (LinkRequest::Finalize { .. }, None) => {}
             (_, None) => return Err(DriverError::NoLink),
-            (LinkRequest::Update(options), Some(link)) => self.update(link, &options).await?,
+            (LinkRequest::Update(options), Some(link)) => warnings = self.update(link, &options).await?,
             (LinkRequest::Throttle { bytes_per_second }, Some(link)) => {
                 check_throttle(bytes_per_second)?;
                 self.change(&link, |it| it.throttle_bytes_per_second = bytes_per_second).await?;

@@ -258,7 +258,7 @@ impl Driver {
                 warnings.extend(self.unselected_copies(&planned, &cluster));
                 warnings.extend(self.compare_unselected(&source, &planned, &cluster, &mut record).await);
             }
-            warnings.extend(self.own_topics(&planned, &cluster));
+            warnings.extend(self.own_topics(&planned, &cluster, |_| true));
             if planned.copies_coordinators
                 && self.context.controller.view().level < ClusterLevel::VERIFIED_LINKS
             {
@@ -279,12 +279,12 @@ impl Driver {
             let link = self.recover(link).await?;
             self.check_topics(&link).await
         };
-        let started = started.await.map(|_| warnings);
-        Ok(started.map_err(|error| {
+        let started = started.await.map(drop).map_err(|error| {
             format!(
                 "the link was created and keeps trying to start; `zoolog link finalize` cancels it: {error}"
             )
-        })?)
+        });
+        with_warnings(started, warnings)
     }
 
     /// A warning about the topics that both clusters have and that a fail-back leaves out. A write-back can end in a transaction.
@@ -364,11 +364,19 @@ impl Driver {
         warnings
     }
 
-    /// A warning about the topics that only this cluster has in a fail-back. The copy of the source's offsets replaces theirs.
-    fn own_topics(&self, planned: &LinkView, source: &Cluster) -> Option<String> {
+    /// A warning about the topics that only this cluster has, among the `is_affected` ones. The copy of the source's offsets replaces theirs.
+    pub(super) fn own_topics(
+        &self,
+        planned: &LinkView,
+        source: &Cluster,
+        is_affected: impl Fn(&str) -> bool,
+    ) -> Option<String> {
         let view = self.context.controller.view();
         let names = view.topics.values().map(|it| &*it.name).filter(|name| {
-            !is_internal_topic(name) && *name != registry::TOPIC && source.topic(name).is_err()
+            !is_internal_topic(name)
+                && *name != registry::TOPIC
+                && source.topic(name).is_err()
+                && is_affected(name)
         });
         let names = takeover::examples(names);
         let offsets = match planned.copies_coordinators {
@@ -391,6 +399,17 @@ impl Driver {
     }
 }
 
+/// Adds the warnings of a command that has taken effect to its result, also to an error: a repetition would not find them again.
+pub(super) fn with_warnings(
+    result: std::result::Result<(), String>,
+    warnings: Vec<String>,
+) -> Result<Vec<String>> {
+    match result {
+        Ok(()) => Ok(warnings),
+        Err(error) => Err(warnings.iter().fold(error, |text, it| format!("{text}; warning: {it}")).into()),
+    }
+}
+
 /// Whether the options describe the existing link, as when a client repeats its request.
 fn is_repetition(link: &LinkRecord, options: &StartOptions) -> bool {
     matches!(link.state, LinkState::Starting | LinkState::Following)
@@ -403,4 +422,17 @@ fn is_repetition(link: &LinkRecord, options: &StartOptions) -> bool {
         && link.is_failback == options.failback
         && !(link.follows_tree && options.no_tree)
         && !(link.copies_coordinators && options.poll_offsets)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_keeps_the_warnings_of_its_command() {
+        let warnings = vec!["one".to_owned(), "two".to_owned()];
+        assert_eq!(with_warnings(Ok(()), warnings.clone()).unwrap(), warnings);
+        let error = with_warnings(Err("timeout".to_owned()), warnings).unwrap_err();
+        assert_eq!(error.to_string(), "timeout; warning: one; warning: two");
+    }
 }

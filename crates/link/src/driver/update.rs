@@ -2,6 +2,7 @@
 //!
 //! Invariants: a refused update changes nothing. An update deletes no records: a topic that is no longer selected is held.
 //! Tested in `compat/links/test_control.py`.
+use super::start::with_warnings;
 use super::{Driver, Result, SOURCE_TIMEOUT, listed};
 use crate::transition::{Refusal, require};
 use crate::{check, data, missing_topics, status, sync};
@@ -24,7 +25,12 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Driver {
     /// It does not first complete an interrupted step, because that step may be waiting for the new addresses.
-    pub(super) async fn update(&mut self, link: Arc<LinkView>, options: &UpdateOptions) -> Result<()> {
+    /// Returns warnings for the response.
+    pub(super) async fn update(
+        &mut self,
+        link: Arc<LinkView>,
+        options: &UpdateOptions,
+    ) -> Result<Vec<String>> {
         self.context.controller.view().level.require(ClusterLevel::VERIFIED_LINKS, "Updates of a link")?;
         let record = updated(&link, options)?;
         crate::local_groups::check(&self.context, &record)?;
@@ -38,12 +44,15 @@ impl Driver {
             connected
                 .map_err(|error| format!("cannot connect to the source with these settings: {error}"))?;
         }
+        let mut warnings = Vec::new();
         if changes_connection || changes_topics {
             let cluster =
                 self.context.source(&planned).kafka().with_timeout(SOURCE_TIMEOUT).cluster().await?;
             planned.record.source_brokers = addresses(&cluster);
             if changes_topics {
                 self.check_selection(&planned, &cluster)?;
+                let is_added = |name: &str| planned.matches(name) && !link.matches(name) && !link.links(name);
+                warnings.extend(self.own_topics(&planned, &cluster, is_added));
             }
         }
         if changes_topics || options.command_config.is_some() {
@@ -56,14 +65,17 @@ impl Driver {
         let share_deletions = std::mem::take(&mut self.sync.share_deletions);
         self.reset();
         self.sync.share_deletions = share_deletions;
-        self.confirm(&link).await?;
-        if changes_topics && link.state.copies() && !link.is_paused {
-            let copied = self.copy_metadata(&link).await;
-            copied.map_err(|error| {
-                format!("the link is updated, and keeps trying to apply --topics: {error}")
-            })?;
-        }
-        Ok(())
+        let applied = async {
+            self.confirm(&link).await.map_err(|error| error.to_string())?;
+            if changes_topics && link.state.copies() && !link.is_paused {
+                let copied = self.copy_metadata(&link).await;
+                copied.map_err(|error| {
+                    format!("the link is updated, and keeps trying to apply --topics: {error}")
+                })?;
+            }
+            Ok(())
+        };
+        with_warnings(applied.await, warnings)
     }
 
     fn check_selection(&self, planned: &LinkView, source: &Cluster) -> Result<()> {

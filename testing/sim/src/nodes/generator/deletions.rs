@@ -17,7 +17,7 @@ const FETCH_TIMEOUT_MS: u64 = 30_000;
 /// Parts of the warnings of a promotion and of a demotion.
 const KEPT_RECORDS: [&str; 2] =
     ["keeps records that the source has deleted", "keeps records that this cluster has deleted"];
-/// Parts of the warnings of a fail-back and of a demotion.
+/// Parts of the warnings of a fail-back or an update, and of a demotion.
 const KEPT_TOPICS: [&str; 2] = ["the source lacks these topics", "a demotion copies these again"];
 
 impl Simulation {

@@ -260,7 +260,9 @@ impl Simulation {
                 reply = self.send_link_request(cluster, &request)?;
             }
         }
-        if matches!(action, LinkStart { .. } | LinkPromote { .. } | LinkDemote { .. }) {
+        let changes_topics =
+            matches!(action, LinkUpdate { except: Some(_), .. } | LinkUpdate { all_topics: Some(true), .. });
+        if changes_topics || matches!(action, LinkStart { .. } | LinkPromote { .. } | LinkDemote { .. }) {
             self.note_warnings(&reply);
         }
         self.link.is_switching =
@@ -298,6 +300,9 @@ impl Simulation {
             }
             (Reply::Unknown, _) => *warnings = None,
             (Reply::Refused(message), _) if message.contains(UNKNOWN_OUTCOME) => *warnings = None,
+            (Reply::Refused(message), Some(seen)) => {
+                seen.extend(message.split("; warning: ").skip(1).map(str::to_owned))
+            }
             _ => {}
         }
     }

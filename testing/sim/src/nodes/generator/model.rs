@@ -315,7 +315,7 @@ pub(super) struct Model {
     pub(super) left_out: Option<TopicName>,
     /// The topic outside the link that each cluster had when it last ordered the writes.
     pub(super) left_behind: [Option<Topic>; 2],
-    /// The warnings of fail-backs, promotions and demotions since the last switch. It is `None` if a response was lost.
+    /// The warnings of fail-backs, updates of `--topics`, promotions and demotions since the last switch. It is `None` if a response was lost.
     pub(super) link_warnings: Option<Vec<String>>,
     /// The groups that an application has used at the active cluster.
     pub(super) groups: BTreeSet<Group>,
