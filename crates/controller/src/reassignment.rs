@@ -2,7 +2,8 @@
 //!
 //! During a reassignment, the assignment contains both the old and the new replicas, marked by `removing` and `adding`. As in
 //! KRaft, the old replicas are removed once every new one is in the ISR, and the leadership moves if one of them had it. Only a
-//! reassignment that lowers the replication factor also waits for the replicas that stay (KAFKA-19975).
+//! reassignment that lowers the replication factor also waits for the replicas that stay (KAFKA-19975). A running replica
+//! of a tiered partition is not removed while the bucket has a gap, because it may have the last copy of those records.
 //!
 //! Invariant: pure; and a partition that is being moved never has fewer in-sync replicas on record than can take over from it.
 //! Tested in `crates/controller/src/reconcile/tests.rs`.
@@ -10,6 +11,7 @@ use crate::admin::AdminError;
 use crate::election::ElectionContext;
 use crate::layout::{PartitionState, TopicAssignment, WantedReplicas};
 use crate::view::{ClusterView, PartitionView, TopicView};
+use remote::PartitionId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -145,6 +147,10 @@ pub(crate) fn completion(
     if !required.iter().all(|id| members.contains(id)) {
         return None;
     }
+    if may_remove_last_copy(electorate.view, PartitionId { topic_id: topic.id, index }, partition) {
+        base::mark!("controller.reassignment_waits_for_gap");
+        return None;
+    }
     let only_target = PartitionView {
         replicas: target.clone(),
         isr: partition.isr.iter().filter(|id| target.contains(id)).copied().collect(),
@@ -166,6 +172,13 @@ pub(crate) fn completion(
         version: partition.partition_epoch,
         state,
     })
+}
+
+/// Whether the leader may still need a replica that is being removed to close a gap in the bucket. New replicas start after the
+/// uploaded records, so they lack those of the gap. The leader does not wait for such a replica if it is down.
+fn may_remove_last_copy(view: &ClusterView, id: PartitionId, partition: &PartitionView) -> bool {
+    partition.removing.iter().any(|node| view.brokers.contains_key(node))
+        && view.remote.logs.get(&id).is_some_and(|log| log.gaps().next().is_some())
 }
 
 /// Computes the next step of a request in `/admin/reassign_partitions`. Invalid entries are skipped.

@@ -358,6 +358,23 @@ fn kafka_19975_a_broker_that_is_down_delays_only_a_reassignment_to_fewer_replica
 }
 
 #[test]
+fn a_running_replica_is_not_removed_while_the_bucket_has_a_gap() {
+    use crate::tiering::{RemoteLog, znodes::RemoteOffsets};
+    let completes = |brokers: &[(i32, i64)], log_start_offset: i64| {
+        let moving = PartitionView { adding: vec![2], removing: vec![0], ..led(1, &[0, 1, 2], &[1, 2, 0]) };
+        let mut view = view(brokers, &[("t", vec![moving])]);
+        let mut log =
+            RemoteLog::empty(remote::PartitionId { topic_id: view.topic("t").unwrap().id, index: 0 });
+        log.state.offsets = Some(RemoteOffsets { first: 0, start: log_start_offset, end: 10 });
+        Arc::make_mut(&mut view.remote).logs.insert(log.partition, Arc::new(log));
+        actions_for(&view).iter().any(|it| matches!(it, Action::CompleteReassignments { .. }))
+    };
+    assert!(!completes(&THREE, 0));
+    assert!(completes(&THREE, 10), "the gap is closed");
+    assert!(completes(&THREE[1..], 0), "the removed replica is down");
+}
+
+#[test]
 fn replicas_that_left_the_assignment_leave_the_isr() {
     let cancelled = view(&THREE, &[("t", vec![led(2, &[2, 0], &[0, 1])])]);
     assert_eq!(only_state(&cancelled), (0, 4, vec![0], 0));

@@ -363,6 +363,15 @@ impl ViewBuilder {
             | Dirty::TopicConfig(topic)
             | Dirty::Link(LinkItem::Topic(topic))
             | Dirty::DeleteTopic(topic) => self.changed.add(topic),
+            // A reassignment may wait for a gap in the bucket.
+            Dirty::Remote(RemoteItem::Partition(id)) => {
+                let topic = self.view.topic_by_id(id.topic_id);
+                if let Some(topic) =
+                    topic.filter(|it| it.partition(id.index).is_some_and(|it| it.is_reassigning()))
+                {
+                    self.changed.add(&topic.name);
+                }
+            }
             Dirty::Registrations
             | Dirty::Broker(_)
             | Dirty::BrokerConfig(_)
@@ -383,7 +392,7 @@ impl ViewBuilder {
             | Dirty::ClusterLevel
             | Dirty::Features
             | Dirty::PreferredElection
-            | Dirty::Remote(_)
+            | Dirty::Remote(RemoteItem::Topic(_))
             | Dirty::ReassignmentRequest => {}
         }
     }

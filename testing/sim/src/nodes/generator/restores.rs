@@ -485,11 +485,10 @@ impl Simulation {
         // A restore would bring back disks without these records.
         self.backup.take_if(|_| !destroyed.is_empty());
         let disks: Vec<_> = self.hosts.nodes_of(0).map(|node| self.copies_on_disk(node, &batches)).collect();
-        if self.controller_view(0).is_none() {
-            for (node, disk) in self.hosts.nodes_of(0).zip(&disks) {
-                for (id, index) in disk {
-                    self.unverified_copies.entry(*id).or_default().push((node, *index));
-                }
+        self.local_copies.retain(|id, _| !destroyed.contains(id));
+        for (node, disk) in self.hosts.nodes_of(0).zip(&disks) {
+            for (id, index) in disk {
+                self.local_copies.entry(*id).or_default().push((node, *index));
             }
         }
         let (count, mut model) = (destroyed.len(), self.model.borrow_mut());
@@ -556,17 +555,28 @@ impl Simulation {
         logs.into_iter().flat_map(copies).collect()
     }
 
-    /// Once there is a controller again, gives up the records that only former replicas had when their objects were lost.
+    /// Gives up the records of lost objects that were not uploaded again, once no node that had them is a replica any more.
     pub(super) fn verify_copies(&mut self) {
-        if self.unverified_copies.is_empty() {
+        if self.local_copies.is_empty() {
             return;
         }
         let Some(view) = self.controller_view(0) else { return };
-        for (id, copies) in std::mem::take(&mut self.unverified_copies) {
-            if copies.iter().all(|(node, index)| is_former_replica(&view, *node, *index)) {
-                self.model.borrow_mut().destroyed.insert(id);
-            }
+        let is_gone = |_: &WriteId, copies: &mut Vec<(usize, usize)>| {
+            copies.iter().all(|(node, index)| is_former_replica(&view, *node, *index))
+        };
+        let mut gone: BTreeSet<WriteId> =
+            self.local_copies.extract_if(.., is_gone).map(|(id, _)| id).collect();
+        if gone.is_empty() {
+            return;
         }
+        let objects = self.hosts.buckets[0].objects();
+        for stem in
+            objects.keys().filter(|key| key.starts_with(SEGMENTS)).filter_map(|key| key.strip_suffix(".meta"))
+        {
+            let log = objects.get(&format!("{stem}.log")).map(|(log, _)| entries(log.clone()));
+            log.iter().flatten().filter_map(Entry::id).for_each(|id| _ = gone.remove(&id));
+        }
+        self.model.borrow_mut().destroyed.append(&mut gone);
     }
 }
 

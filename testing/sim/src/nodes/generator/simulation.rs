@@ -133,8 +133,8 @@ pub(super) struct Simulation {
     /// It is discarded when a link starts, ends or changes the active cluster.
     pub(super) backup: Option<Backup>,
     pub(super) bucket_backup: Option<Objects>,
-    /// The nodes and partitions that had each record when its object was lost, if no controller could tell which of them are replicas.
-    pub(super) unverified_copies: BTreeMap<WriteId, Vec<(usize, usize)>>,
+    /// The nodes and partitions that had each record when its object was lost.
+    pub(super) local_copies: BTreeMap<WriteId, Vec<(usize, usize)>>,
     pub(super) snapshot: Option<Snapshot>,
     /// A started volume snapshot of a standalone node. It reaches only the bucket.
     pub(super) clone: Option<Process>,
@@ -238,7 +238,7 @@ impl Simulation {
             link_restored_ms: 0,
             backup: None,
             bucket_backup: None,
-            unverified_copies: BTreeMap::new(),
+            local_copies: BTreeMap::new(),
             snapshot: None,
             clone: None,
             wrong_clock: None,
