@@ -71,7 +71,7 @@ def test_an_update_warns_of_an_added_topic_that_the_source_lacks(cluster):
     _, target = linked(cluster, "--topics", "orders")
     for name in ("outdated", "unselected"):
         topics.create(target.kafka, name)
-    stderr = target.cli.run("link", "update", "--topics", "orders|outdated").stderr
+    stderr = target.cli.run("link", "update", "--topics", "orders|outdated").stderr.decode()
     [warning] = [line for line in stderr.splitlines() if "the source lacks these topics" in line]
     assert warning.endswith(": outdated")
 
