@@ -42,6 +42,7 @@ impl Model {
                     self.missing(topic, partition, found.and_then(|it| it.partitions.get(index)), now_ms);
                 missing
                     .retain(|(_, id)| self.writes[id].acknowledged_ms.is_some_and(|at_ms| at_ms < as_of_ms));
+                missing.retain(|(_, id)| self.expiry_at_source_ms.get(id).is_none_or(|ms| *ms > now_ms));
                 if let Some((first, _)) = missing.first() {
                     let count = missing.len();
                     let text =
