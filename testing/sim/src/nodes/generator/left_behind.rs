@@ -2,7 +2,7 @@
 //!
 //! Invariant: that cluster keeps all of the topic's records, until a link selects it or the operator releases or restores it.
 use super::execute::ATTEMPT_MS;
-use super::model::{Check, Finding, Model};
+use super::model::{Check, Finding, Model, Topic};
 use super::observation::Observation;
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
 
@@ -11,7 +11,17 @@ impl Model {
     pub(super) fn leave_unlinked_topic(&mut self, cluster: usize) {
         let incarnation = self.unlinked.and_then(|name| self.history.current.remove(&name));
         let topic = incarnation.map(|it| &self.history.topics[&it]);
-        self.left_behind[cluster] = topic.filter(|it| !it.may_be_absent).cloned();
+        self.left_behind[cluster] = topic.filter(|it| !it.may_be_absent).map(|it| self.after_compaction(it));
+    }
+
+    /// The topic without the records that compaction may remove. That depends on the outcomes of their transactions in this cluster,
+    /// and the model forgets those if a failover has given them others in the next one.
+    fn after_compaction(&self, topic: &Topic) -> Topic {
+        let mut compacted = topic.clone();
+        for (kept, partition) in compacted.partitions.iter_mut().zip(&topic.partitions) {
+            kept.records.retain(|offset, _| !self.may_be_compacted(topic, partition, *offset));
+        }
+        compacted
     }
 
     pub(super) fn judge_left_behind(
@@ -52,7 +62,7 @@ impl Simulation {
 
 #[cfg(test)]
 mod tests {
-    use super::super::model::{Topic, Write};
+    use super::super::model::Write;
     use super::super::observation::{ObservedPartition, ObservedTopic, Visibility};
     use super::super::steps::TopicName;
     use super::*;
