@@ -72,7 +72,7 @@ pub(crate) struct ClusterClock {
     latest: AtomicI64,
     /// The offset for timestamps, between the earliest and the latest.
     current: AtomicI64,
-    /// The content of [`RECORD_FILE`], or 0.
+    /// The time that was last read from [`RECORD_FILE`] or is being written to it, or 0.
     recorded_ms: AtomicI64,
     has_estimate: watch::Sender<bool>,
     is_awaited: Notify,
@@ -114,11 +114,11 @@ impl ClusterClock {
         let (world, file) = (ensemble.world(), ensemble.config().dir.join(ZNODES_DIR).join(RECORD_FILE));
         let recorded = world.disk.read_file(&file, RECORD_BYTES_MAX).unwrap_or_default();
         self.recorded_ms.store(String::from_utf8_lossy(&recorded).trim().parse().unwrap_or(0), Relaxed);
-        let mut last = LastReadings::default();
+        let (mut last, mut has_write_failed) = (LastReadings::default(), false);
         loop {
             self.read_clocks(&ensemble, &peers, &mut last).await;
             self.report_skew(world);
-            self.record(world, &file).await;
+            has_write_failed = self.record(world, &file, has_write_failed).await;
             let pause = if *self.has_estimate.borrow() { INTERVAL } else { FIRST_INTERVAL };
             let _awaited = tokio::time::timeout(pause, self.is_awaited.notified()).await;
         }
@@ -169,15 +169,20 @@ impl ClusterClock {
     }
 
     /// Records the cluster time if a majority has determined it and the record is outdated.
-    async fn record(&self, world: &World, file: &Path) {
-        let is_due = |time_ms: &i64| time_ms.abs_diff(self.recorded_ms.load(Relaxed)) >= RECORD_INTERVAL_MS;
-        let Some(time_ms) = self.readings().1.filter(is_due) else { return };
+    /// Writes the cluster time if it has moved far enough or the last write `has_failed`. Returns whether a write is still needed.
+    async fn record(&self, world: &World, file: &Path, has_failed: bool) -> bool {
+        let is_due = |time_ms: &i64| {
+            has_failed || time_ms.abs_diff(self.recorded_ms.load(Relaxed)) >= RECORD_INTERVAL_MS
+        };
+        let Some(time_ms) = self.readings().1.filter(is_due) else { return has_failed };
         self.recorded_ms.store(time_ms, Relaxed);
         let (disk, file) = (world.disk.clone(), file.to_owned());
         let write = move || write_record(&*disk, &file, time_ms);
-        if let Ok(Err(error)) | Err(error) = world.workers.blocking(write).await {
-            tracing::debug!(%error, "cannot record the cluster time");
+        let (Ok(Err(error)) | Err(error)) = world.workers.blocking(write).await else { return false };
+        if !has_failed {
+            tracing::warn!(%error, "cannot write the cluster time to {RECORD_FILE}; retrying");
         }
+        true
     }
 
     fn set(&self, estimate: Estimate) {
@@ -391,6 +396,22 @@ mod tests {
             assert_eq!(times(NOW + YEAR, NOW, recorded_ms), (NOW + YEAR, NOW));
         }
         assert_eq!(times(NOW - YEAR, NOW, NOW - 60_000), (NOW, NOW - YEAR));
+    }
+
+    #[tokio::test]
+    async fn a_failed_write_of_the_cluster_time_is_repeated_in_the_next_round() {
+        let mut world = World { clock: Arc::new(Machine(AtomicI64::new(NOW))), ..World::system() };
+        let (clock, root) = (ClusterClock::install(&mut world, true), tempfile::tempdir().unwrap());
+        let directory = root.path().join(ZNODES_DIR);
+        let file = directory.join(RECORD_FILE);
+        clock.set(Estimate { earliest: NOW, latest: NOW });
+        assert!(clock.record(&world, &file, false).await, "the directory is missing");
+        std::fs::create_dir(&directory).unwrap();
+        assert!(!clock.record(&world, &file, true).await);
+        assert_eq!(std::fs::read_to_string(&file).unwrap().trim().parse(), Ok(NOW));
+        std::fs::remove_file(&file).unwrap();
+        assert!(!clock.record(&world, &file, false).await);
+        assert!(!file.exists(), "the next write is due in ten minutes");
     }
 
     #[test]
