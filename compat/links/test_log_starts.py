@@ -31,6 +31,10 @@ def set_aside(one, topic):
     return b"".join(it.read_bytes() for it in (one.data / f"{topic}-0").glob("*.set-aside"))
 
 
+def deletion_warnings(promoted):
+    return [it for it in promoted.status()["warnings"] if it.startswith("the source has deleted records")]
+
+
 def linked(cluster, *names):
     """East and its standby west, which both have ten records in each topic."""
     east, west = cluster(), cluster()
@@ -139,10 +143,13 @@ def test_a_demotion_stops_at_unexpired_records_that_the_source_lacks_and_warns_o
     target.link(*PROMOTE)
     delete_records(source, "sized", 2)
     delete_records(source, "unordered", 2)
+    eventually(lambda: [it.split("delete-records`: ")[1] for it in deletion_warnings(target)],
+               ["unordered-0: offsets 0 to 1 exist only in this cluster"])
     refusal = target.cli.fails(1, "link", "demote", "--yes")
     assert "unordered-0: offsets 0 to 1 exist only in this cluster" in refusal
     assert "sized-0" not in refusal
     delete_records(target, "unordered", 1)
+    assert deletion_warnings(target) == []
     warnings = target.cli.run("link", "demote", "--yes").stderr.decode()
     assert "sized-0: offsets 0 to 1 exist only in this cluster" in warnings
     assert "unordered-0: offsets 1 to 1 exist only in this cluster" in warnings

@@ -174,7 +174,7 @@ impl LinkRuntime {
 
     async fn status_json(&self, warnings: Vec<String>) -> Bytes {
         let Some(link) = self.context.controller.view().link.clone() else { return encode(&()) };
-        let mut status = status::with_direct_clients(&self.context, &link).await;
+        let mut status = status::for_operator(&self.context, &link).await;
         let added: Vec<String> = warnings.into_iter().filter(|it| !status.warnings.contains(it)).collect();
         status.warnings.extend(added);
         status.next_steps = super::advice::next_steps(&status);

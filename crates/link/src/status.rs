@@ -4,9 +4,9 @@
 //! The link's lag also covers the topics that the driver has not found yet.
 use super::LinkContext;
 use super::data::CONFIRMED_MS;
-use super::driver::SYNC_INTERVAL;
-use super::missing_topics;
+use super::driver::{SYNC_INTERVAL, listed};
 use super::sync::delay_warning;
+use super::{missing_topics, verify};
 use controller::link::{
     DirectClient, LinkRecord, LinkState, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus,
 };
@@ -115,7 +115,13 @@ fn linked_partitions(view: &ClusterView) -> impl Iterator<Item = (&str, usize)> 
 }
 
 /// The status for an operator.
-pub(super) async fn with_direct_clients(context: &LinkContext, link: &LinkView) -> LinkStatus {
+pub(super) async fn for_operator(context: &LinkContext, link: &LinkView) -> LinkStatus {
+    if is_writing_back(link) {
+        let mut status = collect(context, link).await;
+        let warning = Box::pin(later_source_starts(context, link, &status)).await;
+        status.warnings.extend(warning);
+        return status;
+    }
     if !link.state.copies() || link.is_paused {
         return collect(context, link).await;
     }
@@ -168,6 +174,27 @@ fn later_starts(status: &LinkStatus) -> Option<String> {
              `zoolog link release TOPIC` copies them again: {names}"
         )
     })
+}
+
+/// The lag of a write-back compares only the ends of the logs. The source can also lack earlier records: those that it deleted before
+/// the promotion or at the request of a direct client, and those that a restore has brought back here.
+async fn later_source_starts(context: &LinkContext, link: &LinkView, status: &LinkStatus) -> Option<String> {
+    let is_compared =
+        |it: &&PartitionStatus| it.source_end_offset.is_some() && !status.held_topics.contains_key(&it.topic);
+    let partitions: Vec<_> = status.partitions.iter().filter(is_compared).collect();
+    if partitions.is_empty() {
+        return None;
+    }
+    let deleted = tokio::time::timeout(TIMEOUT, verify::deleted_at_source(context, link, &partitions)).await;
+    match deleted.unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}"))) {
+        Ok(deleted) if deleted.is_empty() => None,
+        Ok(deleted) => Some(format!(
+            "the source has deleted records that this cluster keeps, and the write-back cannot restore them. A demotion \
+             needs --accept-data-loss until they expire or you remove them with `zoolog topic delete-records`: {}",
+            listed(&deleted)
+        )),
+        Err(error) => Some(format!("it is unknown whether the source lacks earlier records: {error}")),
+    }
 }
 
 /// The highest lag of the metadata, a partition or the tree, without thresholds and estimates.

@@ -378,7 +378,7 @@ fn logged_and_listed(text: &str, items: &[String]) -> String {
 }
 
 /// The first items of a list for a message, and the number of the others.
-fn listed(items: &[String]) -> String {
+pub(super) fn listed(items: &[String]) -> String {
     let (first, others) = items.split_at(items.len().min(LISTED_MAX));
     match others.len() {
         0 => first.join(", "),

@@ -24,7 +24,7 @@ pub(crate) use records::have_equal_records;
 pub use records::{LocalLog, Pace, RecordCheck};
 pub(crate) use rules::{Step, is_expired};
 pub(crate) use side::Side;
-pub(crate) use starts::EarlierOffsets;
+pub(crate) use starts::{EarlierOffsets, deleted_at_source};
 
 use crate::LinkContext;
 use crate::sync::{MetadataComparison, MetadataKind, compare_metadata};

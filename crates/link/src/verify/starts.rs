@@ -3,12 +3,13 @@
 //! Invariant: a step does not give up such records silently. It warns if the topic's retention may have deleted them, and
 //! otherwise stops. The offsets do not show whether retention or DeleteRecords has deleted them, so no message says which.
 //! Tested in `compat/links/test_log_starts.py`.
-use super::Scope;
 use super::partitions::{offsets_only_in, unreadable};
 use super::side::{Query, Side};
+use super::{Scope, losses_at_cut};
+use crate::LinkContext;
 use crate::follower::Target;
 use client::kafka::list_offsets::EARLIEST;
-use controller::link::{Difference, DifferenceKind as Kind};
+use controller::link::{Difference, DifferenceKind as Kind, LinkView, PartitionStatus};
 use std::ops::Range;
 
 /// The offsets of a partition that the original has and the copy has deleted.
@@ -16,6 +17,33 @@ pub(crate) type EarlierOffsets = (Target, Range<i64>);
 
 fn with_reason(found: Difference, reason: &str) -> Difference {
     Difference { message: format!("{} ({reason})", found.message), ..found }
+}
+
+/// During a write-back: the offsets of these partitions that the source has deleted, and for which a demotion would stop.
+pub(crate) async fn deleted_at_source(
+    context: &LinkContext,
+    link: &LinkView,
+    partitions: &[&PartitionStatus],
+) -> Result<Vec<String>, String> {
+    let source = context.source(link).kafka();
+    let target = |it: &&PartitionStatus| Target {
+        topic: it.topic.as_str().into(),
+        index: it.partition,
+        leader_epoch: -1,
+        is_compacted: false,
+    };
+    let targets: Vec<Target> = partitions.iter().map(target).collect();
+    let mut copy = Side::open(&source).await.map_err(|error| error.to_string())?;
+    let starts = copy.offsets(&targets, EARLIEST).await;
+    let mut earlier = Vec::new();
+    for ((local, target), start) in partitions.iter().zip(targets).zip(starts) {
+        let end = start.map_err(|error| unreadable(&target, error).message)?.min(local.high_watermark);
+        earlier.extend(local.start_offset.filter(|it| *it < end).map(|start| (target, start..end)));
+    }
+    if earlier.is_empty() {
+        return Ok(Vec::new());
+    }
+    Ok(losses_at_cut(context, &source, link, earlier).await?.data)
 }
 
 impl Scope<'_> {

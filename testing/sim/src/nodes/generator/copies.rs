@@ -6,6 +6,9 @@ use super::observation::{Observation, ObservedPartition, Visibility};
 use super::steps::TopicName;
 use std::collections::BTreeMap;
 
+/// The status of a write-back does not report the deleted records that expire within this time.
+const SOURCE_CLOCK_MARGIN_MS: u64 = 300_000;
+
 impl Model {
     /// The topics that the link must copy.
     pub(super) fn linked_topics(&self) -> Vec<(TopicName, Incarnation)> {
@@ -38,11 +41,16 @@ impl Model {
                 if incomplete.contains(&(name.as_str(), index)) {
                     continue;
                 }
-                let mut missing =
-                    self.missing(topic, partition, found.and_then(|it| it.partitions.get(index)), now_ms);
+                let observed = found.and_then(|it| it.partitions.get(index));
+                let mut missing = self.missing(topic, partition, observed, now_ms);
                 missing
                     .retain(|(_, id)| self.writes[id].acknowledged_ms.is_some_and(|at_ms| at_ms < as_of_ms));
-                missing.retain(|(_, id)| self.expiry_at_source_ms.get(id).is_none_or(|ms| *ms > now_ms));
+                if let Some(observed) = observed.filter(|_| self.is_write_back_restored) {
+                    missing.retain(|(offset, id)| {
+                        *offset >= observed.start
+                            || self.expiry_ms(topic, *id) > now_ms + SOURCE_CLOCK_MARGIN_MS
+                    });
+                }
                 if let Some((first, _)) = missing.first() {
                     let count = missing.len();
                     let text =

@@ -50,9 +50,13 @@ fn reports_absent_keys(status: &LinkStatus) -> bool {
         .any(|it| it.contains("lack keys that the source has") && it.contains(TopicName::Compacted.as_str()))
 }
 
-/// The partitions whose copy starts later than the source, according to the status.
+/// The partitions whose copy starts later than the original, according to the status.
 fn later_starts(status: &LinkStatus) -> Vec<(&str, usize)> {
-    let later = status.partitions.iter().filter(|it| it.earlier_source_start_offset.is_some());
+    let warning = status.warnings.iter().find(|it| it.starts_with("the source has deleted records"));
+    let later = status.partitions.iter().filter(|it| {
+        it.earlier_source_start_offset.is_some()
+            || warning.is_some_and(|text| text.contains(&format!(" {}-{}: ", it.topic, it.partition)))
+    });
     later.map(|it| (it.topic.as_str(), it.partition as usize)).collect()
 }
 
@@ -62,6 +66,7 @@ fn claims_no_lag(status: &LinkStatus) -> bool {
     status.lag_records == Some(0)
         && status.lag_ms < 1_000
         && status.errors.is_empty()
+        && !status.warnings.iter().any(|it| it.starts_with("it is unknown whether the source lacks"))
         && !status.link.is_paused
         && !waits_for_operator(status)
         && (status.link.state == LinkState::Promoted || status.tree.as_ref().is_none_or(has_tree))
@@ -156,7 +161,7 @@ impl Simulation {
                 self.check_local_group(cluster, true)?;
             }
         }
-        Ok(if incomplete.is_empty() { NO_LAG } else { "the link waits for a release" }.to_owned())
+        Ok(if incomplete.is_empty() { NO_LAG } else { "the copy lacks earlier records" }.to_owned())
     }
 
     /// Releases `compacted`, as the status advises, if the standby really lacks a value. A false warning must end by itself.

@@ -440,7 +440,7 @@ impl Simulation {
         self.model.borrow_mut().lower_local_offsets(self.active, &lowered_offsets);
         self.model.borrow_mut().forget_copies();
         self.model.borrow_mut().link_warnings = Some(Vec::new());
-        self.model.borrow_mut().expiry_at_source_ms.clear();
+        self.model.borrow_mut().is_write_back_restored = false;
         self.remove_reported_fences(&warnings.unwrap_or_default())?;
         self.check_local_groups()?;
         if has_failed_over { self.check_fencing() } else { Ok(()) }

@@ -295,8 +295,8 @@ pub(super) struct Model {
     pub(super) abandoned: BTreeSet<WriteId>,
     /// The records that have lost their object, and that only some disks have.
     pub(super) endangered: BTreeSet<WriteId>,
-    /// From when on the source of a write-back may delete a record, by a retention that a restore of the promoted cluster has undone.
-    pub(super) expiry_at_source_ms: BTreeMap<WriteId, u64>,
+    /// Whether the promoted cluster was restored during its write-back. The source keeps the retention from before the restore.
+    pub(super) is_write_back_restored: bool,
     /// The records whose last copy was in a `.log` when its `.meta` was lost, each with its partition and offset. The bucket must keep them.
     pub(super) kept_in_bucket: BTreeMap<WriteId, (usize, i64)>,
     /// Whether a fault has removed an object of a segment, which may have had only transaction markers.

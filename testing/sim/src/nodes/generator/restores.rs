@@ -64,17 +64,6 @@ fn ends_in_a_transaction(batches: &[Entry]) -> bool {
 }
 
 impl Model {
-    /// The source of a write-back is not restored, so it applies the retention that was written back.
-    fn keep_retention_at_source(&mut self) {
-        for topic in self.history.topics.values() {
-            for id in topic.partitions.iter().flat_map(|it| it.records.values()) {
-                let expiry_ms = self.expiry_ms(topic, *id);
-                let known = self.expiry_at_source_ms.entry(*id).or_insert(expiry_ms);
-                *known = expiry_ms.min(*known);
-            }
-        }
-    }
-
     /// Requires the bucket to keep these records, given as offset and ID, if they were acknowledged or read at those offsets.
     fn keep_in_bucket(&mut self, records: &BTreeSet<(i64, WriteId)>) {
         let Some(incarnation) = self.history.current.get(&TopicName::Tiered) else { return };
@@ -208,9 +197,7 @@ impl Simulation {
             let standby = &mut self.clusters[1 - cluster];
             standby.may_report_losses |=
                 history.current.values().any(|it| standby.deleted_copies.contains(it));
-            if self.linked_cluster() == Some(cluster) {
-                self.model.borrow_mut().keep_retention_at_source();
-            }
+            self.model.borrow_mut().is_write_back_restored |= self.linked_cluster() == Some(cluster);
             self.model.borrow_mut().history.allow_records_of(&history);
             self.rewind_model((count >= nodes.len()).then_some(history), only_znodes, recover);
         }
