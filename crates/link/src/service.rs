@@ -10,8 +10,8 @@ use bytes::Bytes;
 use controller::admin::AdminError;
 use controller::layout::encode;
 use controller::link::{
-    LinkComponent, LinkFuture, LinkRecord, LinkRequest, LinkService, LinkState, LinkView, NodeRequest,
-    NodeStatus,
+    FailoverReport, LinkComponent, LinkFuture, LinkRecord, LinkRequest, LinkService, LinkState, LinkView,
+    NodeRequest, NodeStatus,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -205,6 +205,16 @@ impl LinkRuntime {
             }
             NodeRequest::Groups(request) => super::groups::serve(&self.context, &link, request).await?,
             NodeRequest::PrepareDemotion => encode(&self.data()?.prepare_demotion().await?),
+            NodeRequest::FenceEarlierProducers => {
+                // A late request must not fence the producers that have started since the promotion.
+                if link.state != LinkState::Switching {
+                    return Err("the cluster link is not switching".into());
+                }
+                let (transactions, mut report) =
+                    (self.context.coordinators.transactions(), FailoverReport::default());
+                transactions.fence_earlier_producers(&link, false, &mut report).await;
+                encode(&report.warnings)
+            }
             NodeRequest::FailOver { is_dry_run, lag_ms, incomplete_since_ms } => {
                 let epochs = leader_epoch_sum(&views.borrow());
                 let data = self.data()?;

@@ -168,6 +168,9 @@ pub enum NodeRequest {
     },
     /// Aborts open transactions and raises producer epochs at the source. The response is `null`.
     PrepareDemotion,
+    /// Fences the transactional producers from the time when this cluster ordered the writes. The response is a list of warnings.
+    /// From cluster level 5 on.
+    FenceEarlierProducers,
     /// The response has the topic ID, the index and the written-back offset of each compacted partition that the node leads.
     WrittenBack,
     /// A request about group offsets.

@@ -1,9 +1,10 @@
 //! Fences the transactional producers from the time when a standby ordered the writes itself.
 //!
 //! With polled offsets, such a standby keeps its own `__transaction_state`. A producer that was replaced at the other cluster would
-//! therefore be valid again after a failover. The coordinator is loaded, so it writes the records that fence them.
+//! therefore be valid again after a failover or a promotion. After a restore, the coordinator could also grant an epoch that the copied
+//! partitions reject. It is loaded, so it writes the records that fence them.
 //!
-//! Invariant: a coordinator that is unavailable delays the failover only briefly, and the report warns of it.
+//! Invariant: a coordinator that is unavailable delays the switch only briefly, and a warning says so.
 //! Tested in `testing/sim/regressions/own-producer-after-a-second-failover.steps`.
 use super::api::Status;
 use super::coordinator::{TRANSACTIONS_TOPIC, Transactions};
@@ -43,7 +44,7 @@ fn is_demotion_time_missing(link: &LinkRecord) -> bool {
 
 impl Transactions {
     /// Fences those that this node coordinates, and adds their number to the report.
-    pub(crate) async fn fence_earlier_producers(
+    pub async fn fence_earlier_producers(
         &self,
         link: &LinkRecord,
         is_dry_run: bool,

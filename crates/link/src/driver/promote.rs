@@ -1,11 +1,14 @@
-//! The conditions of a promotion: a low lag, no open transactions, and no direct clients at the source.
+//! The conditions of a promotion: a low lag, no open transactions, no direct clients at the source, and no valid
+//! producers from an earlier time as the source.
 use super::cut::{POLL_INTERVAL, name_of};
 use super::{Driver, Result, SYNC_INTERVAL, listed};
 use crate::{missing_topics, status};
 use client::kafka::{Kafka, check};
-use controller::link::{DirectClient, LinkStatus, LinkView};
+use controller::ClusterLevel;
+use controller::link::{DirectClient, LinkStatus, LinkView, NodeRequest};
 use controller::view::{TRANSACTIONS_TOPIC, is_internal_topic};
 use kafka_wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -124,6 +127,18 @@ impl Driver {
         let status = status::collect(&self.context, link).await;
         refuse_recent(&status.direct_clients, quiet_ms)?;
         require_watched(&status, quiet_ms)
+    }
+
+    /// Returns warnings about the producers that remain valid.
+    pub(super) async fn fence_earlier_producers(&self, link: &LinkView) -> Result<BTreeSet<String>> {
+        let was_source = link.is_failback || link.demotions > 0;
+        let is_supported = self.context.controller.view().level >= ClusterLevel::VERIFIED_LINKS;
+        if link.copies_coordinators || !was_source || !is_supported {
+            return Ok(BTreeSet::new());
+        }
+        let warnings =
+            self.context.call_nodes::<Vec<String>>(link, NodeRequest::FenceEarlierProducers).await?;
+        Ok(warnings.into_values().flatten().collect())
     }
 }
 

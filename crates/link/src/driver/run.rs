@@ -189,6 +189,7 @@ impl Driver {
                 self.sync.copy_offsets(&source, &link).await?
             }
             Action::RepeatOffsetPoll => {}
+            Action::FenceEarlierProducers => run.warnings.extend(self.fence_earlier_producers(&link).await?),
             Action::StoreCut => self.store_cut(&link, std::mem::take(&mut run.cut)).await?,
             Action::ChooseEpochFloor => {
                 run.observed.epoch_floor = self.runtime.epoch_floor_above(link.leader_epoch_floor)?;
@@ -250,6 +251,9 @@ fn obstacle_of(action: Action) -> &'static str {
         Action::FindCut => "the source has not reported its end offsets",
         Action::RepeatOffsetPoll => "the source's group offsets have not been copied",
         Action::RequireQuietSource => "a node has not reported its direct clients",
+        Action::FenceEarlierProducers => {
+            "a node has not fenced this cluster's earlier transactional producers"
+        }
         Action::CutTree => "the znodes have not been copied completely",
         _ => "the cut has not been stored",
     }

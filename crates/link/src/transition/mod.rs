@@ -99,7 +99,7 @@ fn decide(record: &LinkRecord, event: Event, observed: &Observation) -> Result<T
             fenced
                 .and([FindCut, RepeatOffsetPoll])
                 .and((!can_keep_transactions(record)).then_some(RequireNoTransactions))
-                .and([Confirm, RequireQuietSource, StoreCut, CutTree])
+                .and([Confirm, RequireQuietSource, FenceEarlierProducers, StoreCut, CutTree])
                 .then(Event::PromotionCut)
         }
         Event::PromotionCut => enter(Promoted).and([ClearCaches]).then(Event::Found),

@@ -103,6 +103,8 @@ pub(crate) enum Action {
     FindCut,
     /// Polls the group offsets again if a topic is released, because a truncation may have lowered them since the last poll.
     RepeatOffsetPoll,
+    /// With polled offsets, fences the transactional producers that a former source's own coordinators still know.
+    FenceEarlierProducers,
     StoreCut,
     ChooseEpochFloor,
     /// Moves the groups of `--local-groups` to the topic that has them in this state.
