@@ -20,6 +20,7 @@ use net::{Address, CallError, Lane, NodeLogin, Peers, PendingCall, Pipeline, Tcp
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -73,8 +74,22 @@ pub struct SourceConnector {
 
 #[derive(Clone)]
 enum Network {
+    /// Each pool has its own transport.
     Sockets { disk: Arc<dyn Disk>, options: TcpOptions },
-    Provided(Peers),
+    /// All pools use this transport, so each takes the next range of lanes.
+    Provided { transport: Peers, next_lane: Arc<AtomicU32> },
+}
+
+impl Network {
+    /// The first lane of a new pool. Two pools never share a connection, on which a lost request would block those of both.
+    fn reserve_lanes(&self) -> u32 {
+        match self {
+            Network::Sockets { .. } => 0,
+            Network::Provided { next_lane, .. } => {
+                next_lane.fetch_add(CONNECTIONS_MAX as u32, Ordering::Relaxed)
+            }
+        }
+    }
 }
 
 impl SourceConnector {
@@ -90,7 +105,10 @@ impl SourceConnector {
 
     /// Connects over a simulated network. Command config files are ignored.
     pub fn with_transport(transport: Peers) -> SourceConnector {
-        SourceConnector { network: Network::Provided(transport), pools: Arc::default() }
+        SourceConnector {
+            network: Network::Provided { transport, next_lane: Arc::default() },
+            pools: Arc::default(),
+        }
     }
 
     /// A connector with its own pools, whose users cannot exhaust the connections of this one.
@@ -108,6 +126,7 @@ impl SourceConnector {
         let pool = Arc::new(Pool {
             spec,
             network: self.network.clone(),
+            first_lane: self.network.reserve_lanes(),
             configured: Arc::default(),
             brokers: Mutex::default(),
             permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
@@ -132,6 +151,7 @@ impl fmt::Debug for SourceCluster {
 struct Pool {
     spec: SourceSpec,
     network: Network,
+    first_lane: u32,
     configured: Arc<tokio::sync::Mutex<Option<Configured>>>,
     brokers: Mutex<BTreeMap<Address, Arc<SourceBroker>>>,
     permits: Arc<Semaphore>,
@@ -232,7 +252,7 @@ impl SourceCluster {
             in_use.insert(lane);
             lane
         };
-        let pipeline = Pipeline::new(to.clone(), Lane::Link(lane));
+        let pipeline = Pipeline::new(to.clone(), Lane::Link(self.pool.first_lane + lane));
         Ok(Lease { pipeline, broker, lane, _permit: permit })
     }
 
@@ -271,7 +291,7 @@ impl SourceCluster {
     /// The transport for the current content of the command config file, so that credentials can be rotated.
     async fn transport(&self) -> Result<Peers, Error> {
         let (disk, options) = match self.pool.network.clone() {
-            Network::Provided(transport) => return Ok(transport),
+            Network::Provided { transport, .. } => return Ok(transport),
             Network::Sockets { disk, options } => (disk, options),
         };
         let path = self.pool.spec.command_config.clone();
@@ -573,6 +593,16 @@ mod tests {
         let outcome = pool.kafka().call(&address(), &LeaveGroupRequest::default()).await;
         assert!(matches!(outcome, Err(Error::Lost { .. })));
         assert_eq!(*broker.requests.lock(), [ApiKey::LeaveGroup]);
+    }
+
+    #[tokio::test]
+    async fn two_pools_of_one_transport_share_no_connection() {
+        let broker = Arc::new(MockBroker::default());
+        let connector = SourceConnector::with_transport(broker.clone());
+        let spec = SourceSpec { servers: vec![address()], command_config: None, cluster_id: None };
+        let _first = connector.open(spec.clone()).connect(&address()).await.unwrap();
+        let _second = connector.with_own_pools().open(spec).connect(&address()).await.unwrap();
+        assert_eq!(broker.is_stale.lock().len(), 2);
     }
 
     #[tokio::test]
