@@ -321,7 +321,10 @@ impl Medium {
             (Some(durable), Some(cached)) if !is_dirty => {
                 *durable ^= bits;
                 *cached = *durable;
-                content.flips.push((at, *cached, bits));
+                // A bit that flips twice is correct again.
+                let earlier = content.flips.extract_if(.., |(flipped, ..)| *flipped == at);
+                let bits = earlier.fold(bits, |all, (.., earlier)| all ^ earlier);
+                content.flips.extend((bits != 0).then_some((at, *cached, bits)));
                 self.version += 1;
                 true
             }
