@@ -144,3 +144,23 @@ def test_a_promotion_reports_that_it_may_not_disable_transaction_verification(se
     assert "--no-write-back" in admin.fails(1, *PROMOTE)
     assert target.status()["state"] == "forwarding"
     admin(*PROMOTE, "--no-write-back")
+
+
+def test_a_link_that_is_no_super_user_finds_the_records_that_the_source_has_deleted(secure):
+    start, properties = secure
+    source, source_address = start(ZoologCluster())
+    target, address = start(ZoologCluster())
+    admin, bob = (Zoolog(ZOOLOG_KAFKA=address, ZOOLOG_COMMAND_CONFIG=properties(it)) for it in ("admin", "bob"))
+    topics.create(source.kafka, "orders")
+    write(source, "orders", "deleted", "kept")
+    allow = ("acl", "create", "--allow", "link", "--operation")
+    cli(source)(*allow, "all", "--topic", "*", "--group", "*", "--transactional-id", "*")
+    cli(source)(*allow, "describe,describe-configs", "--cluster")
+    admin("link", "start", "--from", source_address, "--no-tree", "--source-config", properties("link"))
+    admin(*PROMOTE)
+    cli(source)("topic", "delete-records", "orders", "--before", "1", "--yes")
+    expected = "orders-0: offsets 0 to 0 exist only in this cluster"
+    eventually(lambda: any(it.endswith(expected) for it in admin.json("link", "status")["warnings"]), True)
+    denied = bob.run("link", "status", code=None)
+    assert b"AUTHORIZATION_FAILED" in denied.stderr
+    assert b"orders" not in denied.stdout
