@@ -16,8 +16,6 @@ x-environment: &environment
   KAFKA_INTER_BROKER_LISTENER_NAME: INTERNAL
   KAFKA_CONTROLLER_LISTENER_NAMES: CONTROLLER
   KAFKA_CONTROLLER_QUORUM_VOTERS: 1@zoolog1:19093,2@zoolog2:19093,3@zoolog3:19093
-  KAFKA_DEFAULT_REPLICATION_FACTOR: 3
-  KAFKA_MIN_INSYNC_REPLICAS: 2
   # Commands run with `docker compose exec` need the listener that is reachable from a container.
   ZOOLOG_KAFKA: localhost:19092
 

@@ -35,7 +35,7 @@ enum Action {
         #[command(flatten)]
         scope: Scope,
     },
-    /// Validates configuration files without starting a node
+    /// Validates configuration files without starting a node. With --kafka, also names the topics that one failure can destroy
     Check(Check),
 }
 
@@ -135,7 +135,10 @@ impl Configs {
                 out.done(&sentence, &json!({"node": scope.node, "changed": is_changed}))
             }
             Action::Check(check) => {
-                let ConfigReport { errors, warnings } = (context.program.check)(&check);
+                let ConfigReport { errors, mut warnings } = (context.program.check)(&check);
+                if context.target.kafka.is_some() {
+                    warnings.extend(topics_at_risk(context).await);
+                }
                 if out.is_json {
                     out.json(&json!({"errors": errors, "warnings": warnings}))?;
                 } else {
@@ -148,6 +151,20 @@ impl Configs {
                 if errors.is_empty() { Ok(()) } else { Err(Failure::Reported(1)) }
             }
         }
+    }
+}
+
+/// Warnings about the topics of the running cluster, which the files do not show.
+async fn topics_at_risk(context: &mut Context) -> Vec<String> {
+    let survey = match context.new_kafka(crate::status::TIMEOUT) {
+        Ok(kafka) => kafka.survey().await.map_err(Failure::from),
+        Err(failure) => Err(failure),
+    };
+    match survey {
+        Ok(survey) => {
+            survey.iter().flat_map(|it| it.durability.findings()).map(|it| it.to_string()).collect()
+        }
+        Err(failure) => vec![format!("the topics are not checked: {}", failure.reason())],
     }
 }
 

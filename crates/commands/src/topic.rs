@@ -80,7 +80,7 @@ struct Create {
     /// The number of partitions [default: num.partitions]
     #[arg(short, long, value_name = "COUNT", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// The replication factor [default: default.replication.factor]
+    /// The replication factor [default: default.replication.factor, which is 3 or the number of brokers]
     #[arg(short, long, alias = "replication-factor", value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// Succeeds if the topic already exists

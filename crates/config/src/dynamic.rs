@@ -93,8 +93,21 @@ impl NodeConfig {
         self.zoo.bind_attempts
     }
 
-    /// Checks that a server without data may start in an ensemble of one participant and observers.
+    /// Checks that a server without data may start: its volumes are mounted, and it is not the only voter of an existing ensemble.
     pub fn check_empty_start(&self, disk: &dyn Disk) -> Result<(), String> {
+        let unmounted = crate::mounts::unmounted();
+        for dir in self.dirs().filter(|dir| !disk.exists(&dir.join("meta.properties"))) {
+            let is_new = |name: &&str| !disk.read_dir(&dir.join(name)).is_ok_and(|files| !files.is_empty());
+            if let Some(volume) = crate::mounts::volume_of(dir, &unmounted)
+                && HOLD_DATA.iter().all(is_new)
+            {
+                return Err(format!(
+                    "the data directory {} has no data, and its volume {} is not mounted; mount it, or remove it from /etc/fstab",
+                    dir.display(),
+                    volume.display()
+                ));
+            }
+        }
         let [voter] = &self.cluster.voters[..] else { return Ok(()) };
         let has_files =
             |name: &&str| disk.read_dir(&self.znodes_dir.join(name)).is_ok_and(|files| !files.is_empty());

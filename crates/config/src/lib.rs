@@ -26,6 +26,7 @@ mod load;
 mod loading;
 mod logins;
 mod member_files;
+mod mounts;
 mod node_config;
 mod node_id;
 mod providers;

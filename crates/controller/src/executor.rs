@@ -49,8 +49,8 @@ impl Executor<'_> {
                     self.start(view, topic, targets, request_check(view, layout::REASSIGN_PARTITIONS)).await?
                 }
                 Action::RaiseReplicationFactor { topic, targets } => {
-                    tracing::info!(%topic, partitions = targets.len(), "adding replicas to reach the configured replication factor");
-                    self.start(view, topic, targets, None).await?
+                    tracing::info!(%topic, partitions = targets.len(), "adding replicas, because more brokers are available");
+                    self.raise(view, topic, targets).await?
                 }
                 Action::CompleteReassignments { topic, completions } => {
                     self.complete(view, topic, completions).await?
@@ -167,6 +167,31 @@ impl Executor<'_> {
                     Assignment::of(assignment, *index).towards(target).put_into(assignment, *index);
                 }
                 Some(Vec::from_iter(check))
+            })
+            .await
+    }
+
+    /// Adds replicas to the partitions whose assignment is still as the view shows it, so that no operator's change is undone.
+    async fn raise(
+        &self,
+        view: &ClusterView,
+        topic: &str,
+        targets: &BTreeMap<i32, Vec<i32>>,
+    ) -> Result<Done, CoordinatorError> {
+        self.guarded
+            .as_of(view)
+            .rewrite_assignment(topic, |assignment| {
+                if assignment.target_replication_factor != view.target_factors.get(topic).copied() {
+                    return None;
+                }
+                for (index, target) in targets {
+                    let stored = Assignment::of(assignment, *index);
+                    if !stored.is_shown_by(view.partition(topic, *index)?) {
+                        return None;
+                    }
+                    stored.towards(target).put_into(assignment, *index);
+                }
+                Some(Vec::new())
             })
             .await
     }

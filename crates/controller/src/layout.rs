@@ -376,6 +376,11 @@ pub struct TopicAssignment {
     /// If a fail-back created the topic and copies the committed offsets: when it began, in milliseconds since the Unix epoch.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub failback_ms: Option<i64>,
+    /// The replication factor that the topic reaches as brokers join. Without it, a topic that took the default in a small cluster
+    /// could not be told from one whose user chose few replicas. It is 1 once an operator has lowered the factor. Kafka's tools
+    /// ignore this field.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub target_replication_factor: Option<usize>,
 }
 
 impl TopicAssignment {
@@ -389,6 +394,7 @@ impl TopicAssignment {
             topic_id: Some(format_id(id)),
             balancer_moves: BTreeMap::new(),
             failback_ms: None,
+            target_replication_factor: None,
         }
     }
 

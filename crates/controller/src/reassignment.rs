@@ -72,6 +72,11 @@ impl Assignment {
                 map.insert(partition, ids);
             }
         };
+        // An operator who lowers the replication factor, or cancels its increase, has chosen it.
+        let present = Assignment::of(topic, partition);
+        if self.replicas.len() + present.removing.len() < present.replicas.len() + self.removing.len() {
+            topic.target_replication_factor = Some(1);
+        }
         // Any change ends the move that the balancer started.
         topic.balancer_moves.remove(&partition);
         put(&mut topic.partitions, self.replicas);

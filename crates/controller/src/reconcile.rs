@@ -5,7 +5,7 @@
 //! Tested in `crates/controller/src/reconcile/tests.rs`.
 use crate::election::{ElectionContext, NextState};
 use crate::layout::{self, TopicAssignment};
-use crate::placement::raised_assignments;
+use crate::placement::raised;
 use crate::reassignment::{Completion, RequestStep, completion, request_step};
 use crate::view::{ClusterView, TopicView};
 use bytes::Bytes;
@@ -34,7 +34,7 @@ pub(crate) enum Action {
         /// The replicas that each partition is to end with.
         targets: BTreeMap<i32, Vec<i32>>,
     },
-    /// The partitions of an internal topic get the replicas that its configured replication factor requires.
+    /// Partitions get more replicas, because the cluster has grown.
     RaiseReplicationFactor {
         topic: Arc<str>,
         /// The replicas that each partition is to end with.
@@ -89,8 +89,6 @@ pub(crate) fn actions(view: &ClusterView, leaving: &BTreeSet<i32>, scope: &Scope
         actions.push(if may_go { Action::Delete { topic } } else { Action::RefuseDeletion { topic } });
     }
     assign_znodes(view, &mut actions);
-    let raised = raised_assignments(view, leaving).into_iter();
-    actions.extend(raised.map(|(topic, targets)| Action::RaiseReplicationFactor { topic, targets }));
     match scope {
         Scope::All => view.topics.values().for_each(|topic| of_topic(&electorate, topic, &mut actions)),
         Scope::Topics(names) => names
@@ -112,6 +110,9 @@ fn of_topic(electorate: &ElectionContext<'_>, topic: &TopicView, actions: &mut V
     }
     if is_new {
         return;
+    }
+    if let Some(targets) = raised(electorate.view, electorate.leaving, topic) {
+        actions.push(Action::RaiseReplicationFactor { topic: topic.name.clone(), targets });
     }
     let mut completions = Vec::new();
     let epoch_floor = electorate.view.leader_epoch_floor(&topic.name);

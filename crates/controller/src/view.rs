@@ -51,6 +51,8 @@ pub struct ClusterView {
     /// For each topic whose replication factor a broker setting defines, the zxid of the last change of its assignment, if
     /// it has changed since its creation.
     pub reassigned_zxids: BTreeMap<Arc<str>, i64>,
+    /// The topics that gain replicas as brokers join, each with the replication factor that it is to reach.
+    pub target_factors: SharedMap<Arc<str>, usize>,
     /// Topics that are being deleted.
     pub deleting: BTreeSet<Arc<str>>,
     /// The request in `/admin/preferred_replica_election`, if any.
@@ -195,12 +197,24 @@ impl TopicView {
         usize::try_from(partition).ok().and_then(|index| self.partitions.get(index))
     }
 
+    /// The lowest replication factor among its partitions. During a reassignment, the lower of the old and the new one counts.
+    pub fn replication_factor(&self) -> usize {
+        lowest_factor(&self.partitions)
+    }
+
     /// Whether the topic is reported to clients as internal. The znode log is internal in a list of all topics, so that patterns
     /// like `.*` exclude it. It is not when requested by name, because clients may produce to it and kafka-python rejects
     /// producing to internal topics.
     pub fn is_internal(&self, among_all: bool) -> bool {
         is_internal_topic(&self.name) && (among_all || &*self.name != ensemble::ZNODES_TOPIC)
     }
+}
+
+/// See [`TopicView::replication_factor`].
+pub(crate) fn lowest_factor(partitions: &[PartitionView]) -> usize {
+    let factor =
+        |it: &PartitionView| it.replicas.len().saturating_sub(it.adding.len().max(it.removing.len()));
+    partitions.iter().map(factor).min().unwrap_or(0)
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

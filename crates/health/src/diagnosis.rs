@@ -45,6 +45,7 @@ impl Facts {
         }
         findings.extend(self.current_metadata().into_iter().flat_map(|metadata| self.replication(metadata)));
         findings.extend(survey.into_iter().flat_map(operator_states));
+        findings.extend(survey.into_iter().flat_map(|survey| survey.durability.findings()));
         findings.sort_by_key(|finding| finding.severity == Notice);
         findings
     }

@@ -1,5 +1,5 @@
 //! The observations from which a diagnosis is made. A part that could not be collected is absent.
-use crate::Partitions;
+use crate::{Durability, Partitions};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -39,6 +39,8 @@ pub struct Survey {
     pub needs_all_voters: bool,
     /// Whether the voters have addresses on more than one host.
     pub has_several_hosts: bool,
+    /// The topics that one failure can destroy, as far as the client may see them.
+    pub durability: Durability,
     /// How a cluster link restricts this cluster.
     pub link: LinkMode,
 }

@@ -49,6 +49,12 @@ pub mod cause {
         PARTITIONS_UNDER_MIN_ISR "partitions_under_min_isr"
         /// Partitions have a replica outside the ISR.
         PARTITIONS_UNDER_REPLICATED "partitions_under_replicated"
+        /// Topics have one replica, although the cluster has several brokers.
+        TOPICS_UNREPLICATED "topics_unreplicated"
+        /// Topics with three or more replicas acknowledge records that only one has.
+        TOPICS_MIN_ISR_ONE "topics_min_isr_one"
+        /// Topics acknowledge records before they are fsynced.
+        TOPICS_UNFLUSHED "topics_unflushed"
         /// Segments do not reach tiered storage.
         UPLOADS_STALLED "uploads_stalled"
         /// Less than a tenth of a disk is left for producers.

@@ -4,11 +4,12 @@
 use crate::frontend::Node;
 use client::kafka::Quorum;
 use controller::ClusterView;
+use controller::view::TopicView;
 use ensemble::{Ensemble, ZNODES_TOPIC};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use health::{LinkMode, Member, Metadata, NodeState, Partitions, Readiness, Replication, Survey};
+use health::{Durability, LinkMode, Member, Metadata, NodeState, Partitions, Readiness, Replication, Survey};
 use kafka_wire::messages::DescribeQuorumRequest;
 use kafka_wire::{Request, Response};
 use net::{Address, CallError, Lane, Peers, is_loopback, is_unspecified};
@@ -201,6 +202,38 @@ fn configured_members(ensemble: &Ensemble) -> BTreeSet<i32> {
 pub fn min_isr(view: &ClusterView, topic: &str) -> usize {
     let topic = view.topic(topic).filter(|_| topic != ZNODES_TOPIC);
     topic.map_or(0, |topic| usize::try_from(topic.config.min_insync_replicas).unwrap_or(0))
+}
+
+/// The topics that one failure can destroy, among those that `is_visible` selects.
+pub fn durability(view: &ClusterView, is_visible: impl Fn(&str) -> bool) -> Durability {
+    let mut found = Durability { brokers: view.usable_brokers(), ..Durability::default() };
+    let mut topics: Vec<_> = view.topics.values().filter(|it| &*it.name != ZNODES_TOPIC).collect();
+    topics.sort_by_key(|topic| &topic.name);
+    for topic in topics {
+        // A topic that is gaining replicas needs no command.
+        let has_one = topic.partitions.iter().any(|it| it.replicas.len() <= it.removing.len() + 1);
+        let kinds = [
+            (has_one && found.brokers > 1, &mut found.single_replica),
+            (topic.config.min_insync_replicas < 2 && topic.replication_factor() >= 3, &mut found.single_ack),
+            (defers_fsync(view, topic), &mut found.unflushed),
+        ];
+        for (applies, sample) in kinds {
+            if applies && is_visible(&topic.name) {
+                sample.add(&topic.name);
+            }
+        }
+    }
+    found
+}
+
+/// Whether a topic has opted out of the fsync before an acknowledgement. The coordinators' topics cannot.
+fn defers_fsync(view: &ClusterView, topic: &TopicView) -> bool {
+    let is_set =
+        |own: &str, inherited| topic.overrides.contains_key(own) || view.broker_config.is_set(inherited);
+    topic.config.flush_messages > 1
+        && !controller::view::is_coordinator_topic(&topic.name)
+        && (is_set("flush.messages", "log.flush.interval.messages")
+            || is_set("flush.ms", "log.flush.interval.ms"))
 }
 
 /// The brokers and the unhealthy partitions of a view. A replica that a reassignment is still filling does not count.

@@ -317,7 +317,7 @@ impl Inspection<'_> {
         let message =
             format!("{MIN_ISR_KEY} of these topics is lowered to this cluster's {brokers} broker(s)");
         self.add_for(Severity::Warning, lowered.map(|(topic, _)| name_of(topic)).collect(), &message);
-        if let Some(warning) = settings::compare_topic_defaults(broker, &defaults_of(&configs)) {
+        if let Some(warning) = settings::compare_topic_defaults(broker, brokers, &defaults_of(&configs)) {
             self.add(Severity::Warning, warning);
         }
         Ok(())

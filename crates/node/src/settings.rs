@@ -114,7 +114,7 @@ impl Settings {
     }
 
     /// Whether the configuration lists no other node.
-    pub(crate) fn is_standalone(&self) -> bool {
+    pub fn is_standalone(&self) -> bool {
         self.cluster_size <= 1 && self.ensemble.cluster.bootstrap.is_empty()
     }
 

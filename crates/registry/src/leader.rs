@@ -62,18 +62,16 @@ impl Registry {
             let replication_factor = controller
                 .factor_of_internal_topic(&view, OFFSETS_TOPIC, wanted)
                 .map_err(Error::unavailable)?;
-            // The controller raises the topic to a configured factor later. Until then, the minimum is limited by the replicas.
-            let is_configured = view.broker_config.file_value("offsets.topic.replication.factor").is_some();
-            let final_factor = if is_configured { wanted } else { replication_factor };
             let configs = [
                 ("cleanup.policy", "compact"),
                 ("flush.messages", "1"),
                 ("max.message.bytes", &BATCH_BYTES_MAX.to_string()),
-                ("min.insync.replicas", if final_factor >= 3 { "2" } else { "1" }),
                 ("unclean.leader.election.enable", "false"),
             ];
-            let configs =
-                configs.into_iter().map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).collect();
+            // A broker's value is meant for user topics. The controller raises the factor later, and the replicas limit the minimum.
+            let minimum = ("min.insync.replicas", if wanted >= 3 { "2" } else { "1" });
+            let configs = configs.into_iter().chain(view.broker_config.is_set(minimum.0).then_some(minimum));
+            let configs = configs.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).collect();
             let topic = NewTopic {
                 name: TOPIC.to_owned(),
                 partitions: 1,

@@ -215,6 +215,11 @@ impl BrokerConfig {
         self.value(&own).or_else(|| self.value(key))
     }
 
+    /// Whether a key is set in the configuration file or dynamically.
+    pub fn is_set(&self, key: &str) -> bool {
+        self.layers.is_set(key)
+    }
+
     /// The text that the configuration file gives a key.
     pub fn file_value(&self, key: &str) -> Option<&str> {
         self.layers.file.get(key).map(String::as_str)

@@ -8,7 +8,7 @@ use super::registry::{
     group_configs, topic_config, topic_configs,
 };
 use super::support::is_static_here;
-use super::topic::topic_value;
+use super::topic::{MIN_ISR_KEY, default_min_isr, topic_value};
 use super::value::{ConfigValue, parse_value};
 
 /// Where a value comes from, with the codes of DescribeConfigs (`DescribeConfigsResponse.ConfigSource`).
@@ -118,6 +118,22 @@ pub fn describe(
             .map(|name| group_entry(broker, overrides, name))
             .collect(),
     }
+}
+
+/// Describes a topic with the default `min.insync.replicas` of its replication factor.
+pub fn describe_topic(
+    broker: &BrokerConfig,
+    overrides: &ConfigMap,
+    replication_factor: usize,
+    keys: Option<&[&str]>,
+) -> Vec<ConfigEntry> {
+    let mut entries = describe(broker, DescribedResource::Topic(overrides), keys);
+    let entry = entries.iter_mut().find(|entry| entry.name == MIN_ISR_KEY);
+    if let Some((entry, minimum)) = entry.zip(default_min_isr(broker, overrides, replication_factor)) {
+        entry.value = Some(minimum.to_string());
+        entry.synonyms.iter_mut().for_each(|synonym| synonym.value = Some(minimum.to_string()));
+    }
+    entries
 }
 
 /// The keys that are always listed and those that are set, sorted.

@@ -41,7 +41,7 @@ pub use def::{
     CONFIG_TYPE_CODE_UNKNOWN, ConfigDef, ConfigType, Conversion, ListRule, Listing, Origin, ServerSynonym,
     UpdateMode, Validator,
 };
-pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, DescribedResource, describe};
+pub use describe::{ConfigEntry, ConfigSource, ConfigSynonym, DescribedResource, describe, describe_topic};
 pub use effect::Effect;
 pub use error::ConfigError;
 pub use fields::{

@@ -157,6 +157,19 @@ impl TopicConfig {
         (TopicConfig::read(&TopicValues { layers: broker.layers(), overrides }), errors)
     }
 
+    /// Like [`TopicConfig::effective`], with the default `min.insync.replicas` of a topic that has this replication factor.
+    pub fn of_replicated(
+        broker: &BrokerConfig,
+        overrides: &ConfigMap,
+        replication_factor: usize,
+    ) -> (TopicConfig, Vec<ConfigError>) {
+        let (mut config, errors) = TopicConfig::effective(broker, overrides);
+        if let Some(minimum) = default_min_isr(broker, overrides, replication_factor) {
+            config.min_insync_replicas = minimum;
+        }
+        (config, errors)
+    }
+
     /// The settings of a topic without overrides.
     pub fn defaults(broker: &BrokerConfig) -> TopicConfig {
         TopicConfig::effective(broker, &ConfigMap::new()).0
@@ -265,6 +278,20 @@ pub fn validate_topic_config(broker: &BrokerConfig, overrides: &ConfigMap) -> Re
         )));
     }
     super::tiering::check_topic(broker, &topic)
+}
+
+/// The key of the minimum ISR size, for topics and brokers.
+pub(super) const MIN_ISR_KEY: &str = "min.insync.replicas";
+
+/// The `min.insync.replicas` of a topic, if neither it nor the broker sets one. With three replicas, every acknowledged record
+/// can be on two disks while one broker is down.
+pub(super) fn default_min_isr(
+    broker: &BrokerConfig,
+    overrides: &ConfigMap,
+    replication_factor: usize,
+) -> Option<i32> {
+    let is_own = overrides.get(MIN_ISR_KEY).is_some_and(|it| check_topic_value(MIN_ISR_KEY, it).is_ok());
+    (!is_own && !broker.is_set(MIN_ISR_KEY)).then_some(if replication_factor >= 3 { 2 } else { 1 })
 }
 
 /// The minimum of `internal.segment.bytes`, which is for tests. Kafka sets no bound, but an empty segment cannot hold a record.

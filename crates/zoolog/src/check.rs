@@ -45,6 +45,7 @@ pub(crate) fn run(
 pub(crate) fn config(given: &commands::Check) -> ConfigReport {
     let (mut report, settings) = run(&given.files, &given.overrides);
     let Some(settings) = settings else { return report };
+    report.warnings.extend(weak_durability(&settings));
     let mut dirs: Vec<_> = [&settings.ensemble.dir]
         .into_iter()
         .chain(&settings.log_dirs)
@@ -69,6 +70,36 @@ pub(crate) fn config(given: &commands::Check) -> ConfigReport {
         report.errors.extend(node::check_directories(&SystemDisk, &settings).err().map(|it| it.to_string()));
     }
     report
+}
+
+/// The settings with which one disk or a power loss can destroy acknowledged records.
+fn weak_durability(settings: &node::Settings) -> Vec<String> {
+    let number = |key: &str| settings.broker.file_value(key)?.trim().parse::<i64>().ok();
+    let mut found = Vec::new();
+    if !settings.is_standalone() {
+        let keys = [
+            ("default.replication.factor", "new topics that request no replication factor"),
+            ("offsets.topic.replication.factor", "__consumer_offsets and _schemas"),
+            ("transaction.state.log.replication.factor", "__transaction_state"),
+            ("share.coordinator.state.topic.replication.factor", "__share_group_state"),
+            ("min.insync.replicas", "topics whose other replicas are out of sync"),
+        ];
+        let weak = keys.into_iter().filter(|(key, _)| number(key) == Some(1));
+        found.extend(
+            weak.map(|(key, topics)| (key, format!("the loss of one disk destroys records of {topics}"))),
+        );
+    }
+    let (messages, ms) = ("log.flush.interval.messages", "log.flush.interval.ms");
+    if number(messages) != Some(1) {
+        let risk = "a power loss destroys recent records of topics without flush.messages=1";
+        let deferring = [messages, ms].into_iter().filter(|key| number(key).is_some());
+        found.extend(deferring.map(|key| (key, risk.to_owned())));
+    }
+    let warning = |(key, risk): (&str, String)| {
+        let value = number(key).unwrap_or_default();
+        format!("with {key}={value}, {risk}; remove the key. `zoolog status` names the existing topics")
+    };
+    found.into_iter().map(warning).collect()
 }
 
 /// The configured ports that two listeners would bind. A default port that is in use does not stop a start.

@@ -168,10 +168,7 @@ fn places(members: &[Member]) -> String {
     };
     let (zookeeper, kafka) = (all(|member| member.zookeeper_port), all(|member| member.kafka_port));
     text += &format!("try: zoolog status --zk {zookeeper} --kafka {kafka}\n");
-    text += &format!(
-        "try: zoolog topic create orders --kafka {kafka} --partitions 3 --replicas {}\n",
-        members.len().min(3)
-    );
+    text += &format!("try: zoolog topic create orders --kafka {kafka} --partitions 3\n");
     text + READY + "\n"
 }
 
@@ -445,7 +442,7 @@ mod tests {
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[1], "node 2: zookeeper localhost:2182, kafka localhost:9093, data in /d/node2");
         assert!(lines[3].contains("localhost:2181,localhost:2182,localhost:2183"));
-        assert!(lines[4].ends_with("--replicas 3"));
+        assert!(lines[4].ends_with("--partitions 3"));
         assert_eq!(lines[5..], ["ready"]);
     }
 

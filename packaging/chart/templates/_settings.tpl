@@ -28,16 +28,13 @@
 {{/* The settings that all pods share, as a JSON object of strings. */}}
 {{- define "zoolog.settings" -}}
 {{- $name := include "zoolog.name" . }}
-{{- $factor := min .Values.replicas 3 }}
 {{- $settings := dict
   "log.dirs" "/var/lib/kafka/data/zoolog"
   "clientPort" "2181"
   "admin.serverPort" "8080"
   "listeners" "PLAINTEXT://:9092,CONTROLLER://:9093"
   "controller.listener.names" "CONTROLLER"
-  "controller.quorum.voters" "generated"
-  "default.replication.factor" (toString $factor)
-  "min.insync.replicas" (toString (max 1 (sub $factor 1))) }}
+  "controller.quorum.voters" "generated" }}
 {{- include "zoolog.flatten" (dict "from" .Values.settings "into" $settings "prefix" "") }}
 {{- if eq (get $settings "controller.quorum.voters") "generated" }}
 {{- $voters := list }}

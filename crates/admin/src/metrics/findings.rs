@@ -28,8 +28,10 @@ pub(super) async fn collect(state: &AdminState, collector: &Collector) -> Vec<Fi
             false => Survey { readiness: facts::readiness(state), ..survey::local(ensemble) },
         }
     };
-    let (survey, storage) = tokio::join!(surveying, storage);
-    let metadata = view.filter(|_| covers_cluster).map(|view| survey::metadata(&view, &ensemble.voter_ids()));
+    let (mut survey, storage) = tokio::join!(surveying, storage);
+    let view = view.filter(|_| covers_cluster);
+    survey.durability = view.as_ref().map(|view| survey::durability(view, |_| true)).unwrap_or_default();
+    let metadata = view.map(|view| survey::metadata(&view, &ensemble.voter_ids()));
     let mut all = Facts { survey: Some(survey), metadata, ..Facts::default() };
     all.reports.insert(own, NodeReport { problems: facts::problems(world), ..storage.unwrap_or_default() });
     all.diagnose()

@@ -165,7 +165,7 @@ impl Metadata {
         self.put(znodes::ROOT, &OwnerZnode { mark: Some(mark.clone()), ..root })
     }
 
-    /// Makes a node the only replica of all partitions of a topic.
+    /// Makes a node the only replica of all partitions of a topic. The topic regains its replicas as brokers join.
     pub(super) fn assign(
         &mut self,
         topic: &[StoredPartition],
@@ -175,8 +175,15 @@ impl Metadata {
         let Some(StoredPartition { name, id, .. }) = topic.first() else { return Ok(()) };
         let replicas = topic.iter().map(|partition| (partition.id.index, vec![node_id])).collect();
         let path = layout::topic_path(&name.topic);
-        let failback_ms = self.get::<TopicAssignment>(&path).and_then(|it| it.failback_ms);
-        self.put(&path, &TopicAssignment { failback_ms, ..TopicAssignment::new(id.topic_id, replicas) })?;
+        let stored = self.get::<TopicAssignment>(&path);
+        let factors = topic.iter().map(|partition| partition.replication_factor);
+        let factor = factors.chain(stored.as_ref().and_then(|it| it.target_replication_factor)).max();
+        let assignment = TopicAssignment {
+            failback_ms: stored.and_then(|it| it.failback_ms),
+            target_replication_factor: factor.filter(|it| *it > 1 && name.topic != ZNODES_TOPIC),
+            ..TopicAssignment::new(id.topic_id, replicas)
+        };
+        self.put(&path, &assignment)?;
         let state = PartitionState {
             controller_epoch: epoch,
             leader: -1,
@@ -255,5 +262,10 @@ mod tests {
         let partitions = metadata.partitions(&*base::World::system().random, &mut Vec::new());
         metadata.assign(&partitions, 1, 9).unwrap();
         assert_eq!(metadata.get::<TopicAssignment>(&path), Some(on_node(1)));
+
+        metadata.put(&path, &TopicAssignment::new(id, [(0, vec![1, 2, 3])].into())).unwrap();
+        let partitions = metadata.partitions(&*base::World::system().random, &mut Vec::new());
+        metadata.assign(&partitions, 1, 9).unwrap();
+        assert_eq!(metadata.get::<TopicAssignment>(&path).unwrap().target_replication_factor, Some(3));
     }
 }

@@ -49,7 +49,8 @@ impl Controller {
             ConfigResource::Topic(name) => {
                 super::validate_topic_name(name)?;
                 let topic = view.topic(name).ok_or_else(|| AdminError::UnknownTopic(name.clone()))?;
-                describe(broker, DescribedResource::Topic(&topic.overrides), keys)
+                let factor = if name == ensemble::ZNODES_TOPIC { 1 } else { topic.replication_factor() };
+                crate::config::describe_topic(broker, &topic.overrides, factor, keys)
             }
             ConfigResource::Broker(None) => describe(broker, DescribedResource::ClusterDefault, keys),
             ConfigResource::Broker(Some(id)) => {

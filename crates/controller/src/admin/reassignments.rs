@@ -88,7 +88,7 @@ impl Controller {
     }
 
     /// Starts to add replicas to a topic, up to `factor` or the number of brokers. It does nothing if the topic is pinned or has an
-    /// offline partition, and leaves manual reassignments running.
+    /// offline partition, and leaves manual moves running.
     pub async fn raise_replication_factor(
         &self,
         name: &str,
@@ -96,9 +96,9 @@ impl Controller {
         timeout_ms: u64,
     ) -> Result<(), AdminError> {
         let view = self.view();
-        let Some(topic) = view.topic(name) else { return Ok(()) };
-        let targets =
-            crate::placement::raised_to(&view, &BTreeSet::new(), topic, factor.min(view.brokers.len()));
+        let topic = view.topic(name).filter(|_| !crate::placement::is_recently_reassigned(&view, name));
+        let Some(topic) = topic else { return Ok(()) };
+        let targets = crate::placement::raised_to(&view, &BTreeSet::new(), topic, factor);
         let Some(targets) = targets else { return Ok(()) };
         let wanted = targets.into_iter().map(|(partition, replicas)| WantedReassignment {
             topic: topic.name.clone(),

@@ -8,6 +8,7 @@ use crate::controller::Controller;
 use crate::fenced_writes::{set_if_unchanged, topic_exists};
 use crate::layout::{self, ConfigEntity, TopicAssignment};
 use crate::link::{LinkView, LinkedTopic};
+use crate::placement::replication_key;
 use crate::reconcile::create;
 use crate::tiering::reuse_topic_id;
 use crate::topic_check::wait_for_name_reuse;
@@ -67,7 +68,7 @@ impl Controller {
         validate_only: bool,
         timeout_ms: u64,
     ) -> Result<CreatedTopic, AdminError> {
-        self.create_topic_with(topic, None, None, Vec::new(), validate_only, timeout_ms).await
+        self.create_topic_with(topic, None, None, validate_only, timeout_ms).await
     }
 
     /// Creates the copy of a topic of the link's source, with the source's topic ID if there is one. The same transaction links
@@ -82,29 +83,30 @@ impl Controller {
         if let Some(other) = id.and_then(|id| self.view().topic_by_id(id).cloned()) {
             return Err(AdminError::InvalidRequest(format!("The topic {} has the same ID.", other.name)));
         }
-        let entry = LinkedTopic {
-            source_id: id.map(format_id),
-            linked_generation: link.generation,
-            ..LinkedTopic::default()
-        };
-        let writes = vec![link.check(), link.topic_write(&topic.name, Some(&entry))];
-        let failback_ms = (link.is_failback && link.copies_coordinators).then_some(link.started_ms);
-        self.create_topic_with(topic, id, failback_ms, writes, false, timeout_ms).await.map(drop)
+        self.create_topic_with(topic, id, Some(link), false, timeout_ms).await.map(drop)
     }
 
-    /// Creates a topic in one transaction with `writes`.
+    /// Creates a topic, as a copy if there is a `link`.
     async fn create_topic_with(
         &self,
         topic: &NewTopic,
         id: Option<Uuid>,
-        failback_ms: Option<i64>,
-        mut writes: Vec<Write>,
+        link: Option<&LinkView>,
         validate_only: bool,
         timeout_ms: u64,
     ) -> Result<CreatedTopic, AdminError> {
         let view = self.view();
         let overrides = check_new(&view, topic)?;
         let partitions = self.assignment_of(&view, topic, &overrides)?;
+        let mut writes = Vec::new();
+        if let Some(link) = link {
+            let entry = LinkedTopic {
+                source_id: id.map(format_id),
+                linked_generation: link.generation,
+                ..LinkedTopic::default()
+            };
+            writes.extend([link.check(), link.topic_write(&topic.name, Some(&entry))]);
+        }
         let is_id_given = id.is_some();
         let id = id.unwrap_or_else(|| random_id(&*self.shared.options.world.random));
         let created = CreatedTopic {
@@ -126,7 +128,19 @@ impl Controller {
             Some(_) => Write::Set { path: config_path, data: Some(config), version: -1 },
             None => create(config_path, Some(config)),
         };
-        let assignment = TopicAssignment { failback_ms, ..TopicAssignment::new(id, partitions) };
+        let failback_ms = link.filter(|it| it.is_failback && it.copies_coordinators).map(|it| it.started_ms);
+        let takes_default =
+            link.is_some() || (topic.replication_factor == -1 && topic.assignments.is_empty());
+        let default = view.broker_config.topics.replication_factor;
+        let grows = takes_default
+            && i32::from(created.replication_factor) < default
+            && replication_key(&topic.name).is_none();
+        let target_replication_factor = usize::try_from(default).ok().filter(|_| grows);
+        let assignment = TopicAssignment {
+            failback_ms,
+            target_replication_factor,
+            ..TopicAssignment::new(id, partitions)
+        };
         let topic_write = create(layout::topic_path(&topic.name), Some(layout::encode(&assignment)));
         writes.extend([config_write, topic_write]);
         if is_id_given {
@@ -296,7 +310,7 @@ impl Controller {
             )));
         }
         let factor = match topic.replication_factor {
-            -1 => i16::try_from(defaults.replication_factor).unwrap_or(i16::MAX),
+            -1 => view.default_replication_factor(),
             wanted => wanted,
         };
         let factor = match is_internal_topic(&topic.name) {
@@ -333,7 +347,7 @@ impl Controller {
         if factor < wanted {
             tracing::warn!(
                 "{key} is {wanted}, but the cluster has {factor} broker(s), so {topic} gets {factor} replica(s). The controller \
-                 adds the others when {wanted} brokers are running"
+                 adds the others as brokers join"
             );
         }
         Ok(factor)

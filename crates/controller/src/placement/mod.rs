@@ -5,7 +5,7 @@
 //! | `state` | the desired node states and the replica counts, as part of the view |
 //! | `usage` | measured disk use and partition sizes |
 //! | `new_partitions` | the assignment of new partitions |
-//! | `internal_topics` | additional replicas for internal topics, once the cluster has enough brokers |
+//! | `growth` | additional replicas for internal topics, once the cluster has enough brokers |
 //! | `model` | the assignment after all running and planned moves |
 //! | `repair` | moves for lost and draining nodes, racks and full disks |
 //! | `spread` | moves that equalize replica counts, and changes of preferred leaders |
@@ -15,7 +15,7 @@
 //! Planning terminates because each step lowers this tuple lexicographically: replicas on lost or draining nodes,
 //! replicas that share a rack, bytes above the disk threshold, the sum of squared replica counts per topic and
 //! node, the same per node, and both sums for preferred leaders. Tested in `crates/controller/src/placement/tests/properties.rs`.
-mod internal_topics;
+mod growth;
 mod model;
 mod new_partitions;
 mod repair;
@@ -26,7 +26,7 @@ mod state;
 pub(crate) mod tests;
 mod usage;
 
-pub(crate) use internal_topics::{raised_assignments, raised_to, replication_key};
+pub(crate) use growth::{is_recently_reassigned, raised, raised_to, replication_key};
 pub(crate) use new_partitions::{NewPartitions, assign};
 pub(crate) use schedule::{cancellations, startable};
 pub use state::{NodeLoad, NodeState, PlacementView};

@@ -2,7 +2,7 @@
 //!
 //! If too few brokers are running, brokers that are down get the remaining replicas and copy them later, so that
 //! topics can be created during a rolling restart. Internal topics wait for running brokers instead.
-use super::internal_topics::SCHEMAS_TOPIC;
+use super::growth::SCHEMAS_TOPIC;
 use super::{DiskUsage, NodeState, PlacementView, Rank, rack_numbers};
 use crate::admin::AdminError;
 use crate::view::{ClusterView, is_internal_topic};

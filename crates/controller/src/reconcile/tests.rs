@@ -1,6 +1,6 @@
 //! Tests of the actions that the controller computes from a view.
 mod full_disks;
-mod internal_topics;
+mod growth;
 mod recovery;
 
 use super::*;

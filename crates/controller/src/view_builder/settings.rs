@@ -14,7 +14,7 @@ impl ViewBuilder {
         if topic.overrides == overrides {
             return Ok(());
         }
-        let config = self.effective(name, &overrides);
+        let config = self.effective(name, &overrides, topic.replication_factor());
         let changed = TopicView { overrides, config, ..TopicView::clone(topic) };
         self.view.topics.insert(changed.name.clone(), Arc::new(changed));
         Ok(())
@@ -63,7 +63,7 @@ impl ViewBuilder {
             group.config = effective_group_config(&self.view.broker_config, &group.overrides);
         }
         for (name, topic) in self.view.topics.clone().iter() {
-            let config = self.effective(name, &topic.overrides);
+            let config = self.effective(name, &topic.overrides, topic.replication_factor());
             if *config != *topic.config {
                 self.view
                     .topics
@@ -72,8 +72,10 @@ impl ViewBuilder {
         }
     }
 
-    pub(super) fn effective(&self, topic: &str, overrides: &ConfigMap) -> Arc<TopicConfig> {
-        let (config, errors) = TopicConfig::effective(&self.view.broker_config, overrides);
+    pub(super) fn effective(&self, topic: &str, overrides: &ConfigMap, factor: usize) -> Arc<TopicConfig> {
+        // The znode log is committed by the quorum, not by an ISR.
+        let factor = if topic == ensemble::ZNODES_TOPIC { 1 } else { factor };
+        let (config, errors) = TopicConfig::of_replicated(&self.view.broker_config, overrides, factor);
         for error in errors {
             tracing::warn!(topic, %error, "ignoring an invalid topic setting");
         }

@@ -2,7 +2,7 @@
 use super::ViewBuilder;
 use crate::layout::{self, BrokerRegistration, PartitionState, TopicAssignment, is_foreign};
 use crate::level::MemberLevel;
-use crate::view::{BrokerView, ClusterView, Endpoint, PartitionView, TopicView};
+use crate::view::{BrokerView, ClusterView, Endpoint, PartitionView, TopicView, lowest_factor};
 use ensemble::CoordinatorError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -65,6 +65,7 @@ impl ViewBuilder {
                 Arc::make_mut(&mut self.view.placement).count_topic(&topic, -1);
                 self.view.without_id.remove(name);
                 self.view.reassigned_zxids.remove(name);
+                self.view.target_factors.remove(name);
                 self.view.created_zxids.remove(name);
                 self.view.recently_deleted.insert(topic.name.clone(), tokio::time::Instant::now());
             }
@@ -94,7 +95,7 @@ impl ViewBuilder {
             Some(topic) if topic.id == id => topic.overrides.clone(),
             _ => self.overrides(&format!("topics/{name}"), None).await?.unwrap_or_default(),
         };
-        let config = self.effective(name, &overrides);
+        let config = self.effective(name, &overrides, lowest_factor(&partitions));
         let name: Arc<str> = name.into();
         if let Some(before) = self.view.topics.get(&name) {
             self.view.topic_names.remove(&before.id);
@@ -112,6 +113,11 @@ impl ViewBuilder {
             self.view.reassigned_zxids.insert(name.clone(), stat.mzxid.0);
         } else {
             self.view.reassigned_zxids.remove(&name);
+        }
+        if let Some(factor) = assignment.target_replication_factor {
+            self.view.target_factors.insert(name.clone(), factor);
+        } else if self.view.target_factors.get(&name).is_some() {
+            self.view.target_factors.remove(&name);
         }
         if !is_same {
             self.view.created_zxids.insert(name.clone(), stat.czxid.0);

@@ -30,6 +30,7 @@ pub(super) async fn fetch(
     cluster: &mut Cluster,
     left: &mut Vec<String>,
 ) -> Result<()> {
+    cluster.target_replication_factor = usize::try_from(broker.topics.replication_factor).ok();
     let mut unfit = BTreeSet::new();
     let topics: Vec<String> = cluster.topics.keys().cloned().collect();
     let configs = kafka.with_retries(|| topic_configs(kafka, &topics)).await?;

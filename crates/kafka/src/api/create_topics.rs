@@ -4,7 +4,7 @@ use super::Call;
 use crate::errors::Failure;
 use crate::quotas::Mutations;
 use controller::admin::{CreatedTopic, NewTopic, collide};
-use controller::config::{ConfigEntry, DescribedResource, describe};
+use controller::config::{ConfigEntry, describe_topic};
 use futures_util::future::join_all;
 use kafka_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfigs, CreatableTopicResult};
 use kafka_wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
@@ -157,7 +157,8 @@ fn to_wire(
     match created {
         Ok(created) => {
             let broker = call.view().broker_config.clone();
-            let mut entries = describe(&broker, DescribedResource::Topic(&created.overrides), None);
+            let factor = created.replication_factor.unsigned_abs().into();
+            let mut entries = describe_topic(&broker, &created.overrides, factor, None);
             entries.truncate(*entries_left);
             *entries_left -= entries.len();
             CreatableTopicResult {

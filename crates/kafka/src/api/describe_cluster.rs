@@ -125,6 +125,10 @@ async fn survey_json(call: &Call<'_>) -> Bytes {
     }
     let mut survey = survey::probe(ensemble, frontend.peers.as_ref(), Some(&frontend.node)).await;
     survey.under_min_isr = survey::metadata(&call.view(), &ensemble.voter_ids()).partitions.under_min_isr;
+    let permissions = call.permissions();
+    let permissions = permissions.without_denial_log();
+    survey.durability =
+        survey::durability(&call.view(), |topic| permissions.on_topic(AclOperation::Describe, topic));
     layout::encode(&survey)
 }
 

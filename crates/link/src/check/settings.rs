@@ -106,8 +106,13 @@ impl BrokerSettings {
 }
 
 /// A warning about the defaults that copied topics get as overrides, but new topics do not.
-pub(super) fn compare_topic_defaults(ours: &BrokerConfig, theirs: &ConfigMap) -> Option<String> {
-    let differences: Vec<String> = translation::defaults(ours)
+pub(super) fn compare_topic_defaults(
+    ours: &BrokerConfig,
+    brokers: usize,
+    theirs: &ConfigMap,
+) -> Option<String> {
+    let replicas = usize::try_from(ours.topics.replication_factor).unwrap_or(1).min(brokers);
+    let differences: Vec<String> = translation::defaults_for(ours, replicas)
         .into_iter()
         .filter_map(|(key, ours)| {
             let theirs = theirs.get(&key).filter(|it| translation::needs_override(&key, it, &ours))?;
@@ -138,7 +143,8 @@ mod tests {
             ["group.min.session.timeout.ms", "offsets.retention.minutes", "create.topic.policy.class.name"]
         );
         let defaults = ConfigMap::from([("min.insync.replicas".to_owned(), "2".to_owned())]);
-        let warning = compare_topic_defaults(&ours, &defaults).expect("a difference");
+        assert_eq!(compare_topic_defaults(&ours, 3, &defaults), None);
+        let warning = compare_topic_defaults(&ours, 1, &defaults).expect("a difference");
         assert!(warning.ends_with("min.insync.replicas is 2 at the source and 1 here"), "{warning}");
     }
 }

@@ -211,7 +211,7 @@ fn comparable(
     let mut keys: BTreeSet<&str> = wanted.keys().chain(overrides.keys()).map(String::as_str).collect();
     keys.retain(|key| wanted.get(*key) != overrides.get(*key));
     keys.extend(rejected.keys().map(String::as_str));
-    let mut ours = effective(broker, overrides);
+    let mut ours = effective(broker, overrides, replicas);
     if let Some((here, there)) = ours.get(MIN_ISR_KEY).zip(source.value(MIN_ISR_KEY)) {
         keys.extend(needs_override(MIN_ISR_KEY, there, here).then_some(MIN_ISR_KEY));
     }

@@ -162,7 +162,7 @@ impl Round<'_> {
     ) -> Result<()> {
         let (controller, view) = (&self.context.controller, self.context.controller.view());
         let at_source = super::lowest_factor(topic);
-        let default = usize::try_from(view.broker_config.topics.replication_factor).unwrap_or(1);
+        let default = usize::try_from(view.default_replication_factor()).unwrap_or(1);
         let wanted = i16::try_from(at_source.max(default)).unwrap_or(i16::MAX);
         let replication_factor = controller.factor_of_internal_topic(&view, name, wanted)?;
         let overrides = match config {

@@ -2,7 +2,7 @@
 //!
 //! Invariants: a topic keeps its records at least as long as in the cluster that orders its writes. A default that protects data
 //! is never replaced by a weaker one.
-use controller::config::{self, BrokerConfig, ConfigMap, DescribedResource, validate_topic_config};
+use controller::config::{self, BrokerConfig, ConfigMap, validate_topic_config};
 use std::collections::BTreeSet;
 
 pub(super) const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
@@ -75,15 +75,21 @@ impl SourceConfig {
 }
 
 /// The effective configuration of a local topic with these overrides.
-pub(super) fn effective(broker: &BrokerConfig, overrides: &ConfigMap) -> ConfigMap {
-    let entries = config::describe(broker, DescribedResource::Topic(overrides), None);
+pub(super) fn effective(broker: &BrokerConfig, overrides: &ConfigMap, replicas: usize) -> ConfigMap {
+    let entries = config::describe_topic(broker, overrides, replicas, None);
     entries.into_iter().filter_map(|it| Some((it.name, it.value?))).collect()
 }
 
-/// This cluster's defaults of the inherited keys.
-pub(crate) fn defaults(broker: &BrokerConfig) -> ConfigMap {
+/// This cluster's defaults of the inherited keys, as far as the source must follow them. The source has its own rule for a
+/// `min.insync.replicas` that is not set here.
+fn defaults(broker: &BrokerConfig) -> ConfigMap {
+    defaults_for(broker, 1)
+}
+
+/// This cluster's defaults of the inherited keys for a topic with this many replicas.
+pub(crate) fn defaults_for(broker: &BrokerConfig, replicas: usize) -> ConfigMap {
     let keys = INHERITED.map(|(key, _)| key);
-    let entries = config::describe(broker, DescribedResource::Topic(&ConfigMap::new()), Some(&keys));
+    let entries = config::describe_topic(broker, &ConfigMap::new(), replicas, Some(&keys));
     entries.into_iter().filter_map(|it| Some((it.name, it.value?))).collect()
 }
 
@@ -124,7 +130,7 @@ pub(crate) fn translate(
     let overrides = source.overrides.iter().filter(|(key, _)| !is_throttle(key));
     let mut wanted: ConfigMap =
         overrides.map(|(key, value)| (key.clone(), limited(key, value, replicas))).collect();
-    for (key, default) in defaults(broker) {
+    for (key, default) in defaults_for(broker, replicas) {
         let value = source.inherited.get(&key).map(|value| limited(&key, value, replicas));
         if let Some(value) = value.filter(|value| needs_override(&key, value, &default)) {
             wanted.insert(key, value);
@@ -234,7 +240,9 @@ mod tests {
     #[test]
     fn a_copy_inherits_the_defaults_that_protect_its_data_and_no_weaker_ones() {
         for (ours, theirs, replicas, expected) in [
-            ("", "min.insync.replicas=2", 3, "min.insync.replicas=2"),
+            ("", "min.insync.replicas=2", 3, ""),
+            ("", "min.insync.replicas=3", 3, "min.insync.replicas=3"),
+            ("min.insync.replicas=1", "min.insync.replicas=2", 3, "min.insync.replicas=2"),
             ("", "min.insync.replicas=3", 2, "min.insync.replicas=2"),
             ("", "min.insync.replicas=2", 1, ""),
             ("min.insync.replicas=2", "min.insync.replicas=1", 3, ""),

@@ -130,7 +130,7 @@ server_rows! { LOG, Kafka, Always, Acts;
          max.message.bytes, in bytes.";
     "min.insync.replicas", Int, Some("1"), AtLeast(1), ClusterWide,
         "Server default of the topic setting of the same name: how many replicas must be in sync for a \
-         write with acks=all.";
+         write with acks=all. Unless the key is set, topics with three or more replicas use 2.";
     "num.partitions", Int, Some("1"), AtLeast(1), ReadOnly,
         "The default number of partitions for new topics, including automatically created ones.";
     "num.recovery.threads.per.data.dir", Int, Some("2"), AtLeast(1), ClusterWide,

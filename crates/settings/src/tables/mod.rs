@@ -122,7 +122,7 @@ pub struct OwnDefault {
     pub reason: &'static str,
 }
 
-/// Every default in which Zoolog differs from Kafka. All but the last of them let a node start without a configuration file.
+/// Every default in which Zoolog differs from Kafka.
 pub const DEFAULTS_OF_OUR_OWN: &[OwnDefault] = &[
     OwnDefault {
         name: "broker.id",
@@ -133,6 +133,11 @@ pub const DEFAULTS_OF_OUR_OWN: &[OwnDefault] = &[
         name: "controller.listener.names",
         kafka: None,
         reason: "nodes communicate over the broker listeners unless a dedicated listener is configured",
+    },
+    OwnDefault {
+        name: "default.replication.factor",
+        kafka: Some("1"),
+        reason: "acknowledged records must survive the loss of a disk",
     },
     OwnDefault {
         name: "log.dir",

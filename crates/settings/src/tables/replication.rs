@@ -6,8 +6,9 @@ use super::server_rows;
 server_rows! { REPLICATION, Kafka, Always, Acts;
     "auto.leader.rebalance.enable", Boolean, Some("true"), Any, ReadOnly,
         "Whether leadership returns to each partition's preferred replica automatically.";
-    "default.replication.factor", Int, Some("1"), Any, ReadOnly,
-        "The default replication factor for new topics, including automatically created ones.";
+    "default.replication.factor", Int, Some("3"), Any, ReadOnly,
+        "The default replication factor for new topics, including automatically created ones. Unless the \
+         key is set, a smaller cluster uses its number of brokers, and adds replicas as it grows.";
     "follower.fetch.last.tiered.offset.enable", Boolean, Some("false"), Any, ClusterWide,
         "Whether a new follower of a tiered topic starts after the last uploaded offset instead of the \
          leader's first local one.";

@@ -74,7 +74,7 @@ derived_rows! { TOPIC, Kafka, Always, Acts;
         "The minimum time that a record remains uncompacted, in milliseconds.";
     "min.insync.replicas", Int, Some("1"), AtLeast(1), [("min.insync.replicas", Same)],
         "The minimum ISR size, including the leader, for a write with acks=all. Below it, the producer \
-         receives a retriable error.";
+         receives a retriable error. The default is 2 for a topic with three or more replicas.";
     "preallocate", Boolean, Some("false"), Any, [("log.preallocate", Same)],
         "Whether new segment files are preallocated.";
     "remote.log.copy.disable", Boolean, Some("false"), Any, [],

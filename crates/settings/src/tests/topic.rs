@@ -175,3 +175,24 @@ fn local_retention_follows_retention() {
     let topic = effective(&BrokerConfig::default(), &[("retention.ms", "9"), ("local.retention.ms", "3")]);
     assert_eq!(topic.local_retention_ms, 3);
 }
+
+#[test]
+fn the_default_minimum_isr_follows_the_replication_factor_and_explicit_values_stay() {
+    let key = "min.insync.replicas";
+    for (of_broker, of_topic, factor, expected) in [
+        (None, None, 1, 1),
+        (None, None, 2, 1),
+        (None, None, 3, 2),
+        (None, None, 5, 2),
+        (Some("1"), None, 3, 1),
+        (None, Some("1"), 3, 1),
+        (None, Some("3"), 2, 3),
+        (None, Some("invalid"), 3, 2),
+    ] {
+        let [of_broker, of_topic] = [of_broker, of_topic].map(|it| Vec::from_iter(it.map(|it| (key, it))));
+        let (broker, overrides) = (broker(&of_broker), configs(&of_topic));
+        assert_eq!(TopicConfig::of_replicated(&broker, &overrides, factor).0.min_insync_replicas, expected);
+        let described = crate::describe_topic(&broker, &overrides, factor, Some(&[key]));
+        assert_eq!(described[0].value, Some(expected.to_string()));
+    }
+}

@@ -31,6 +31,8 @@ pub struct Cluster {
     pub tokens: BTreeMap<String, DelegationToken>,
     /// No producer has this id or a higher one.
     pub next_producer_id: i64,
+    /// The replication factor that the topics reach as brokers join, if they were imported with one replica.
+    pub target_replication_factor: Option<usize>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

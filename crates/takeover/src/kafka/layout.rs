@@ -7,6 +7,7 @@ use super::cluster::{Cluster, Partition, Topic};
 use super::fields::Decoded;
 use controller::layout::{self, ClusterId, ConfigEntity, PartitionState, ProducerIdBlock, TopicAssignment};
 use controller::tokens::DelegationToken;
+use controller::view::is_internal_topic;
 use ensemble::{Chroot, ZNODES_TOPIC};
 use history::znodes::{Znode, Znodes, parent_of};
 use log::id::format_id;
@@ -64,7 +65,7 @@ impl TreeWriter {
         self.put(path, Some(&layout::encode(payload)), 0)
     }
 
-    fn topic(&mut self, name: &str, topic: &Topic) -> Decoded<()> {
+    fn topic(&mut self, name: &str, topic: &Topic, target_replication_factor: Option<usize>) -> Decoded<()> {
         if name == ZNODES_TOPIC {
             return Err(format!("a topic has the reserved name {ZNODES_TOPIC}"));
         }
@@ -80,6 +81,7 @@ impl TreeWriter {
             topic_id: topic.id.map(format_id),
             balancer_moves: Default::default(),
             failback_ms: None,
+            target_replication_factor: target_replication_factor.filter(|_| !is_internal_topic(name)),
         };
         self.put_json(&layout::topic_path(name), &assignment)?;
         for (index, partition) in &topic.partitions {
@@ -125,7 +127,7 @@ impl Cluster {
         )?;
         tree.put(layout::TOPICS, None, 0)?;
         for (name, topic) in &self.topics {
-            tree.topic(name, topic)?;
+            tree.topic(name, topic, self.target_replication_factor)?;
             // Kafka 3.9 expects one for each topic.
             let empty = ConfigEntity { version: 1, config: BTreeMap::new() };
             tree.put_json(&layout::config_path(&format!("topics/{name}")), &empty)?;

@@ -232,6 +232,10 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         EXPIRY_INTERVALS.into_iter().filter(|_| parts.settings.expires_often).map(|key| (key, "200"));
     let overrides = &parts.settings.overrides;
     let usual = pairs.into_iter().chain(balancer).chain(expiry).chain(tiering);
+    let is_of_replication = |key: &str| {
+        [".replication.factor", ".min.isr", "min.insync.replicas"].iter().any(|it| key.ends_with(it))
+    };
+    let usual = usual.filter(|(key, _)| !(parts.settings.has_default_replication && is_of_replication(key)));
     let kept = usual.filter(|(key, _)| overrides.iter().all(|(other, _)| other != key));
     let read = BrokerConfig::from_file(kept.chain(overrides.iter().map(|(key, value)| (*key, *value))));
     let (config, _warnings) = read.expect("the simulator's settings are right");

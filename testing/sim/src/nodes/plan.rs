@@ -37,6 +37,8 @@ pub(super) struct Settings {
     pub(super) voters: usize,
     /// Whether a second cluster of the same size runs on the node numbers after the first one's.
     pub(super) has_two_clusters: bool,
+    /// Whether no replication factor and no minimum ISR size is configured.
+    pub(super) has_default_replication: bool,
     /// The simulated network is slow enough for pipelining, so some seeds disable it to cover plain fetches.
     pub(super) pipelines_fetches: bool,
     pub(super) tick_ms: u64,
@@ -178,6 +180,7 @@ impl Plan {
         let settings = Settings {
             voters: if nodes < 5 { 3 } else { 5 },
             has_two_clusters: false,
+            has_default_replication: false,
             pipelines_fetches: true,
             tick_ms: 200,
             snapshot_every: 100_000,
@@ -239,6 +242,7 @@ impl Plan {
             // With an even number the last one is an observer: another voter would add nothing.
             voters: nodes - (nodes + 1) % 2,
             has_two_clusters: false,
+            has_default_replication: false,
             pipelines_fetches: delay_ms.1 > 3,
             tick_ms: rng.between(50, 200),
             snapshot_every: rng.between(20, 400),

@@ -390,8 +390,9 @@ impl Simulation {
                 let Some(before) = before.filter(|it| *it != now && balancing.was_requested) else {
                     continue;
                 };
-                // Internal topics and the copies of a link get the replicas for which there were too few nodes at first.
-                let can_grow = self.setup.two_clusters || topic.name.starts_with('_');
+                // Internal topics, copies and topics with a target get the replicas for which there were too few nodes at first.
+                let has_target = view.target_factors.get(&topic.name).is_some_and(|it| *it >= now);
+                let can_grow = self.setup.two_clusters || topic.name.starts_with('_') || has_target;
                 if !(can_grow && (before..=REPLICATION_FACTOR).contains(&now)) {
                     let text = format!("{}-{index} has {now} replicas instead of {before}", topic.name);
                     self.report(Check::SettingLost, text);

@@ -241,6 +241,8 @@ impl Simulation {
             };
         }
         let has_small_segments = self.setup.small_segments;
+        // With fewer active nodes, the default would be too few replicas for the faults that follow.
+        let takes_default = self.setup.default_replication && !self.lacks_active_nodes(cluster);
         if let CreateTopic { partitions, .. } = action {
             if model.borrow().history.current.contains_key(&name)
                 || (name == TopicName::Tiered && !self.setup.bucket)
@@ -248,8 +250,9 @@ impl Simulation {
                 return skipped();
             }
             let count = (partitions as usize).clamp(1, PARTITIONS_MAX);
-            return self
-                .attempt(cluster, true, async |it| it.create_topic(name, count, has_small_segments).await);
+            return self.attempt(cluster, true, async |it| {
+                it.create_topic(name, count, has_small_segments, takes_default).await
+            });
         }
         let Some(topic @ (id, count)) = usable(name) else { return skipped() };
         self.link.has_accident |=
@@ -290,7 +293,7 @@ impl Simulation {
                     {
                         return Ok(());
                     }
-                    it.create_topic(name, count, has_small_segments).await
+                    it.create_topic(name, count, has_small_segments, takes_default).await
                 })
             }
             // It waits for the write-back, and compacted topics refuse it.

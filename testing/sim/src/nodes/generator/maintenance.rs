@@ -45,6 +45,20 @@ impl Simulation {
         targets: &Assignment,
     ) -> Outcome {
         let Some((incarnation, _)) = self.model.borrow().usable(name) else { return skipped() };
+        // Two replicas have a default minimum ISR of 1, with which a single fault could lose acknowledged records.
+        if self.setup.default_replication && targets.values().any(|it| it.len() < 3) {
+            let (key, mut is_set) = ("min.insync.replicas", false);
+            let outcome = self.attempt(cluster, true, async |it| {
+                it.configure(incarnation, key, 2).await.inspect(|()| is_set = true)
+            })?;
+            // A link limits the value to the replication factor of its copy.
+            if self.setup.two_clusters {
+                self.model.borrow_mut().topic(incarnation).settings.remove(key);
+            }
+            if !is_set {
+                return Ok(outcome);
+            }
+        }
         self.expect_reassignment(cluster);
         let kafka = self.command_client(cluster);
         let request = targets.iter().map(|(index, replicas)| (*index, Some(replicas.clone()))).collect();

@@ -182,6 +182,7 @@ fn plan_of(setup: &Setup, rng: &mut SeededRandom) -> Plan {
     (settings.voters, settings.has_two_clusters) = (setup.nodes - (setup.nodes + 1) % 2, setup.two_clusters);
     (settings.durable, settings.election_ms, settings.tick_ms) = (setup.fsync, 500, 500);
     (settings.snapshot_every, settings.pipelines_fetches) = (rng.between(50, 1_000), rng.chance(500));
+    settings.has_default_replication = setup.default_replication;
     settings.wall_skew_ms.fill(EPOCH_MS - WALL_MS);
     let tiering = TieringSettings::of(rng, plan.scenario);
     settings.tiering = setup.bucket.then_some(tiering);

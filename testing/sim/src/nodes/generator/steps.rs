@@ -28,6 +28,8 @@ pub(super) struct Setup {
     pub(super) bucket: bool,
     /// Whether every append is flushed. A killed node may then also lose its power.
     pub(super) fsync: bool,
+    /// Whether replication factors and `min.insync.replicas` are left at their defaults.
+    pub(super) default_replication: bool,
     pub(super) two_log_dirs: bool,
     pub(super) small_segments: bool,
     /// Whether the bucket is swept twice a second instead of daily.

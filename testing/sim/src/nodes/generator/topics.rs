@@ -83,6 +83,7 @@ impl Client {
         name: TopicName,
         partitions: usize,
         has_small_segments: bool,
+        takes_default_factor: bool,
     ) -> Result<(), Failure> {
         let incarnation = self.model.borrow_mut().next_id();
         self.model
@@ -93,7 +94,7 @@ impl Client {
         let topic = CreatableTopic {
             name: name.as_str().into(),
             num_partitions: partitions as i32,
-            replication_factor: self.nodes.len().min(3) as i16,
+            replication_factor: if takes_default_factor { -1 } else { self.nodes.len().min(3) as i16 },
             configs: configs(name, has_small_segments),
             ..Default::default()
         };

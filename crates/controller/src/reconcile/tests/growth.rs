@@ -1,4 +1,4 @@
-//! Internal topics reach their configured replication factor.
+//! Topics gain replicas as the cluster grows.
 use super::*;
 use crate::level::ClusterLevel;
 use crate::placement::{MoveReason, NodeState};
@@ -29,7 +29,7 @@ fn raised(view: &ClusterView) -> Vec<Vec<i32>> {
 }
 
 #[test]
-fn each_topic_follows_its_own_key_and_only_if_it_is_set() {
+fn each_internal_topic_follows_its_own_key() {
     for (topic, key) in [
         (OFFSETS_TOPIC, FACTOR.0),
         ("_schemas", FACTOR.0),
@@ -37,19 +37,51 @@ fn each_topic_follows_its_own_key_and_only_if_it_is_set() {
         (SHARE_STATE_TOPIC, "share.coordinator.state.topic.replication.factor"),
     ] {
         let view = view(&THREE, &[(topic, vec![single()]), ("orders", vec![single()])]);
-        assert!(raised(&view).is_empty(), "{topic}");
-        assert_eq!(raised(&configured(view, (key, "3"))), [[0, 1, 2]], "{topic}");
+        assert_eq!(raised(&view), [[0, 1, 2]], "{topic}");
+        let mut lowered = view.clone();
+        lowered.target_factors.insert(topic.into(), 1);
+        assert!(raised(&lowered).is_empty(), "{topic}");
+        assert_eq!(raised(&configured(view.clone(), (key, "2"))), [[0, 1]], "{topic}");
+        assert!(raised(&configured(view, (key, "1"))).is_empty(), "{topic}");
     }
 }
 
 #[test]
-fn enough_available_brokers_and_a_leader_are_required() {
-    assert!(raised(&offsets(&THREE[..2], &[single()])).is_empty());
+fn replicas_are_added_on_the_available_brokers_once_every_partition_has_a_leader() {
+    assert!(raised(&offsets(&THREE[..1], &[single()])).is_empty());
+    assert_eq!(raised(&offsets(&THREE[..2], &[single()])), [[0, 1]]);
+    assert_eq!(raised(&offsets(&[THREE[0], THREE[2]], &[led(0, &[0], &[0, 1])])), [[0, 1, 2]]);
     assert!(raised(&offsets(&THREE, &[single(), led(7, &[7], &[7])])).is_empty());
     let mut view = offsets(&THREE, &[single()]);
-    assert!(raised_assignments(&view, &BTreeSet::from([2])).is_empty());
+    let targets = crate::placement::raised(&view, &BTreeSet::from([2]), view.topic(OFFSETS_TOPIC).unwrap());
+    assert_eq!(targets, Some(BTreeMap::from([(0, vec![0, 1])])));
     Arc::make_mut(&mut view.placement).states.insert(0, NodeState::Draining);
-    assert!(raised(&view).is_empty(), "a third replica would block the drain");
+    assert_eq!(raised(&view), [[0, 1]], "a third replica would block the drain");
+}
+
+#[test]
+fn only_a_topic_with_a_target_grows_and_its_increase_is_extended() {
+    let growing = PartitionView { adding: vec![1], ..led(0, &[0], &[0, 1]) };
+    let mut view = view(&THREE, &[("default", vec![single(), growing]), ("explicit", vec![single()])]);
+    view.target_factors.insert("default".into(), 3);
+    assert_eq!(raised(&view), [[0, 2, 1], [0, 1, 2]]);
+    assert_eq!(view.topic("default").unwrap().replication_factor(), 1);
+}
+
+#[test]
+fn lowering_the_factor_or_cancelling_its_increase_ends_the_growth() {
+    use crate::reassignment::Assignment;
+    let target_after = |change: &dyn Fn(Assignment) -> Assignment| {
+        let mut topic = TopicAssignment::new(Uuid::nil(), [(0, vec![0, 1])].into());
+        (topic.adding_replicas, topic.target_replication_factor) = ([(0, vec![1])].into(), Some(3));
+        change(Assignment::of(&topic, 0)).put_into(&mut topic, 0);
+        topic.target_replication_factor
+    };
+    assert_eq!(target_after(&|it| it.towards(&[0, 2])), Some(3));
+    assert_eq!(target_after(&|it| it.towards(&[0, 1, 2])), Some(3));
+    assert_eq!(target_after(&|it| Assignment { replicas: it.replicas, ..Assignment::default() }), Some(3));
+    assert_eq!(target_after(&|it| it.towards(&[1])), Some(1));
+    assert_eq!(target_after(&|it| Assignment { replicas: it.origin(), ..Assignment::default() }), Some(1));
 }
 
 #[test]
