@@ -4,7 +4,7 @@
 //! Invariant: both sides of a comparison get the same settings where they have the same meaning; everything else stays at its default.
 use super::network::REMOTE;
 use super::security;
-use super::server::{Context, Kind, Variant};
+use super::server::{Context, Flush, Kind, Variant};
 use anyhow::{Context as _, Result, ensure};
 use std::fs;
 use std::net::SocketAddr;
@@ -233,9 +233,12 @@ impl Launch {
         if self.variant.is_secure {
             settings.extend(security::broker(&self.directory));
         }
-        if self.variant.flush_each {
-            settings.push(("log.flush.interval.messages", "1".to_owned()));
-        }
+        let flush_messages = match self.variant.flush {
+            Flush::Default => None,
+            Flush::Each => Some(1),
+            Flush::Never => Some(i64::MAX),
+        };
+        settings.extend(flush_messages.map(|count| ("log.flush.interval.messages", count.to_string())));
         settings
     }
 }

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result};
 use base::SystemClock;
 use rustix::time::{ClockId, clock_gettime};
 use std::fs::File;
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -91,6 +91,27 @@ fn flush(file: &File, clock: &SystemClock) -> Result<(f64, f64)> {
         now = flushed;
     }
     Ok((took_us.value_at_quantile(0.5) as f64, took_us.value_at_quantile(0.99) as f64))
+}
+
+/// The median time of an fsync on the disk of `directory`, plus that of a round trip over loopback, in microseconds.
+pub(crate) fn fsync_and_round_trip_us(directory: &Path, clock: &SystemClock) -> Result<f64> {
+    const ROUND_TRIPS: usize = 5_000;
+    let file = tempfile::tempfile_in(directory).context("a file to measure the disk with")?;
+    written_per_cpu_second(&file)?;
+    file.sync_all()?;
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let (mut client, (server, _)) = (TcpStream::connect(listener.local_addr()?)?, listener.accept()?);
+    let echo = thread::spawn(move || std::io::copy(&mut &server, &mut &server));
+    let mut took_us = histogram()?;
+    for _ in 0..ROUND_TRIPS {
+        let sent_us = crate::now_us(clock);
+        client.write_all(&[0])?;
+        client.read_exact(&mut [0])?;
+        took_us.saturating_record((crate::now_us(clock) - sent_us).max(1));
+    }
+    drop(client);
+    echo.join().ok().context("the thread that responds")??;
+    Ok(flush(&file, clock)?.0 + took_us.value_at_quantile(0.5) as f64)
 }
 
 /// The periods in which an always runnable thread was not running.

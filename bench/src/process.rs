@@ -113,11 +113,20 @@ fn cpu(process: u32) -> Result<Duration> {
 
 /// The CPU time of a JVM's JIT compiler threads; zero for other processes.
 pub(crate) fn compiler_cpu(process: u32) -> Result<Duration> {
+    cpu_of_threads(&format!("/proc/{process}/task"), |name| name.contains("CompilerThre"))
+}
+
+/// The CPU time of the kernel threads that write dirty pages and the file system's journal. Zero in a PID namespace.
+pub(crate) fn writeback_cpu() -> Result<Duration> {
+    cpu_of_threads("/proc", |name| name.starts_with("kworker/") || name.starts_with("jbd2/"))
+}
+
+fn cpu_of_threads(directory: &str, counts: fn(&str) -> bool) -> Result<Duration> {
     let mut total = Duration::ZERO;
-    for thread in fs::read_dir(format!("/proc/{process}/task"))? {
+    for thread in fs::read_dir(directory)? {
         let path = thread?.path();
-        if fs::read_to_string(path.join("comm")).is_ok_and(|name| name.contains("CompilerThre")) {
-            // A JVM with default options stops idle compiler threads.
+        if fs::read_to_string(path.join("comm")).is_ok_and(|name| counts(&name)) {
+            // The JVM and the kernel stop idle threads.
             let Ok(times) = fs::read_to_string(path.join("schedstat")) else { continue };
             total += Duration::from_nanos(times.split(' ').next().unwrap_or_default().parse()?);
         }

@@ -53,11 +53,22 @@ impl Kind {
     }
 }
 
+/// When partitions are flushed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Flush {
+    /// Zoolog flushes before it acknowledges, and Kafka does not.
+    #[default]
+    Default,
+    /// Both do (`flush.messages=1`).
+    Each,
+    /// Neither does.
+    Never,
+}
+
 /// Settings that a comparison may vary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Variant {
-    /// Partitions flush every batch (`flush.messages=1`).
-    pub(crate) flush_each: bool,
+    pub(crate) flush: Flush,
     /// The nodes reach each other through the delayed link of `network`.
     pub(crate) is_delayed: bool,
     /// The nodes use TLS and an authorizer, and have the client listeners of `security`.

@@ -108,10 +108,31 @@ const ROWS: &[Row] = &[
     ),
     ("1,000 producers of single records, 1 node", "kafka/1000-producers/100B/12p/1node", PER_CPU_SECOND),
     (
-        "Produce with fsync of every batch, 100 partitions, 1 node",
-        "kafka/produce-flush.messages=1/1KiB/none/acks=all/100p/1node",
+        "Batches of 100 bytes, 12 partitions, 1 node; both flush",
+        "durability/both-flush/100B/12p/1node",
         PER_SECOND,
     ),
+    (
+        "Batches of 100 bytes, 1,000 partitions, 1 node; both flush",
+        "durability/both-flush/100B/1000p/1node",
+        PER_SECOND,
+    ),
+    (
+        "Batches of 16 KiB, 12 partitions, 1 node; both flush",
+        "durability/both-flush/16KiB/12p/1node",
+        PER_SECOND,
+    ),
+    (
+        "Batches of 100 bytes, 12 partitions, 3 nodes; both flush",
+        "durability/both-flush/100B/12p/3nodes",
+        PER_SECOND,
+    ),
+    (
+        "Batches of 16 KiB, 12 partitions, 3 nodes; both flush",
+        "durability/both-flush/16KiB/12p/3nodes",
+        PER_SECOND,
+    ),
+    ("One synchronous record, median, 1 node; both flush", "durability/both-flush/1x1/1node", P50_US),
     (
         "Catch-up from recent segments, 100 partitions, 1 node",
         "kafka/catch-up/1KiB/none/acks=1/100p/1node",

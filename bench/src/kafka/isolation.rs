@@ -12,7 +12,7 @@ use super::topic::Topic;
 use super::traffic::Traffic;
 use super::{ALL, CLUSTER, HALF, SINGLE, base, on};
 use crate::figures::{Figure, GET_P50_US, GET_P99_US, SET_P50_US, SET_P99_US};
-use crate::server::{Cluster, Kind};
+use crate::server::{Cluster, Flush, Kind, Variant};
 use crate::workload::{Plan, Workload};
 use crate::zk::session::{Session, get, set};
 use crate::{process, zk};
@@ -50,6 +50,15 @@ pub(super) fn workloads(quick: bool) -> Vec<Workload> {
         return vec![plain(SINGLE), cold(SINGLE)];
     }
     vec![plain(SINGLE), cold(SINGLE), cold(CLUSTER)]
+}
+
+/// The producers' workload, with Kafka flushing as Zoolog does.
+pub(super) fn beside_flushing_producers() -> Workload {
+    const ROW: &str = "znode p99 beside flushing producers";
+    Workload::new("durability/both-flush/znodes/1node", Kind::ZooKeeperAndKafka, SINGLE, producers)
+        .variant(Variant { flush: Flush::Each, ..Variant::default() })
+        .goal(ROW, GET_P99_US, HALF)
+        .goal(ROW, SET_P99_US, HALF)
 }
 
 fn load() -> Produce {

@@ -19,6 +19,7 @@ const IDLE_POLLS_MAX: usize = 300;
 pub(crate) struct Meter {
     begun_us: u64,
     cpu: Duration,
+    writeback: Duration,
 }
 
 impl Meter {
@@ -38,7 +39,11 @@ impl Meter {
 
     /// Starts immediately, for clients that must not pause.
     pub(crate) fn now(cluster: &Cluster) -> Result<Meter> {
-        Ok(Meter { cpu: serving_cpu(cluster)?, begun_us: crate::now_us(cluster.clock()) })
+        Ok(Meter {
+            cpu: serving_cpu(cluster)?,
+            writeback: crate::process::writeback_cpu()?,
+            begun_us: crate::now_us(cluster.clock()),
+        })
     }
 
     /// The time since the start.
@@ -51,11 +56,18 @@ impl Meter {
         Ok(serving_cpu(cluster)?.saturating_sub(self.cpu))
     }
 
+    /// The same with the kernel's writeback, up to a final sync. Otherwise a server that does not flush would hide that cost.
+    pub(crate) fn cpu_with_writeback(&self, cluster: &Cluster) -> Result<Duration> {
+        let cpu = self.cpu(cluster)?;
+        rustix::fs::sync();
+        Ok(cpu + crate::process::writeback_cpu()?.saturating_sub(self.writeback))
+    }
+
     /// Records per second of wall time and per second of server CPU time.
     pub(crate) fn throughput(&self, cluster: &mut Cluster, records: u64) -> Result<Vec<Figure>> {
         cluster.check()?;
         ensure!(records > 0, "nothing was moved");
-        let (wall, cpu) = (self.elapsed(cluster), self.cpu(cluster)?);
+        let (wall, cpu) = (self.elapsed(cluster), self.cpu_with_writeback(cluster)?);
         Ok(vec![
             Figure::higher(PER_SECOND, records as f64 / wall.as_secs_f64()),
             Figure::higher(PER_CPU_SECOND, records as f64 / cpu.as_secs_f64()),

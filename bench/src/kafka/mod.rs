@@ -9,6 +9,7 @@ mod consume;
 mod consumer;
 mod distance;
 mod drain;
+mod durability;
 mod failover;
 mod fields;
 mod isolation;
@@ -33,8 +34,8 @@ mod write;
 
 pub(crate) use topic::broker_count;
 
-use super::figures::{P99_US, PER_CPU_SECOND, PER_SECOND};
-use super::server::{Kind, Variant};
+use super::figures::{P99_US, PER_CPU_SECOND};
+use super::server::Kind;
 use super::workload::{Baseline, Workload};
 use consume::{Backlog, Consume, SENDFILE_PER_CPU_SECOND};
 use latency::Latency;
@@ -44,7 +45,6 @@ use produce::Produce;
 
 /// Rows of the goals table.
 const CATCH_UP_ROW: &str = "catch-up over 100 partitions, per CPU-second";
-const FSYNC_ROW: &str = "produce with fsync, 100 partitions, per second";
 
 const SENDFILE: Baseline = Baseline { name: "bare `sendfile`", figure: SENDFILE_PER_CPU_SECOND };
 
@@ -77,7 +77,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
         workloads.extend(real_clients.tls_workloads());
         workloads.extend(distance::workloads());
         workloads.extend(failover::workloads());
-        workloads.push(flushed());
+        workloads.extend(durability::workloads());
     }
     workloads.extend(isolation::workloads(quick));
     if !quick {
@@ -129,15 +129,6 @@ fn end_to_end() -> Workload {
         P99_US,
         HALF,
     )
-}
-
-/// Both servers fsync every batch.
-fn flushed() -> Workload {
-    let produce = spread(base(ALL));
-    let name = format!("kafka/produce-flush.messages=1/1KiB/none/acks=all/{SOME}p/1node");
-    Workload::new(name, Kind::Kafka, SINGLE, move |cluster, plan| produce.run(cluster, plan))
-        .variant(Variant { flush_each: true, ..Variant::default() })
-        .goal(FSYNC_ROW, PER_SECOND, 4.0)
 }
 
 fn on(nodes: usize) -> String {

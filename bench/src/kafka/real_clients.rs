@@ -165,7 +165,7 @@ impl Load {
         while meter.elapsed(cluster) + JOB_TIME < plan.seconds {
             rates.push(self.tool.run(context, job)?);
         }
-        let (cpu, records) = (meter.cpu(cluster)?, job.records * rates.len() as u64);
+        let (cpu, records) = (meter.cpu_with_writeback(cluster)?, job.records * rates.len() as u64);
         let appended = topic.total_records(cluster)? - before;
         ensure!(!writes || appended == records, "{appended} of {records} records were appended");
         let mut figures = vec![

@@ -106,7 +106,7 @@ impl Broker {
         let view = loaded.map_err(|_| StartError::NoView)?.clone();
         let znodes = znodes.map(|feed| {
             let topic = TopicConfig::defaults(&view.broker_config);
-            let mut config = log_config(&topic, &view.broker_config);
+            let mut config = log_config(crate::znodes::ZNODES_TOPIC, &topic, &view.broker_config);
             // The feed is a compacted topic, so a record needs a key, which is its path.
             config.cleanup = log::CleanupPolicy { delete: false, compact: true };
             // The znode log stores batches uncompressed, so the size limit applies to the uncompressed size.

@@ -9,7 +9,7 @@ mod broker;
 mod cold_reads;
 mod cursor;
 mod fetch;
-mod fsync_threads;
+mod flusher;
 mod hanging_io;
 mod lease;
 mod listener;

@@ -4,7 +4,6 @@
 //! whether it is handled alone or together with others, and never waits for a later request.
 //! Tested in `crates/kafka/tests/it/runs.rs`.
 use crate::ErrorCode;
-use crate::fsync_threads;
 use crate::partition::{Appended, Guard, Partition};
 use crate::partitions::Partitions;
 use crate::requests::{Acks, ProducePartition, ProduceRequest, ProducedPartition};
@@ -16,9 +15,12 @@ use controller::view::is_coordinator_topic;
 use log::Batch;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// The minimum timeout for a write to the tree. With acks=1, clients may send a timeout of 0, which Kafka ignores.
 const ZNODE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+/// How long a request waits for the leader's flush. As in Kafka, the request's own timeout limits only the wait for other replicas.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Validated batches are appended once they reach this size. If a topic has its own codec, they can be far larger than their
 /// requests.
 const CHECKED_BYTES_MAX: usize = 2 << 20;
@@ -35,12 +37,10 @@ pub struct PendingProduce<'a> {
 }
 
 /// The origin and the destination of a validated batch.
-#[derive(Clone)]
 struct Route {
     production: usize,
     place: usize,
     acks: Acks,
-    guard: Option<Guard>,
     partition: Arc<Partition>,
 }
 
@@ -60,27 +60,14 @@ impl<'a> PendingProduce<'a> {
         admitted: &[Result<Option<Guard>, ErrorCode>],
     ) -> PendingProduce<'a> {
         let mut production = PendingProduce::new(clock, request);
-        let (count, mut deferred, mut bytes) = (production.request.partitions.len(), Vec::new(), 0);
-        for place in 0..count {
+        for place in 0..production.request.partitions.len() {
             let admission = admitted.get(place).copied().unwrap_or(Ok(None));
             if let Some((partition, batch)) = production.check_next(partitions, admission.err()) {
                 let (acks, guard) = (production.request.acks, admission.unwrap_or_default());
-                if count == 1 || (deferred.is_empty() && !partition.log().flushes_next_append()) {
-                    partition.append_produced(&mut [batch], acks, guard, |outcome| {
-                        production.note(place, &partition, outcome)
-                    });
-                    continue;
-                }
-                bytes += batch.size();
-                deferred.push((Route { production: 0, place, acks, guard, partition }, batch));
-                if bytes >= CHECKED_BYTES_MAX {
-                    append_checked(std::slice::from_mut(&mut production), std::mem::take(&mut deferred));
-                    bytes = 0;
-                }
+                partition.append_produced(&mut [batch], acks, guard, |outcome| {
+                    production.note(place, &partition, outcome)
+                });
             }
-        }
-        if !deferred.is_empty() {
-            append_checked(std::slice::from_mut(&mut production), deferred);
         }
         production
     }
@@ -99,7 +86,7 @@ impl<'a> PendingProduce<'a> {
                 let Some((partition, batch)) = all[production].check_next(partitions, None) else { continue };
                 bytes += batch.size();
                 checked.push((
-                    Route { production, place, acks: all[production].request.acks, guard: None, partition },
+                    Route { production, place, acks: all[production].request.acks, partition },
                     batch,
                 ));
                 if bytes >= CHECKED_BYTES_MAX {
@@ -168,6 +155,7 @@ impl<'a> PendingProduce<'a> {
             appended;
         let committed = match self.request.acks {
             Acks::All => partition.commit_outcome(last_offset, leader_epoch),
+            Acks::Leader if partition.log().acknowledgeable_end() <= last_offset => None,
             Acks::Leader | Acks::None => Some(Ok(())),
         };
         if matches!((self.request.acks, committed), (Acks::All | Acks::Leader, Some(Ok(())))) {
@@ -192,7 +180,7 @@ impl<'a> PendingProduce<'a> {
         };
     }
 
-    /// Writes the batches for the tree, and waits for the ISR if the request requires it, up to its timeout.
+    /// Writes the batches for the tree, and waits for the leader's flush or for the ISR, as the request requires.
     pub async fn replies(mut self) -> Vec<ProducedPartition> {
         let timeout = Duration::from_millis(u64::from(self.request.timeout_ms.max(0).unsigned_abs()));
         for (place, znodes) in self.for_tree {
@@ -203,7 +191,11 @@ impl<'a> PendingProduce<'a> {
                 in_time.unwrap_or_else(|_| ProducedPartition::refused(ErrorCode::REQUEST_TIMED_OUT, None));
         }
         if !self.uncommitted.is_empty() {
-            wait_for_commits(&mut self.replies, self.uncommitted, timeout).await;
+            let pending = match self.request.acks {
+                Acks::All => wait_for_commits(&mut self.replies, self.uncommitted, timeout).await,
+                Acks::Leader | Acks::None => self.uncommitted,
+            };
+            wait_for_flushes(&mut self.replies, pending, self.request.acks).await;
         }
         self.replies
     }
@@ -214,44 +206,14 @@ fn append_checked(all: &mut [PendingProduce<'_>], mut checked: Vec<(Route, Batch
     checked.sort_by_key(|(route, _)| route.key());
     let (routes, mut batches): (Vec<Route>, Vec<Batch>) = checked.into_iter().unzip();
     let mut rest = &mut batches[..];
-    let mut flushing = Vec::new();
-    for group in routes.chunk_by(|one, next| one.key() == next.key()) {
-        let (Some(first), Some(batches)) = (group.first(), rest.split_off_mut(..group.len())) else { break };
-        if first.partition.log().flushes_next_append() {
-            flushing.push((group.to_vec(), batches.to_vec()));
-        } else {
-            append_group(group, batches, |route, outcome| {
-                all[route.production].note(route.place, &route.partition, outcome)
-            });
-        }
-    }
-    if !flushing.is_empty() {
-        let outcomes = fsync_threads::map(flushing, |(group, mut batches)| {
-            let mut outcomes = Vec::new();
-            append_group(&group, &mut batches, |route, outcome| outcomes.push((route.clone(), outcome)));
-            outcomes
-        });
-        for (route, outcome) in outcomes.into_iter().flatten() {
-            all[route.production].note(route.place, &route.partition, outcome);
-        }
-    }
-}
-
-/// Appends the batches of one partition in their order.
-fn append_group(
-    routes: &[Route],
-    mut rest: &mut [Batch],
-    mut report: impl FnMut(&Route, Result<Appended, ProducedPartition>),
-) {
-    let joins = |one: &Route, next: &Route| {
-        Arc::ptr_eq(&one.partition, &next.partition) && (one.acks, one.guard) == (next.acks, next.guard)
-    };
+    let joins =
+        |one: &Route, next: &Route| Arc::ptr_eq(&one.partition, &next.partition) && one.acks == next.acks;
     for run in routes.chunk_by(joins) {
         let (Some(first), Some(batches)) = (run.first(), rest.split_off_mut(..run.len())) else { break };
         let mut routes = run.iter();
-        first.partition.append_produced(batches, first.acks, first.guard, |outcome| {
+        first.partition.append_produced(batches, first.acks, None, |outcome| {
             if let Some(route) = routes.next() {
-                report(route, outcome);
+                all[route.production].note(route.place, &route.partition, outcome);
             }
         });
     }
@@ -285,6 +247,7 @@ fn source_of(partitions: &Partitions, wanted: &ProducePartition) -> Result<Sourc
 }
 
 /// Appended records that wait for their commit.
+#[derive(Clone)]
 struct Uncommitted {
     /// The index of the reply that waits.
     reply: usize,
@@ -293,46 +256,71 @@ struct Uncommitted {
     leader_epoch: i32,
 }
 
-/// Waits until appended records are committed, and puts failures into the replies.
+impl Uncommitted {
+    /// `None` while the commit is pending.
+    fn outcome(&self) -> Option<Result<(), ErrorCode>> {
+        let outcome = self.partition.commit_outcome(self.last_offset, self.leader_epoch);
+        outcome.or_else(|| (!self.partition.may_serve()).then_some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER)))
+    }
+
+    fn finish(&self, replies: &mut [ProducedPartition], outcome: Result<(), ErrorCode>) {
+        match outcome {
+            Ok(()) => self.partition.note_acknowledgement(self.last_offset),
+            Err(error) => replies[self.reply] = ProducedPartition::refused(error, None),
+        }
+    }
+}
+
+/// Waits until appended records are committed, and puts failures into the replies. Returns those that have timed out.
 async fn wait_for_commits(
     replies: &mut [ProducedPartition],
     mut uncommitted: Vec<Uncommitted>,
     timeout: Duration,
-) {
+) -> Vec<Uncommitted> {
     let waiter = Waiter::new();
+    // A request can name a partition twice, but a waiter has only one registration with it.
+    uncommitted.sort_by_key(|one| (one.partition.topic_id(), one.partition.index()));
+    let mut groups: Vec<&[Uncommitted]> =
+        uncommitted.chunk_by(|one, next| Arc::ptr_eq(&one.partition, &next.partition)).collect();
     let wait = async {
+        let (mut due, mut left): (Vec<usize>, usize) = ((0..groups.len()).collect(), groups.len());
         loop {
-            uncommitted.retain(|one| {
-                let mark = one.partition.waiters().mark();
-                let outcome = one.partition.commit_outcome(one.last_offset, one.leader_epoch);
-                match outcome.or_else(|| {
-                    (!one.partition.may_serve()).then_some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))
-                }) {
-                    Some(Ok(())) => {
-                        one.partition.note_acknowledgement(one.last_offset);
-                        false
-                    }
-                    Some(Err(error)) => {
-                        replies[one.reply] = ProducedPartition::refused(error, None);
-                        false
-                    }
-                    None => {
-                        one.partition.waiters().register(&waiter, one.reply, mark);
-                        true
-                    }
+            for index in due {
+                while let Some((first, rest)) = groups[index].split_first() {
+                    let mark = first.partition.waiters().mark();
+                    let Some(outcome) = first.outcome() else {
+                        first.partition.waiters().register(&waiter, index, mark);
+                        break;
+                    };
+                    first.finish(replies, outcome);
+                    groups[index] = rest;
+                    left -= usize::from(rest.is_empty());
                 }
-            });
-            if uncommitted.is_empty() {
+            }
+            if left == 0 {
                 return;
             }
-            waiter.woken().await;
+            due = waiter.woken().await.into_iter().map(|woken| woken.index).collect();
         }
     };
-    let in_time = tokio::time::timeout(timeout, wait).await;
-    for Uncommitted { reply, partition, .. } in uncommitted {
-        partition.waiters().deregister(&waiter);
-        if in_time.is_err() {
-            replies[reply] = ProducedPartition::refused(ErrorCode::REQUEST_TIMED_OUT, None);
-        }
+    let _in_time = tokio::time::timeout(timeout, wait).await;
+    let late: Vec<Uncommitted> = groups.concat();
+    late.iter().for_each(|one| one.partition.waiters().deregister(&waiter));
+    late
+}
+
+/// Waits until the leader has flushed appended records, and puts failures into the replies. With acks=all, the time for the other
+/// replicas is over.
+async fn wait_for_flushes(replies: &mut [ProducedPartition], pending: Vec<Uncommitted>, acks: Acks) {
+    let deadline = Instant::now() + FLUSH_TIMEOUT;
+    // The last one finishes last, so the task usually wakes once.
+    for one in pending.iter().rev() {
+        let flushed =
+            tokio::time::timeout_at(deadline, one.partition.wait_for_flush(one.last_offset + 1)).await;
+        let outcome = flushed.ok().and_then(|flushed| match acks {
+            Acks::All => one.outcome(),
+            Acks::Leader | Acks::None => Some(flushed),
+        });
+        one.finish(replies, outcome.unwrap_or(Err(ErrorCode::REQUEST_TIMED_OUT)));
     }
 }

@@ -310,6 +310,9 @@ pub fn is_coordinator_topic(name: &str) -> bool {
     matches!(name, OFFSETS_TOPIC | TRANSACTIONS_TOPIC | SHARE_STATE_TOPIC | LOCAL_GROUPS_TOPIC)
 }
 
+/// The topic of the schema registry.
+pub const SCHEMAS_TOPIC: &str = "_schemas";
+
 /// Whether a topic holds the server's own state.
 pub fn is_internal_topic(name: &str) -> bool {
     is_coordinator_topic(name) || name == ensemble::ZNODES_TOPIC

@@ -7,6 +7,7 @@ use crate::config::{LogConfig, TimestampType};
 use crate::error::LogError;
 use crate::guard::{Candidate, Guard};
 use crate::header::NO_TIMESTAMP;
+use crate::journal::Predecessor;
 use crate::marker::Marker;
 use crate::partition_log::{AppendInfo, Log, Writer};
 use crate::piece::Piece;
@@ -160,7 +161,6 @@ impl Log {
             }
         };
         drop((admission, writer));
-        self.flush_after_append(&config)?;
         Ok(info)
     }
 
@@ -196,10 +196,7 @@ impl Log {
             // The batch before the gap can be in an earlier segment.
             self.extend_offset_checksums(&writer, start - 1).map_err(|error| self.fail(error))?;
         }
-        let info = self.info(batches, NO_TIMESTAMP, rolled);
-        drop(writer);
-        self.flush_after_append(&config)?;
-        Ok(info)
+        Ok(self.info(batches, NO_TIMESTAMP, rolled))
     }
 
     /// The result of an append that just wrote `batches`. The append lock must be held.
@@ -260,7 +257,8 @@ impl Log {
             of_all = Piece::all_of(group).collect();
             &of_all[..]
         };
-        let mut position = active.size();
+        let start = active.size();
+        let mut position = start;
         let bytes = group.iter().map(|batch| batch.size() as u64).sum();
         active.write(pieces).map_err(|error| self.undo_write(active, error))?;
         let epoch = |batch: &Batch| batch.header().partition_leader_epoch;
@@ -297,7 +295,7 @@ impl Log {
                     || self.first_unstable.load(Ordering::Acquire) <= last.header().base_offset,
                 "the last stable offset passes a batch of an open transaction"
             );
-            writer.last_header = Some(*last.header());
+            let previous = writer.last_header.replace(*last.header());
             debug_assert!(
                 last.header().next_offset() >= self.log_end_offset(),
                 "an append lowers the log end offset"
@@ -306,6 +304,12 @@ impl Log {
                 group.is_sorted_by(|one, next| one.header().last_offset() < next.header().base_offset)
             );
             self.log_end.store(last.header().next_offset(), Ordering::Release);
+            if config.flush_messages == 1 {
+                self.copy_for_journal(
+                    previous.and_then(|it| Predecessor::at(active.base_offset, start, it)),
+                    group,
+                );
+            }
         }
         Ok(())
     }

@@ -403,7 +403,13 @@ impl Log {
             self.remove_result(base)?;
             return Ok(false);
         }
-        if let Err(error) = self.change_expired_end(&mut writer, |before| before.max(expired_end)) {
+        let cancelled = {
+            let _flushing = self.flushing.lock();
+            self.check_open().and_then(|()| self.cancel_journal_entries())
+        };
+        if let Err(error) =
+            cancelled.and_then(|()| self.change_expired_end(&mut writer, |before| before.max(expired_end)))
+        {
             self.remove_result(base)?;
             return Err(error);
         }

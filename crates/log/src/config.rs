@@ -1,4 +1,4 @@
-//! The settings of one log, typed. Defaults are those of Kafka's topic settings.
+//! The settings of one log, typed. Defaults are those of the topic settings.
 use crate::compression::Compression;
 
 /// What happens to old data (`cleanup.policy`). Neither flag: everything is kept.
@@ -47,7 +47,7 @@ pub struct LogConfig {
     pub retention_bytes: i64,
     /// `local.retention.ms` and `local.retention.bytes`, if the topic is tiered.
     pub local_retention: Option<Retention>,
-    /// `flush.messages`: a flush is due after this many records.
+    /// `flush.messages`: when this many records are not durable, they are acknowledged only after a flush.
     pub flush_messages: i64,
     /// `flush.ms`: a flush is due this long after the last one.
     pub flush_ms: i64,
@@ -111,7 +111,7 @@ impl Default for LogConfig {
             retention_ms: 7 * DAY_MS,
             retention_bytes: -1,
             local_retention: None,
-            flush_messages: i64::MAX,
+            flush_messages: 1,
             flush_ms: i64::MAX,
             cleanup: CleanupPolicy { delete: true, compact: false },
             delete_retention_ms: DAY_MS,

@@ -5,6 +5,7 @@
 //! Tested in `crates/log/tests/suite/directories.rs`.
 use crate::checkpoint::{self, Offsets, TopicPartition};
 use crate::error::LogError;
+use crate::journal::{self, Journal};
 use crate::meta::MetaProperties;
 use crate::partition_dir::{DirectoryName, PartitionMetadata};
 use base::reserve::Reserve;
@@ -159,6 +160,13 @@ impl LogDir {
         }
         self.world.disk.remove_file(&mark).map_err(|error| LogError::io("removing", &mark, error))?;
         self.world.disk.sync_dir(&self.path).map_err(|error| LogError::io("flushing", &self.path, error))
+    }
+
+    /// Writes the records that a crash has left only in the journal to their segments, and returns the empty journal. Call it before
+    /// reading any partition's files.
+    pub fn replay_journal(&self) -> Result<Journal, LogError> {
+        journal::replay(&self.world, &self.path)?;
+        Ok(Journal::new(self.world.clone(), &self.path))
     }
 
     /// Reads `meta.properties`; `None` in a new directory.

@@ -1,8 +1,8 @@
 //! Flushing, which is separate from appending.
 //!
-//! One `fdatasync` covers everything that was appended before it began. The active segment's indexes are not flushed: they are
-//! rebuilt after a crash, because the recovery point never passes them.
-use crate::config::LogConfig;
+//! One `fdatasync` covers everything that was appended before it began. [`Log::sync_records`] makes only the records durable, and
+//! needs no disk space: recovery rebuilds the indexes, epochs and producers from them. [`Log::flush`] also advances the recovery point.
+//! The active segment's indexes are never flushed, because the recovery point does not pass them.
 use crate::error::LogError;
 use crate::partition_log::Log;
 use crate::segment::FileKind;
@@ -30,6 +30,7 @@ impl Log {
         let target = self.log_end_offset().min(limit);
         if target > from {
             self.sync_range(from, target)?;
+            self.durable.fetch_max(target, Ordering::AcqRel);
             self.flushed.fetch_max(target, Ordering::AcqRel);
             debug_assert!(
                 self.flushed_offset() <= self.log_end_offset(),
@@ -98,18 +99,36 @@ impl Log {
         self.world.disk.sync_dir(&self.dir).map_err(|error| LogError::io("flushing", &self.dir, error))
     }
 
-    /// Whether `flush.messages` makes the next append fsync, however small it is.
+    /// The offset below which records may be acknowledged: the log end offset, unless `flush.messages` or more records are not durable.
     #[inline]
-    pub fn flushes_next_append(&self) -> bool {
-        self.log_end_offset() - self.flushed_offset() + 1 >= self.config.read().flush_messages
+    pub fn acknowledgeable_end(&self) -> i64 {
+        let (end, durable) = (self.log_end_offset(), self.durable_offset());
+        if end - durable < self.config.read().flush_messages { end } else { durable }
     }
 
-    /// `flush.messages`.
-    pub(crate) fn flush_after_append(&self, config: &LogConfig) -> Result<(), LogError> {
-        if self.log_end_offset() - self.flushed_offset() >= config.flush_messages {
-            // Even for lack of space: the batch is in the log, and a retry would be acknowledged as a duplicate without a flush.
-            self.flush().map_err(|error| self.fail(error))?;
+    /// Fsyncs the appended records, including those that are durable only in the journal. Appends and reads continue meanwhile.
+    pub fn sync_records(&self) -> Result<(), LogError> {
+        let _flushing = self.flushing.lock();
+        self.check_open()?;
+        self.sync_segments()
+    }
+
+    /// The flush lock is held, so that no other fsync takes the report of a write error.
+    pub(crate) fn sync_segments(&self) -> Result<(), LogError> {
+        self.drop_journal_copies();
+        let (from, target) = (self.durable_offset(), self.log_end_offset());
+        // The journal's entries can only be in the segment with the last durable record: it takes no segment's first batch.
+        let segments = self.segments_from(from.saturating_sub(1));
+        segments.iter().try_for_each(|segment| segment.sync_records()).map_err(|error| self.fail(error))?;
+        if segments.iter().any(|segment| !segment.has_durable_name.load(Ordering::Acquire)) {
+            self.sync_dir().map_err(|error| self.fail(error))?;
+            segments.iter().for_each(|segment| segment.has_durable_name.store(true, Ordering::Release));
         }
+        self.durable.fetch_max(target, Ordering::AcqRel);
+        debug_assert!(
+            self.durable_offset() <= self.log_end_offset(),
+            "records are durable that are not appended"
+        );
         Ok(())
     }
 

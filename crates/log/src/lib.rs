@@ -1,8 +1,8 @@
 //! Record batches, segments, indexes, recovery, compaction and retention, in Kafka's on-disk format (record
 //! batch v2).
 //!
-//! A [`Log`] is one partition directory and holds all its durable state. A [`LogDir`] is one entry of
-//! `log.dirs`, with its lock, `meta.properties` and checkpoints. This crate knows no other nodes and no
+//! A [`Log`] is one partition directory. A [`LogDir`] is one entry of `log.dirs`, with its lock,
+//! `meta.properties`, checkpoints and [`Journal`]. This crate knows no other nodes and no
 //! settings beyond [`LogConfig`].
 //!
 //! An uncompressed record costs one CRC pass and one structural pass, without allocation or copy: a batch
@@ -34,6 +34,7 @@ pub mod id;
 pub mod identity;
 mod index;
 mod integrity;
+mod journal;
 mod jump;
 mod load;
 mod lz4_reader;
@@ -91,6 +92,7 @@ pub use guard::{Candidate, Guard};
 pub use header::{BatchHeader, HeaderFault};
 pub use identity::Identity;
 pub use integrity::{IntegrityMetrics, Scrubbed};
+pub use journal::Journal;
 pub use marker::{Marker, MarkerOutcome};
 pub use meta::MetaProperties;
 pub use notice::Notice;

@@ -244,6 +244,8 @@ impl Examined {
             log_start: AtomicI64::new(log_start),
             log_end: AtomicI64::new(log_end),
             flushed: AtomicI64::new(flushed.max(0)),
+            durable: AtomicI64::new(flushed.max(0)),
+            journal: OnceLock::new(),
             high_watermark: AtomicI64::new(options.high_watermark.clamp(log_start, log_end)),
             first_unstable: AtomicI64::new(i64::MAX),
             last_aborted: AtomicI64::new(-1),
@@ -261,10 +263,6 @@ impl Examined {
         log.load_offset_checksums(offset_checksums)?;
         log.finish_opening(epochs_changed)?;
         log.record_wrong_epochs(&epoch_recovery.corrupt);
-        if log.config().flush_messages < i64::MAX {
-            // Records that the previous process had not flushed will be served, and acknowledged if a producer retries them.
-            log.flush()?;
-        }
         Ok(log)
     }
 }

@@ -1,10 +1,10 @@
 //! One partition's log: its segments and its offsets. `append` writes to it, and `roll` starts new segments.
 //!
-//! Offsets: `log start <= high watermark <= log end` and `flushed <= log end`. The log start offset bounds what is retained, the
-//! high watermark what the owner has declared committed, the log end offset what is appended, and the flushed offset what
-//! survives a crash.
+//! Offsets: `log start <= high watermark <= log end` and `flushed <= durable <= log end`. The log start offset bounds what is
+//! retained, the high watermark what the owner has declared committed, the log end offset what is appended, the durable offset what
+//! survives a power loss, and the flushed offset what needs no recovery after one.
 //!
-//! Locks, in the order they may be taken: cleaning, writer (appends, truncation, deletion), flush, segments, then the short ones
+//! Locks, in the order they may be taken: cleaning, writer (appends, truncation, deletion), flush, journal, segments, then the short ones
 //! (tail, epochs, writers, uploaded end, config). Readers take none of the first two.
 use crate::checkpoint::TopicPartition;
 use crate::config::LogConfig;
@@ -13,6 +13,7 @@ use crate::error::LogError;
 use crate::extent::TrackedExtent;
 use crate::header::BatchHeader;
 use crate::integrity::Integrity;
+use crate::journal::Membership;
 use crate::partition_dir::PartitionMetadata;
 use crate::producer::{ProducerEntry, Producers};
 use crate::segment::Segment;
@@ -127,6 +128,8 @@ pub struct Log {
     pub(crate) log_start: AtomicI64,
     pub(crate) log_end: AtomicI64,
     pub(crate) flushed: AtomicI64,
+    pub(crate) durable: AtomicI64,
+    pub(crate) journal: OnceLock<Membership>,
     pub(crate) high_watermark: AtomicI64,
     /// First offset of an open transaction; `i64::MAX` if there is none.
     pub(crate) first_unstable: AtomicI64,
@@ -184,7 +187,12 @@ impl Log {
         self.log_end.load(Ordering::Acquire)
     }
 
-    /// Everything below this offset survives a crash: the recovery point.
+    /// The records below this offset survive a power loss.
+    pub fn durable_offset(&self) -> i64 {
+        self.durable.load(Ordering::Acquire)
+    }
+
+    /// Everything below this offset is on disk with its indexes: the recovery point.
     pub fn flushed_offset(&self) -> i64 {
         self.flushed.load(Ordering::Acquire)
     }

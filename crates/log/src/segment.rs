@@ -118,6 +118,8 @@ pub(crate) struct Segment {
     pub(crate) trusted: Mutex<Trusted>,
     /// Whether everything, including the indexes, is fsynced.
     synced: AtomicBool,
+    /// Whether its directory is known to have been fsynced since its creation.
+    pub(crate) has_durable_name: AtomicBool,
     /// The kernel was advised to evict the file's pages below this position.
     forgotten: AtomicU64,
 }
@@ -179,6 +181,7 @@ impl Segment {
             opened_ms: world.clock.monotonic_ms(),
             trusted: Mutex::new(Trusted::new(size, world.clock.monotonic_ms())),
             synced: AtomicBool::new(false),
+            has_durable_name: AtomicBool::new(false),
             forgotten: AtomicU64::new(0),
         })
     }
@@ -393,12 +396,20 @@ impl Segment {
         self.aborted.write()
     }
 
+    /// Makes the log file durable.
+    pub(crate) fn sync_records(&self) -> Result<(), LogError> {
+        if self.synced.load(Ordering::Acquire) {
+            return Ok(());
+        }
+        self.file.sync_data().map_err(|error| self.io("flushing", error))
+    }
+
     /// Makes the log file and the aborted transactions durable, and the other indexes too if `sealed` (those of the active segment can be rebuilt).
     pub(crate) fn sync(&self, sealed: bool) -> Result<(), LogError> {
         if self.synced.load(Ordering::Acquire) {
             return Ok(());
         }
-        self.file.sync_data().map_err(|error| self.io("flushing", error))?;
+        self.sync_records()?;
         self.aborted.sync()?;
         if sealed {
             self.offset_index

@@ -29,6 +29,7 @@ impl Log {
             self.note_truncation(self.log_end_offset());
             return Ok(self.log_end_offset());
         }
+        self.cancel_journal_entries()?;
         // The first producer snapshot of a tiered log describes records that still exist, so it must survive.
         let keeps_producers = offset == self.log_start_offset()
             && self.config().local_retention.is_some()
@@ -119,6 +120,7 @@ impl Log {
         self.log_end.store(end, Ordering::Release);
         self.note_truncation(end);
         self.flushed.fetch_min(end, Ordering::AcqRel);
+        self.durable.fetch_min(end, Ordering::AcqRel);
         self.high_watermark.fetch_min(end, Ordering::AcqRel);
         self.tail.lock().reset(end);
         self.forget_epochs_from(end)
@@ -146,6 +148,7 @@ impl Log {
         aside_ms: Option<i64>,
         producers: Option<&ProducerSnapshot>,
     ) -> Result<(), LogError> {
+        self.cancel_journal_entries()?;
         writer.truncations += 1;
         writer.last_header = None;
         self.allow_start_at(writer, self.log_end_offset().max(offset))?;
@@ -179,6 +182,7 @@ impl Log {
         self.note_truncation(0);
         self.high_watermark.store(offset, Ordering::Release);
         self.flushed.store(offset, Ordering::Release);
+        self.durable.store(offset, Ordering::Release);
         self.log_end.store(offset, Ordering::Release);
         self.tail.lock().reset(offset);
         writer.cut_to = writer.cut_to.min(offset);

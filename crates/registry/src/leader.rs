@@ -141,7 +141,7 @@ impl Registry {
             NOT_PERMITTED,
             "Another schema registry is using {TOPIC}: the group {group} has members. Send changes to that registry, or stop it."
         );
-        let last_offset = self.append(&partition, end, &change, call).await?;
+        let last_offset = self.append(&partition, end, &change, call)?;
         match partition.wait_for_commit(last_offset, call.leader_epoch, STEP_TIMEOUT).await {
             Ok(()) => Ok(change.response),
             Err(error) if is_deletion && partition.check_leader(call.leader_epoch).is_err() => {
@@ -154,14 +154,8 @@ impl Registry {
         }
     }
 
-    /// Appends and fsyncs a change, and returns its last offset.
-    async fn append(
-        self: &Arc<Self>,
-        partition: &Partition,
-        end: i64,
-        change: &Change,
-        call: &RegistryCall,
-    ) -> Result<i64> {
+    /// Appends a change, and returns its last offset.
+    fn append(&self, partition: &Partition, end: i64, change: &Change, call: &RegistryCall) -> Result<i64> {
         let too_large =
             || Code::STORE_ERROR.with(format!("The change exceeds max.message.bytes of the topic {TOPIC}."));
         let (mut batch, now) = (BatchBuilder::new(0), self.cluster.broker.world().clock.wall_ms());
@@ -180,10 +174,6 @@ impl Registry {
             last_offset + 1 == end + change.records.len() as i64,
             "a change was not appended where it was planned"
         );
-        // A topic that another registry created has no `flush.messages`.
-        let log = partition.log().clone();
-        let flushed = self.spawn_blocking(move || log.flush()).await.map_err(|it| lost(call, it))?;
-        flushed.inspect_err(|error| partition.note_failure(error)).map_err(|it| lost(call, it))?;
         Ok(last_offset)
     }
 }

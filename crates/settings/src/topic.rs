@@ -85,7 +85,7 @@ pub struct TopicConfig {
     pub delete_retention_ms: i64,
     /// `file.delete.delay.ms`
     pub file_delete_delay_ms: i64,
-    /// `flush.messages`
+    /// `flush.messages`. It is 1 unless this key or `flush.ms` is set, for the topic or the server.
     pub flush_messages: i64,
     /// `flush.ms`
     pub flush_ms: i64,
@@ -194,7 +194,7 @@ impl TopicConfig {
             compression: compression(values),
             delete_retention_ms: values.get("delete.retention.ms"),
             file_delete_delay_ms: values.get("file.delete.delay.ms"),
-            flush_messages: values.get("flush.messages"),
+            flush_messages: if values.sets_flush_policy() { values.get("flush.messages") } else { 1 },
             flush_ms: values.get("flush.ms"),
             follower_throttled_replicas: throttled_replicas(
                 &values.get::<Vec<String>>("follower.replication.throttled.replicas"),
@@ -319,6 +319,14 @@ struct TopicValues<'a> {
 }
 
 impl TopicValues<'_> {
+    fn sets_flush_policy(&self) -> bool {
+        let keys = [("flush.messages", "log.flush.interval.messages"), ("flush.ms", "log.flush.interval.ms")];
+        keys.into_iter().any(|(key, server_key)| {
+            self.overrides.get(key).is_some_and(|text| check_topic_value(key, text).is_ok())
+                || self.layers.is_set(server_key)
+        })
+    }
+
     fn get<T: FromValue>(&self, key: &str) -> T {
         T::from_value(topic_value(self.layers, self.overrides, key)).expect(
             "the row of the key has the type of the field, and a default if the field needs one; a \

@@ -174,10 +174,7 @@ impl Partition {
         let has_gap = batches.iter().any(|batch| {
             std::mem::replace(&mut end, batch.header().next_offset()) < batch.header().base_offset
         });
-        let info = match self.log.config().flush_messages {
-            i64::MAX if !has_gap => append()?,
-            _ => blocking(append)?,
-        };
+        let info = if has_gap { blocking(append) } else { append() }?;
         if info.rolled {
             self.flush_rolled();
         }

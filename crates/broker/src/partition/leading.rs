@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 impl Partition {
-    /// Advances the high watermark as far as the ISR allows, and wakes the affected waiters.
+    /// Advances the high watermark as far as the ISR and this replica's flushes allow, and wakes the affected waiters.
     pub(super) fn advance(&self) {
         let peer_brokers = &self.peer_brokers;
         // Held until the high watermark is set, so that no role change or truncation can intervene.
         let leadership = self.leadership.read();
+        let stored = self.flush_if_due();
         let end = self.log.log_end_offset();
         // After a failed fsync, the log ends with a batch that its producer was told has failed.
         if self.log.offline_reason().is_some() {
@@ -24,6 +25,7 @@ impl Partition {
         let Some(committed) = leadership.committed(end, now, peer_brokers.lag_max_ms(), may_join) else {
             return;
         };
+        let committed = committed.min(stored);
         debug_assert!(leadership.is_leader() && committed <= end, "{self} commits {committed} of {end}");
         let before = self.log.high_watermark();
         if committed <= before && self.unseen_bytes.load(Ordering::Acquire) == 0 {
@@ -179,8 +181,12 @@ impl Partition {
             let (from, to) = (&leadership.role.isr, leadership.proposed());
             tracing::info!(partition = %self, ?from, ?to, end, "removing lagging replicas from the ISR");
         }
+        let is_slow = self.leaves_isr_for_slow_flush(&leadership);
         drop(leadership);
-        if shrinks || open || self.is_corrupt() {
+        if is_slow {
+            tracing::warn!(partition = %self, "giving up the leadership, because an fsync takes longer than replica.lag.time.max.ms; check the disk");
+        }
+        if shrinks || open || is_slow || self.is_corrupt() {
             self.propose();
         }
         // A caught-up replica that was waited for may have fallen behind.
@@ -207,7 +213,9 @@ impl Partition {
     /// replica proposes the unchanged ISR, which raises the leader epoch and so allows it to delete its log.
     pub(crate) fn proposal(&self) -> Option<IsrChange> {
         let leadership = self.leadership.read();
-        let has_failed = self.log.offline_reason().is_some() || self.leaves_isr_for_repair(&leadership);
+        let has_failed = self.log.offline_reason().is_some()
+            || self.leaves_isr_for_repair(&leadership)
+            || self.leaves_isr_for_slow_flush(&leadership);
         let is_removed = leadership.is_removed();
         let (isr, broker_epochs) = match has_failed {
             _ if is_removed => (leadership.role.isr.clone(), BTreeMap::new()),

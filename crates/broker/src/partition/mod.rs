@@ -1,7 +1,7 @@
 //! A partition replica on this node: its role, its high watermark, and all access to its log.
 //!
 //! `leadership` has the decision logic, and `leading` and `following` act on it. `reading` serves reads. `transactions` admits
-//! and ends producer transactions.
+//! and ends producer transactions. `flushing` decides when records count as stored.
 //!
 //! Invariants: only the leader appends for clients and only a follower appends fetched batches, each under the role lock. The
 //! high watermark follows the ISR and moves back only on truncation. It does not advance while the ISR is smaller than
@@ -13,6 +13,7 @@ mod blocked;
 mod confirmation;
 mod deletion;
 mod expired_end;
+mod flushing;
 mod following;
 mod histories;
 mod integrity;
@@ -29,6 +30,7 @@ mod unlisted;
 
 use crate::ErrorCode;
 use crate::cold_reads::PARTITION_PREFETCHES_MAX;
+use crate::flusher::Flusher;
 use crate::replication::PeerBrokers;
 use crate::requests::{Acks, ProducedPartition};
 use crate::tiering::Tier;
@@ -76,6 +78,7 @@ pub struct Partition {
     /// The number of truncations.
     truncation_count: AtomicU64,
     integrity: Integrity,
+    flushing: flushing::Flushing,
     subscriptions: confirmation::Subscriptions,
     /// Until when it counts as full because a write found no space.
     out_of_space_until_ms: AtomicU64,
@@ -122,9 +125,12 @@ impl Partition {
         topic_id: Uuid,
         log: Arc<Log>,
         peer_brokers: Arc<PeerBrokers>,
-    ) -> Partition {
+        flusher: Arc<Flusher>,
+    ) -> Arc<Partition> {
+        log.use_journal(&flusher.journal, topic_id);
         let leadership = RwLock::new(Leadership::new(peer_brokers.node_id()));
-        Partition {
+        Arc::new_cyclic(|partition| Partition {
+            flushing: flushing::Flushing::new(flusher, partition.clone()),
             topic,
             index,
             topic_id,
@@ -148,7 +154,7 @@ impl Partition {
             tier: OnceLock::new(),
             traffic: Traffic::default(),
             gone: AtomicBool::new(false),
-        }
+        })
     }
 
     /// The name of the topic.
@@ -267,8 +273,7 @@ impl Partition {
     /// Closes the replica. All waiters wake up and get an error.
     pub(crate) fn end(&self) {
         self.gone.store(true, Ordering::Release);
-        self.waiters.changed();
-        self.followers.changed();
+        self.wake_waiters();
     }
 
     /// Runs `work` while appends and truncations are locked out, and closes the replica if it returns true.
@@ -287,6 +292,7 @@ impl Partition {
     pub(crate) fn wake_waiters(&self) {
         self.waiters.changed();
         self.followers.changed();
+        self.flushing.finished.notify_waiters();
     }
 
     /// Checks that the replica is online, that the client's leader epoch matches, and, if required, that it is the leader.
@@ -458,12 +464,7 @@ impl Partition {
         self.note_idle_followers();
         let leadership = self.leadership.read();
         let epoch = self.check_append(&leadership, acks).map_err(|error| (error, None))?;
-        let append = || write(epoch);
-        let appended = match self.log.config().flush_messages {
-            i64::MAX => append(),
-            // The append may wait for fsync, which must not block the other connections on this thread.
-            _ => blocking(append),
-        };
+        let appended = write(epoch);
         drop(leadership);
         let info = appended.map_err(|error| {
             self.note_failed_append(&error);

@@ -15,8 +15,12 @@ impl Partition {
 
     /// Whether this replica should leave the ISR because it is corrupt and another member is running.
     pub(super) fn leaves_isr_for_repair(&self, leadership: &Leadership) -> bool {
-        let is_any_alive = |others: Vec<i32>| others.iter().any(|id| self.peer_brokers.is_alive(*id));
-        self.is_corrupt() && leadership.role.leader >= 0 && leadership.successors().is_some_and(is_any_alive)
+        self.is_corrupt() && leadership.role.leader >= 0 && self.has_live_successor(leadership)
+    }
+
+    /// Whether this replica is in the ISR with another one that is running.
+    pub(super) fn has_live_successor(&self, leadership: &Leadership) -> bool {
+        leadership.successors().is_some_and(|others| others.iter().any(|id| self.peer_brokers.is_alive(*id)))
     }
 
     /// Handles a failed read. Clients retry KAFKA_STORAGE_ERROR, so they get CORRUPT_MESSAGE only if there is no other replica.

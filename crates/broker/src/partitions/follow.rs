@@ -5,6 +5,7 @@ use super::{Hosted, MissingLogReason, Partitions, Replica, Topic, log_config};
 use crate::partition::{LinkMode, Partition, ReplicaSettings, Role};
 use crate::znodes::ZNODES_TOPIC;
 use base::Workers;
+use controller::ClusterLevel;
 use controller::view::{ClusterView, PartitionView, TopicView};
 use hashbrown::HashMap;
 use log::TopicPartition;
@@ -47,6 +48,10 @@ impl Partitions {
         }
         let before = self.view();
         self.peer_brokers.show(view.clone());
+        // Until then the node can be rolled back to a release that would not replay the journal.
+        if view.level >= ClusterLevel::LATEST {
+            self.dirs.all().iter().for_each(|dir| dir.flusher.journal.enable());
+        }
         let mut changes = Vec::new();
         let all = || view.topics.values().map(|topic| &**topic).collect::<Vec<_>>();
         let changed = view.topics.unshared(&before.topics);
@@ -325,7 +330,7 @@ impl Partitions {
                 let wanted = LogSpec {
                     partition: name,
                     topic_id: topic.id,
-                    config: log_config(&topic.config, &view.broker_config),
+                    config: log_config(&topic.name, &topic.config, &view.broker_config),
                 };
                 let load = counted.get_or_insert_with(|| self.partitions_per_dir(&topics));
                 let rank =
@@ -369,11 +374,13 @@ impl Partitions {
             Ok(opened) => {
                 let log = Arc::new(opened.log);
                 let peer_brokers = self.peer_brokers.clone();
-                let partition = Partition::new(topic.clone(), index, wanted.topic_id, log, peer_brokers);
+                let flusher = opened.dir.flusher.clone();
+                let partition =
+                    Partition::new(topic.clone(), index, wanted.topic_id, log, peer_brokers, flusher);
                 if is_found {
                     opened.dir.check_against_checkpoints(&partition);
                 }
-                Hosted::Online(Arc::new(Replica { partition: Arc::new(partition), dir: opened.dir }))
+                Hosted::Online(Arc::new(Replica { partition, dir: opened.dir }))
             }
             Err(error) => {
                 tracing::error!(topic = &*topic, partition = index, %error, "a partition cannot be opened; it is offline");
@@ -432,7 +439,7 @@ impl Partitions {
 
     /// Applies roles and settings to a topic's partitions.
     pub(super) fn apply_roles(&self, topic: &TopicView, view: &ClusterView, changes: &mut Vec<Change>) {
-        let config = Arc::new(log_config(&topic.config, &view.broker_config));
+        let config = Arc::new(log_config(&topic.name, &topic.config, &view.broker_config));
         let node_id = self.peer_brokers.node_id();
         for (index, state) in (0..).zip(&topic.partitions) {
             let Some(partition) = self.get(&topic.name, index).filter(|it| it.until_unblocked()) else {
@@ -513,7 +520,7 @@ pub(super) fn remove_later(workers: Workers, directory: Arc<LogDirectory>, path:
 }
 
 /// Runs `work` on all items with this many threads. With one, it uses the calling thread.
-pub(super) fn run_in_parallel<T: Send>(workers: usize, items: Vec<T>, work: impl Fn(T) + Sync) {
+pub(crate) fn run_in_parallel<T: Send>(workers: usize, items: Vec<T>, work: impl Fn(T) + Sync) {
     let workers = workers.min(items.len());
     if workers <= 1 {
         return items.into_iter().for_each(work);

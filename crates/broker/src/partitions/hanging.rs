@@ -97,11 +97,12 @@ impl Partitions {
         let is_kept =
             self.topics.read().get(topic).is_some_and(|it| it.id == id && it.partitions.contains_key(&index));
         if is_kept {
-            let new = Partition::new(topic.clone(), index, id, old.log().clone(), self.peer_brokers.clone());
+            let (peer_brokers, flusher) = (self.peer_brokers.clone(), replica.dir.flusher.clone());
+            let new = Partition::new(topic.clone(), index, id, old.log().clone(), peer_brokers, flusher);
             if !old.is_damaged() {
                 new.mark_undamaged();
             }
-            let new = Replica { partition: Arc::new(new), dir: replica.dir.clone() };
+            let new = Replica { partition: new, dir: replica.dir.clone() };
             self.host(topic, index, id, Hosted::Online(Arc::new(new)));
         } else {
             self.delete(&replica);

@@ -7,6 +7,7 @@
 //! Tested in `crates/broker/src/tests/partitions.rs`.
 use super::created::CreatedDirectories;
 use super::moving::COPY_SUFFIX;
+use crate::flusher::Flusher;
 use crate::partition::Partition;
 use base::{Mutex, World};
 use controller::view::ClusterView;
@@ -50,6 +51,7 @@ struct Checkpoints {
 /// One directory of `log.dirs`.
 pub(crate) struct LogDirectory {
     pub(crate) dir: Arc<LogDir>,
+    pub(super) flusher: Arc<Flusher>,
     checkpoints: Checkpoints,
     /// The partition directories found at startup and not yet opened.
     pub(super) found: Mutex<HashMap<TopicPartition, FoundLog>>,
@@ -106,6 +108,7 @@ impl LogDirectories {
         let opened = dirs.clone();
         for dir in dirs {
             dir.begin_changes()?;
+            let flusher = Flusher::new(dir.replay_journal()?, world.workers);
             let checkpoints = Checkpoints {
                 recovery: read_checkpoint(&dir, Checkpoint::RecoveryPoint)?,
                 high_watermark: read_checkpoint(&dir, Checkpoint::HighWatermark)?,
@@ -125,6 +128,7 @@ impl LogDirectories {
             all.push(Arc::new(LogDirectory {
                 unknown: Mutex::new(super::unknown::find(&world, &dir)),
                 dir,
+                flusher,
                 checkpoints,
                 found,
                 unopened: Mutex::default(),

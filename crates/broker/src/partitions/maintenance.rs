@@ -43,6 +43,7 @@ impl Partitions {
             ),
             self.clone().repeat(producers_interval, producers_interval, Partitions::forget_idle_producers),
             self.clone().repeat(recovery_interval, recovery_interval, Partitions::checkpoint_recovery_points),
+            self.clone().repeat(recovery_interval, recovery_interval, Partitions::empty_journals),
             self.clone().repeat(log_start_interval, log_start_interval, Partitions::checkpoint_log_starts),
             self.clone().repeat(
                 high_watermark_interval,
@@ -169,6 +170,10 @@ impl Partitions {
             replica.partition.log().expire_producers();
             Ok(())
         });
+    }
+
+    pub(crate) fn empty_journals(&self) {
+        self.dirs.all().iter().for_each(|dir| _ = dir.flusher.empty_journal());
     }
 
     pub(crate) fn checkpoint_recovery_points(&self) {
@@ -305,7 +310,12 @@ impl Partitions {
             }
         });
         self.checkpoint_all();
-        let failed = failed.into_inner();
+        let mut failed = failed.into_inner();
+        // An fsync of a hanging replica would not return.
+        let has_journal = |dir: &&Arc<LogDirectory>| {
+            !self.hanging.lock().values().any(|it| Arc::ptr_eq(&it.dir, dir)) && !dir.flusher.empty_journal()
+        };
+        failed.extend(self.dirs.all().iter().filter(has_journal).cloned());
         let whole =
             self.dirs.all().iter().filter(|dir| {
                 dir.unopened.lock().is_empty() && !failed.iter().any(|bad| Arc::ptr_eq(bad, dir))

@@ -52,7 +52,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 pub(crate) use evidence::Queue;
-pub(crate) use follow::Change;
+pub(crate) use follow::{Change, run_in_parallel};
 pub use hanging::{HangingCall, HangingCalls};
 pub(crate) use maintenance::millis;
 pub(crate) use moving::Step;

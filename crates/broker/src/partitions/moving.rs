@@ -252,8 +252,9 @@ impl Partitions {
         let hosted = match self.dirs.open_moved(to, place, source) {
             Ok(log) => {
                 let (id, peer_brokers) = (partition.topic_id(), self.peer_brokers.clone());
-                let reopened = Partition::new(topic.clone(), index, id, Arc::new(log), peer_brokers);
-                Hosted::Online(Arc::new(Replica { partition: Arc::new(reopened), dir: to.clone() }))
+                let reopened =
+                    Partition::new(topic.clone(), index, id, Arc::new(log), peer_brokers, to.flusher.clone());
+                Hosted::Online(Arc::new(Replica { partition: reopened, dir: to.clone() }))
             }
             Err(error) => {
                 tracing::error!(%partition, %error, "cannot open a replica in its new log directory; it is offline");

@@ -17,6 +17,7 @@ impl Partitions {
             }
             let partitions = self.clone();
             let free = move || {
+                partitions.empty_journals();
                 partitions.enforce_retention();
                 partitions.housekeeping();
             };

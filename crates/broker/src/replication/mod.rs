@@ -13,7 +13,6 @@ mod peer_brokers;
 mod peer_endpoint;
 mod response;
 mod session;
-mod write_behind;
 
 pub(crate) use fetchers::Fetchers;
 pub use history_fields::{attach_samples, take_histories};

@@ -403,7 +403,7 @@ impl Shared {
     }
 }
 
-fn registration(id: i32, epoch: i64) -> BrokerView {
+pub(super) fn registration(id: i32, epoch: i64) -> BrokerView {
     let endpoint = Endpoint {
         listener: "PLAINTEXT".into(),
         host: "test".into(),

@@ -10,6 +10,8 @@ mod cursor;
 #[cfg(test)]
 mod deletion;
 #[cfg(test)]
+mod durability;
+#[cfg(test)]
 mod evidence;
 #[cfg(test)]
 mod fetching;
@@ -55,6 +57,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::watch;
@@ -173,6 +176,19 @@ pub struct Counts {
     /// The current and the peak number of concurrent directory removals.
     pub removing: AtomicU64,
     pub removing_most: AtomicU64,
+    /// Fsyncs of segments and of the journal.
+    pub fsyncs: AtomicU64,
+    /// What the next fsync of a segment or of the journal waits for.
+    pub held_fsync: Mutex<Option<Receiver<()>>>,
+}
+
+impl Counts {
+    /// Blocks the next fsync of records until the result is dropped.
+    pub fn hold_next_fsync(&self) -> Sender<()> {
+        let (release, held) = channel();
+        *self.held_fsync.lock() = Some(held);
+        release
+    }
 }
 
 impl DiskFaults {
@@ -214,6 +230,11 @@ impl Faults for DiskFaults {
             }
             _ if self.broken.lock().as_ref().is_some_and(|part| path.contains(part.as_str())) => {
                 return Err(io::Error::other("the test's disk is broken"));
+            }
+            Operation::SyncData if path.ends_with(".log") || path.contains(".zoolog_journal") => {
+                self.counts.fsyncs.fetch_add(1, Ordering::SeqCst);
+                let held = self.counts.held_fsync.lock().take();
+                let _released = held.map(|held| held.recv());
             }
             Operation::SyncDir => {
                 self.counts.dir_syncs.fetch_add(1, Ordering::SeqCst);

@@ -166,15 +166,6 @@ async fn a_repeated_batch_of_old_records_is_recognized_after_a_requests_timeout(
     assert_eq!(latest(&node, "t"), 1);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn flush_messages_makes_each_append_durable_before_it_is_acknowledged() {
-    let setup = Setup::new(&[("log.flush.offset.checkpoint.interval.ms", "10")]);
-    setup.cluster.put("t", 1, &[("flush.messages", "1")]);
-    let node = setup.start().await;
-    node.produce(batch(&["a"])).await;
-    assert_eq!(node.broker.partition_for_test("t", 0).log().flushed_offset(), 1);
-}
-
 #[tokio::test]
 async fn a_directory_of_an_earlier_topic_is_set_aside_not_deleted() {
     let setup = Setup::new(&[]);

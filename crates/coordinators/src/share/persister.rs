@@ -372,10 +372,7 @@ impl Persister {
         }
         // The snapshots that supersede the older records must first survive both a leader change and a power loss.
         partition.wait_for_commit(log.log_end_offset() - 1, epoch, self.write_timeout()).await?;
-        let delete = move || {
-            log.flush().map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?;
-            partition.delete_records(needed).map(drop)
-        };
+        let delete = move || partition.delete_records(needed).map(drop);
         self.world.workers.blocking(delete).await.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?
     }
 }

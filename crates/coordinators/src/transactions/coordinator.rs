@@ -97,31 +97,15 @@ impl Transactions {
         if !(1..=self.partitions.view().broker_config.transactions.max_timeout_ms).contains(&timeout_ms) {
             return Err(ErrorCode::INVALID_TRANSACTION_TIMEOUT);
         }
-        let producer = self
-            .decide(id, |it, fresh_id, context, effects| {
-                it.init(known, timeout_ms, fresh_id, context, effects)
-            })
-            .await?;
-        // If a power loss made the coordinator grant this epoch again, partitions would drop the next producer's batches as
-        // duplicates. Producer IDs are never granted twice.
-        if producer.epoch > 0 {
-            self.flush(id).await?;
-        }
-        Ok(producer)
+        self.decide(id, |it, fresh_id, context, effects| {
+            it.init(known, timeout_ms, fresh_id, context, effects)
+        })
+        .await
     }
 
     /// Fences all producers that a transactional ID has had, including those of epochs that this coordinator does not know.
     pub(super) async fn fence_all_epochs(&self, id: &Arc<str>) -> Result<(), ErrorCode> {
-        self.decide(id, Transaction::fence_all_epochs).await?;
-        self.flush(id).await
-    }
-
-    /// Fsyncs the partition that has the state of a transactional ID.
-    async fn flush(&self, id: &Arc<str>) -> Result<(), ErrorCode> {
-        let partition = self.shards.shard(self.shards.partition_of(id))?.partition().clone();
-        let flush = move || partition.log().flush().inspect_err(|error| partition.note_failure(error)).ok();
-        let flushed = self.world.workers.blocking(flush).await.ok().flatten();
-        flushed.map(drop).ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)
+        self.decide(id, Transaction::fence_all_epochs).await
     }
 
     /// AddPartitionsToTxn and AddOffsetsToTxn: a result for each partition, in order. If one does not exist, none joins.

@@ -177,8 +177,8 @@ impl Markers {
                 let Some((partition, Appended { last_offset, leader_epoch, .. })) = appended? else {
                     return Ok(());
                 };
-                if !marker.commits && !marker.is_v2 {
-                    // Without this marker, the next commit of the same epoch would include the aborted records.
+                if !marker.commits && !marker.is_v2 && partition.log().config().flush_messages > 1 {
+                    // The topic has opted out of flushes. Without this marker, the next commit of the same epoch would include the aborted records.
                     let flushed = partition.clone();
                     let flush =
                         move || flushed.log().flush().inspect_err(|error| flushed.note_failure(error)).ok();

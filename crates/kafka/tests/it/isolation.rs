@@ -312,10 +312,10 @@ fn real_files_report_a_miss_whenever_the_kernel_can() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn partitions_that_fsync_are_appended_concurrently_and_are_durable_when_acknowledged() {
+async fn the_partitions_of_a_request_are_flushed_concurrently_and_are_durable_when_acknowledged() {
     const TOPICS: [&str; 3] = ["t", "u", "v"];
     let disks = <[Stalls; 3]>::default();
-    let settings = [("log.flush.interval.messages", "1"), ("broker.session.timeout.ms", "600000")];
+    let settings = [("broker.session.timeout.ms", "600000")];
     let cluster = cluster_on(&disks, &settings).await;
     let mut request = produce_request("t", 0, -1, large());
     request.topic_data.clear();
@@ -329,10 +329,10 @@ async fn partitions_that_fsync_are_appended_concurrently_and_are_durable_when_ac
         .partitions()
         .source(&broker::TopicKey::Name(topic.into()), 0)
     {
-        Ok(broker::Source::Partition(partition)) => partition.log().flushed_offset(),
+        Ok(broker::Source::Partition(partition)) => partition.log().durable_offset(),
         _ => -1,
     };
-    disks[0].stall(Stall::Writes, "t-0");
+    disks[0].stall(Stall::Fsyncs, "t-0");
     let produce = async {
         for offset in 0..5 {
             let response = call!(cluster.client(1).await, Produce 9, request.clone());

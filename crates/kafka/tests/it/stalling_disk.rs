@@ -15,6 +15,7 @@ pub(crate) enum Stall {
     /// Reads miss the page cache and hang.
     Reads,
     Writes,
+    Fsyncs,
     Opens,
     /// Reads miss the page cache every time, but do not hang.
     Uncached,
@@ -82,6 +83,7 @@ impl Faults for Gate {
         match call.operation {
             Operation::Read => self.pass(Stall::Reads, call.path)?,
             Operation::Write { .. } => self.pass(Stall::Writes, call.path)?,
+            Operation::SyncData => self.pass(Stall::Fsyncs, call.path)?,
             Operation::Open(_) => self.pass(Stall::Opens, call.path)?,
             _ => {}
         }

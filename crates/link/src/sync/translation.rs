@@ -31,12 +31,11 @@ impl Substitute {
 }
 
 /// The keys for which a cluster's default becomes an override in the other cluster, unless the default there can replace it.
-const INHERITED: [(&str, Substitute); 16] = [
+/// The flush settings are not among them, because as overrides they would stop the flush of every record.
+const INHERITED: [(&str, Substitute); 14] = [
     ("cleanup.policy", Substitute::Equal),
     ("compression.type", Substitute::Equal),
     ("delete.retention.ms", Substitute::Equal),
-    ("flush.messages", Substitute::Lower),
-    ("flush.ms", Substitute::Lower),
     ("max.compaction.lag.ms", Substitute::Equal),
     (SIZE_KEY, Substitute::Equal),
     ("message.timestamp.after.max.ms", Substitute::Equal),
@@ -253,13 +252,8 @@ mod tests {
                 3,
                 "unclean.leader.election.enable=false",
             ),
-            (
-                "",
-                "flush.messages=1 segment.ms=1000 segment.bytes=2000000",
-                3,
-                "flush.messages=1 segment.ms=1000",
-            ),
-            ("log.flush.interval.messages=1", "flush.messages=10", 3, ""),
+            ("", "flush.ms=1000 segment.ms=1000 segment.bytes=2000000", 3, "segment.ms=1000"),
+            ("", "flush.messages=10", 3, ""),
             ("", "retention.ms=-1", 3, "retention.ms=-1"),
         ] {
             let (wanted, rejected) = translate(&broker(ours), &source("", theirs), &map(""), replicas);

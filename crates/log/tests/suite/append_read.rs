@@ -121,17 +121,19 @@ fn log_end_high_watermark_and_flushed_offset_are_independent() {
 }
 
 #[test]
-fn flush_messages_and_flush_ms_trigger_a_flush() {
+fn flush_messages_withholds_records_and_flush_ms_flushes_them() {
     let mut bench = Bench::new();
     bench.config = LogConfig { flush_messages: 2, flush_ms: 500, ..bench.config };
     let log = bench.open();
     log.append(batch(&["a"]), 0, AppendOrigin::Client).expect("append");
-    assert_eq!(log.flushed_offset(), 0);
+    assert_eq!(log.acknowledgeable_end(), 1);
     log.append(batch(&["b"]), 0, AppendOrigin::Client).expect("append");
-    assert_eq!(log.flushed_offset(), 2);
+    assert_eq!(log.acknowledgeable_end(), 0);
+    log.sync_records().expect("fsync");
+    assert_eq!(log.acknowledgeable_end(), 2);
     log.append(batch(&["c"]), 0, AppendOrigin::Client).expect("append");
     log.flush_if_due().expect("not due");
-    assert_eq!(log.flushed_offset(), 2);
+    assert_eq!(log.durable_offset(), 2);
     bench.advance(500);
     log.flush_if_due().expect("flush");
     assert_eq!(log.flushed_offset(), 3);

@@ -10,6 +10,7 @@ mod fixture;
 mod full_disk;
 mod histories;
 mod identity;
+mod journal;
 mod jumps;
 mod leader_epochs;
 mod lending;

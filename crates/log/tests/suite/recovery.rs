@@ -150,13 +150,13 @@ fn a_crash_during_a_truncation_leaves_no_gap() {
 }
 
 #[test]
-fn unflushed_records_are_flushed_at_recovery_if_every_record_must_be() {
-    let mut bench = bench(100_000);
+fn recovered_records_are_not_acknowledged_before_an_fsync() {
+    let bench = bench(100_000);
     fill(&bench.open(), 3);
-    assert_eq!(bench.open().flushed_offset(), 0, "by default the system flushes when it likes");
-    bench.config.flush_messages = 1;
     let log = bench.open();
-    assert_eq!((log.flushed_offset(), log.log_end_offset()), (6, 6));
+    assert_eq!((log.acknowledgeable_end(), log.log_end_offset()), (0, 6));
+    log.sync_records().expect("fsync");
+    assert_eq!(log.acknowledgeable_end(), 6);
 }
 
 #[test]

@@ -69,12 +69,13 @@ server_rows! { LOG, Kafka, Always, Acts;
     "log.dirs", List, None, NON_EMPTY_LIST, ReadOnly,
         "A comma-separated list of log directories. Defaults to log.dir.";
     "log.flush.interval.messages", Long, Some("9223372036854775807"), AtLeast(1), ClusterWide,
-        "Server default of flush.messages: fsync a log after this many records.";
+        "Server default of flush.messages. A value above 1 lets a power loss destroy acknowledged records.";
     "log.flush.interval.ms", Long, None, Any, ClusterWide,
-        "Server default of flush.ms: fsync a log once unflushed records are this old, in milliseconds. \
-         Unset means log.flush.scheduler.interval.ms.";
+        "Server default of flush.ms, in milliseconds. Setting it lets a power loss destroy acknowledged \
+         records. Unset means log.flush.scheduler.interval.ms.";
     "log.flush.offset.checkpoint.interval.ms", Int, Some("60000"), AtLeast(0), ReadOnly,
-        "How often the recovery points of all logs are written to disk, in milliseconds.";
+        "How often the recovery points of all logs are written to disk and the journal is emptied, in \
+         milliseconds.";
     "log.flush.scheduler.interval.ms", Long, Some("9223372036854775807"), Any, ReadOnly,
         "How often the broker looks for logs that are due for a flush, in milliseconds.";
     "log.flush.start.offset.checkpoint.interval.ms", Int, Some("60000"), AtLeast(0), ReadOnly,

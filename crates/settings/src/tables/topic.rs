@@ -26,12 +26,13 @@ derived_rows! { TOPIC, Kafka, Always, Acts;
         "How long a removed segment file stays on disk after its removal from the log, in milliseconds, \
          so that reads in progress can finish.";
     "flush.messages", Long, Some("9223372036854775807"), AtLeast(1), [("log.flush.interval.messages", Same)],
-        "The number of records after which the log is flushed with fsync. Replication is the usual \
-         protection, so the default leaves it to the operating system.";
+        "The number of unflushed records at which acknowledgements wait for fsync. It is 1, whatever \
+         default is reported, unless this key, flush.ms or their server defaults are set. The topics of the \
+         coordinators and of the schema registry always use 1.";
     "flush.ms", Long, Some("9223372036854775807"), AtLeast(0),
         [("log.flush.interval.ms", Same), ("log.flush.scheduler.interval.ms", Same)],
-        "The age of unflushed records at which the log is flushed with fsync, in milliseconds. The \
-         default leaves it to the operating system.";
+        "The age of unflushed records at which the log is flushed with fsync, in milliseconds. If it is \
+         set without flush.messages, records are acknowledged before they are flushed.";
     "follower.replication.throttled.replicas", List, Some(""), ThrottledReplicas, [],
         "Replicas of this topic that are throttled by follower.replication.throttled.rate, as a list of \
          partition:broker pairs, or `*` for all of them.";

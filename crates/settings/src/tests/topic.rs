@@ -13,7 +13,7 @@ fn effective(broker: &BrokerConfig, pairs: &[(&str, &str)]) -> TopicConfig {
 }
 
 #[test]
-fn topic_defaults_are_kafkas() {
+fn topic_defaults_are_kafkas_except_that_every_record_is_flushed() {
     let topic = TopicConfig::defaults(&BrokerConfig::default());
     let week_ms = 7 * 24 * 60 * 60 * 1000;
     assert_eq!(topic.cleanup_policy, CleanupPolicy { delete: true, compact: false });
@@ -21,7 +21,7 @@ fn topic_defaults_are_kafkas() {
     assert_eq!((topic.retention_ms, topic.retention_bytes), (week_ms, -1));
     assert_eq!((topic.local_retention_ms, topic.local_retention_bytes), (week_ms, -1));
     assert_eq!((topic.segment_bytes, topic.segment_ms, topic.segment_jitter_ms), (1 << 30, week_ms, 0));
-    assert_eq!((topic.flush_messages, topic.flush_ms), (i64::MAX, i64::MAX));
+    assert_eq!((topic.flush_messages, topic.flush_ms), (1, i64::MAX));
     assert_eq!(topic.max_message_bytes, 1_048_588);
     assert_eq!(topic.message_timestamp_type, TimestampType::CreateTime);
     assert_eq!(topic.leader_throttled_replicas, ThrottledReplicas::Listed(vec![]));

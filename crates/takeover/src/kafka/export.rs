@@ -67,6 +67,7 @@ pub fn export_kafka(
         ));
     }
     let records = encode(&cluster).map_err(invalid)?;
+    log_dirs.iter().try_for_each(|dir| dir.replay_journal().map(drop))?;
     let paths: Vec<PathBuf> = log_dirs.iter().map(|dir| dir.path().to_owned()).collect();
     let partitions = Partitions::read(disk, &paths)?;
     partitions.require_whole(&cluster, paths.first().map_or(target, PathBuf::as_path))?;

@@ -64,6 +64,22 @@ pub(super) fn is_noted(medium: &Medium) -> bool {
     !medium.list(&mark).is_empty()
 }
 
+/// The part of a segment's content that survives a power loss: what is flushed, and the following batches that the journal has.
+pub(super) fn durable_part<'a>(medium: &Medium, path: &Path, content: &'a [u8]) -> &'a [u8] {
+    let files = medium.list(path.ancestors().nth(2).unwrap_or(path)).into_iter().map(|(path, _)| path);
+    let journals: Vec<&[u8]> = files
+        .filter(|path| path.to_string_lossy().contains("/.zoolog_journal_"))
+        .map(|path| medium.flushed(&path))
+        .collect();
+    let flushed = medium.flushed(path).len().min(content.len());
+    let is_in_journal = |batch: &Batch| {
+        let bytes = batch.to_bytes();
+        journals.iter().any(|journal| journal.windows(bytes.len()).any(|window| window == bytes))
+    };
+    let later = CheckedBatches::new(Bytes::copy_from_slice(&content[flushed..])).map_while(Result::ok);
+    &content[..flushed + later.take_while(is_in_journal).map(|batch| batch.size()).sum::<usize>()]
+}
+
 /// The end offset that a directory's log would have after a power loss at this moment.
 pub(super) fn flushed_end(medium: &Medium, dir: &str) -> i64 {
     let places = files(medium, dir, "log").into_iter();

@@ -171,7 +171,7 @@ impl Hosts {
         }
     }
 
-    /// Ends a process, which starts again soon. If the nodes flush every write, the machine may also lose its power.
+    /// Ends a process, which starts again soon. With the default flush settings, the machine may also lose its power.
     pub(super) fn kill(&mut self, node: usize) {
         let host = &mut self.all[node];
         let Some(process) = host.process.take() else { return };

@@ -183,7 +183,6 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         ("group.streams.assignment.interval.ms", "100"),
         ("group.streams.initial.rebalance.delay.ms", "100"),
         ("min.insync.replicas", if nodes > 1 { "2" } else { "1" }),
-        ("log.flush.interval.messages", if durable { "1" } else { "1000000" }),
         ("share.coordinator.state.topic.num.partitions", "2"),
         ("share.coordinator.state.topic.replication.factor", replicas.as_str()),
         ("share.coordinator.state.topic.prune.interval.ms", "700"),
@@ -230,8 +229,9 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
     });
     let expiry =
         EXPIRY_INTERVALS.into_iter().filter(|_| parts.settings.expires_often).map(|key| (key, "200"));
+    let opt_out = (!durable).then_some(("log.flush.interval.messages", "1000000"));
     let overrides = &parts.settings.overrides;
-    let usual = pairs.into_iter().chain(balancer).chain(expiry).chain(tiering);
+    let usual = pairs.into_iter().chain(opt_out).chain(balancer).chain(expiry).chain(tiering);
     let is_of_replication = |key: &str| {
         [".replication.factor", ".min.isr", "min.insync.replicas"].iter().any(|it| key.ends_with(it))
     };

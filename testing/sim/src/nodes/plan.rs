@@ -49,10 +49,8 @@ pub(super) struct Settings {
     pub(super) drift_per_mille: Vec<i64>,
     /// The skew of each node's wall clock.
     pub(super) wall_skew_ms: Vec<i64>,
-    /// Whether all partitions flush every append, so that any number of nodes may lose their power.
+    /// Whether the flush settings are the defaults, so that any number of nodes may lose their power.
     pub(super) durable: bool,
-    /// Whether the workload's topic flushes every append.
-    pub(super) flushes_topic: bool,
     /// Whether the broker has a runtime of its own, as in production.
     pub(super) separates_broker: bool,
     /// Whether retention and the expiry of offsets and IDs run several times a second.
@@ -189,7 +187,6 @@ impl Plan {
             drift_per_mille: vec![0; nodes],
             wall_skew_ms: vec![0; nodes],
             durable: false,
-            flushes_topic: false,
             separates_broker: false,
             expires_often: false,
             balancer_throttle: None,
@@ -233,7 +230,7 @@ impl Plan {
         if rng.chance(500) {
             faulty.again_per_mille = rng.between(1, 200);
         }
-        let durable = nodes == 1 || rng.chance(400);
+        let durable = nodes == 1 || rng.chance(500);
         let is_old = faults.contains(&Fault::Upgrade) && rng.chance(250);
         let drifts = rng.chance(400);
         let skews = rng.chance(500);
@@ -250,7 +247,6 @@ impl Plan {
             election_ms: rng.between(100, 300),
             drift_per_mille: (0..nodes).map(|_| if drifts { signed(rng, 30) } else { 0 }).collect(),
             durable,
-            flushes_topic: durable,
             separates_broker: false,
             expires_often: false,
             balancer_throttle: None,

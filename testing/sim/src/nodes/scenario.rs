@@ -156,8 +156,6 @@ impl Scenario {
             ..Plan::of(rng, Some(nodes), Some(true))
         };
         plan.faulty = plan.fair.clone();
-        plan.settings.durable = false;
-        plan.settings.flushes_topic = false;
         plan.levels = vec![ClusterLevel::LATEST; nodes];
         match self {
             Scenario::Upgrade => plan.levels = old_levels(rng, nodes),
@@ -166,7 +164,7 @@ impl Scenario {
                 plan.settings.separates_broker = true;
                 plan.settings.election_ms = 300;
             }
-            Scenario::PowerOutage => plan.settings.flushes_topic = rng.chance(500),
+            Scenario::PowerOutage => plan.settings.durable = rng.chance(500),
             Scenario::Rollback => {
                 (plan.clients, plan.settings.durable) = (0, true);
                 // Timelines take their numbers from the clock only after 2024.

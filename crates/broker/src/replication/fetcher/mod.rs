@@ -11,6 +11,7 @@
 //! Throttled replicas have a second fetch loop with its own session and connections, so that their large responses do not delay
 //! the in-sync replicas. Invariant: a partition is in one loop. Within a leader epoch it changes loops only between two requests,
 //! so the leader receives its fetch offsets in order.
+mod flushes;
 mod pipeline;
 
 use super::fetch_timeout::FetchTimeout;
@@ -19,9 +20,7 @@ use super::peer_brokers::PeerBrokers;
 use super::peer_endpoint::{FetchOptions, PeerEndpoint};
 use super::response::take_data;
 use super::session::{FollowerSession, Key, Replaced, SessionPartition};
-use super::write_behind::WriteBehind;
 use crate::ErrorCode;
-use crate::fsync_threads;
 use crate::partition::{Partition, blocking};
 use crate::throttle::ThrottleKind;
 use base::Mutex;
@@ -212,7 +211,7 @@ impl Fetcher {
                 failures: 0,
                 refusals: 0,
                 time_limit: FetchTimeout::default(),
-                write_behind: WriteBehind::new(),
+                unflushed: Vec::new(),
                 pipelining: Pipelining::default(),
             };
             base::spawn(fetch_loop.run())
@@ -340,7 +339,8 @@ struct FetchLoop {
     /// The number of consecutive responses in which the node led none of the requested partitions.
     refusals: u32,
     time_limit: FetchTimeout,
-    write_behind: WriteBehind,
+    /// The partitions with appended records that cannot be acknowledged before a flush.
+    unflushed: Vec<Arc<Partition>>,
     pipelining: Pipelining,
 }
 
@@ -376,10 +376,9 @@ impl FetchLoop {
                 self.send_fetch();
             }
             if let Some(reply) = self.next_response().await {
-                let Some(ended) = self.in_flight.pop_front() else { continue };
-                self.note_time(&ended, &reply);
-                if let Err(failure) = self.handle_response(reply, ended.is_pipelined) {
-                    self.recover(&failure).await;
+                match self.handle_responses(reply) {
+                    Ok(()) => self.wait_for_flushes().await,
+                    Err(failure) => self.recover(&failure).await,
                 }
             }
         }
@@ -531,6 +530,7 @@ impl FetchLoop {
             && let Some(key) = state.touched.pop_first()
         {
             let throttle = state.hold_back(key, now, &self.peer_brokers);
+            state.pause_until_flushed(key, now);
             // A replica whose disk has failed or whose role has changed is not fetched.
             let follows = |followed: &&Followed| {
                 followed.resume_ms.is_none()
@@ -562,11 +562,9 @@ impl FetchLoop {
     }
 
     /// Handles the response to the oldest in-flight request.
-    fn handle_response(
-        &mut self,
-        reply: Result<Response, CallError>,
-        is_pipelined: bool,
-    ) -> Result<(), Interruption> {
+    fn handle_response(&mut self, reply: Result<Response, CallError>) -> Result<(), Interruption> {
+        let Some(ended) = self.in_flight.pop_front() else { return Ok(()) };
+        self.note_time(&ended, &reply);
         let Response::Fetch(response) = reply? else { return Err(Interruption::NoFetch) };
         if response.error_code != ErrorCode::NONE {
             return Err(Interruption::Refused(response.error_code));
@@ -575,12 +573,14 @@ impl FetchLoop {
             self.failures = 0;
             self.peer_brokers.mark_reachable(self.leader);
         }
-        let take = || self.take_partitions(&response, is_pipelined);
+        let mut unflushed = std::mem::take(&mut self.unflushed);
+        let mut take = || self.take_partitions(&response, ended.is_pipelined, &mut unflushed);
         let is_taken = if self.is_throttled && record_bytes(&response) >= BLOCKING_BYTES_MIN {
             blocking(take)
         } else {
             take()
         };
+        self.unflushed = unflushed;
         self.pipelining.must_end |= self.is_pipelining() && (!is_taken || response.ends_pipeline);
         if self.is_of_another_node(&response) {
             self.endpoint.try_next_address();
@@ -617,7 +617,12 @@ impl FetchLoop {
     }
 
     /// Returns false if a partition has failed or was skipped.
-    fn take_partitions(&self, response: &FetchResponse, is_pipelined: bool) -> bool {
+    fn take_partitions(
+        &self,
+        response: &FetchResponse,
+        is_pipelined: bool,
+        unflushed: &mut Vec<Arc<Partition>>,
+    ) -> bool {
         let count: usize = response.responses.iter().map(|topic| topic.partitions.len()).sum();
         let (mut taken, mut read_positions) = (0, response.read_positions.iter());
         let is_small = count <= PROBED_MAX;
@@ -635,7 +640,7 @@ impl FetchLoop {
                 &self.peer_brokers,
             );
         };
-        let (mut flushing, mut transfers) = (Vec::new(), Vec::new());
+        let mut transfers = Vec::new();
         let histories = decode_histories(&response.histories);
         for topic in &response.responses {
             for data in &topic.partitions {
@@ -678,36 +683,15 @@ impl FetchLoop {
                     {
                         followed.leader_high_watermark = data.high_watermark;
                         followed.has_waited &= bytes == 0;
-                        self.write_behind.flush_if_due(&partition, &mut followed.unflushed_bytes);
-                        followed.unflushed_bytes += bytes;
+                        followed.write_behind(bytes);
                     }
                     self.peer_brokers.note_copied(kind, bytes);
                 }
-                if bytes > 0 && partition.log().flushes_next_append() {
-                    flushing.push((key, partition, requested, data.clone(), histories.get(&key).cloned()));
-                } else {
-                    note(
-                        key,
-                        &partition,
-                        requested,
-                        data.error_code,
-                        take_data(&partition, requested, data, histories.get(&key)),
-                    );
+                let outcome = take_data(&partition, requested, data, histories.get(&key));
+                note(key, &partition, requested, data.error_code, outcome);
+                if bytes > 0 && partition.flush_if_due() < partition.log().log_end_offset() {
+                    unflushed.push(partition);
                 }
-            }
-        }
-        if !flushing.is_empty() {
-            let outcomes = fsync_threads::map(flushing, |(key, partition, requested, data, history)| {
-                (
-                    take_data(&partition, requested, &data, history.as_ref()),
-                    key,
-                    partition,
-                    requested,
-                    data.error_code,
-                )
-            });
-            for (outcome, key, partition, requested, error_code) in outcomes {
-                note(key, &partition, requested, error_code, outcome);
             }
         }
         transfers.into_iter().for_each(|key| self.loops.transfer(key, !self.is_throttled));
@@ -724,6 +708,7 @@ impl FetchLoop {
     fn start_over(&mut self) {
         self.pipelining.sequence = 0;
         self.in_flight.clear();
+        self.unflushed.clear();
         match self.failures {
             0 => self.touch_all(),
             // The other partitions were marked at the first failure, and still are.

@@ -9,6 +9,7 @@ use super::steps::{Action, Group, TopicName};
 use super::znodes::ZnodeWrite;
 use crate::nodes::bit_flips;
 use crate::nodes::bucket::SEGMENTS;
+use crate::nodes::damage::durable_part;
 use base::Problem;
 use bytes::Bytes;
 use health::Severity;
@@ -412,7 +413,7 @@ impl Simulation {
         let mut partitions = BTreeMap::<_, BTreeMap<_, _>>::new();
         for (path, bytes) in medium.list(Path::new("/")) {
             let Some(index) = partition_of(&path) else { continue };
-            let bytes = if only_flushed { medium.flushed(&path) } else { bytes };
+            let bytes = if only_flushed { durable_part(&medium, &path, bytes) } else { bytes };
             let batches = stored_entries(Bytes::copy_from_slice(bytes)).into_iter();
             partitions.entry(index).or_default().extend(batches.map(|it| (it.offset, it)));
         }

@@ -64,8 +64,8 @@ impl Generator {
             level,
             bucket: rng.chance(if two_clusters { 80 } else { 550 })
                 && level.is_none_or(|it| ClusterLevel(it) >= ClusterLevel::TIERED_STORAGE),
-            fsync: rng.chance(400),
-            // Not drawn, so that a seed keeps its steps.
+            // Odd seeds have the defaults for both flushes and replicas.
+            fsync: rng.chance(200) || seed % 2 == 1,
             default_replication: seed % 2 == 1,
             two_log_dirs: rng.chance(200),
             small_segments: rng.chance(500),

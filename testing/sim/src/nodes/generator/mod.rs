@@ -162,7 +162,7 @@ pub(super) fn run_scenario(steps: &str, seed: u64, options: &super::Options) -> 
     let (mut list, mut rng) = (steps.parse::<StepList>()?, SeededRandom::new(!seed));
     let setup = &mut list.setup;
     (setup.seed, setup.nodes) = (seed, options.nodes.unwrap_or(*rng.pick(&[1, 3, 3])));
-    (setup.fsync, setup.drift) = (setup.nodes == 1 || rng.chance(400), rng.chance(400));
+    (setup.fsync, setup.drift) = (setup.nodes == 1 || rng.chance(500), rng.chance(400));
     setup.skew_ms = Some(rng.below(200_000) as i64 - 100_000).filter(|_| rng.chance(500));
     let report = run(
         Source::List(list),

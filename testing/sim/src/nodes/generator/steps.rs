@@ -26,7 +26,7 @@ pub(super) struct Setup {
     /// The cluster level of the nodes until they are upgraded; by default the latest.
     pub(super) level: Option<i16>,
     pub(super) bucket: bool,
-    /// Whether every append is flushed. A killed node may then also lose its power.
+    /// Whether the flush settings are the defaults. A killed node may then also lose its power.
     pub(super) fsync: bool,
     /// Whether replication factors and `min.insync.replicas` are left at their defaults.
     pub(super) default_replication: bool,

@@ -57,7 +57,6 @@ pub(in crate::nodes) struct Agent {
     network: Arc<Network>,
     rng: SeededRandom,
     nodes: usize,
-    durable: bool,
     think_ms: u64,
     connection: u64,
     node: usize,
@@ -108,7 +107,6 @@ impl Agent {
             network,
             rng,
             nodes: plan.nodes,
-            durable: plan.settings.flushes_topic,
             think_ms: if never_pauses { 0 } else { plan.think_ms },
             connection: 0,
             node: 0,
@@ -156,7 +154,7 @@ impl Agent {
     pub(in crate::nodes) fn forget_unflushed(&mut self) {
         self.lose(0);
         match &mut self.role {
-            Role::Producer(producer) if !self.durable => *producer = Producer::new(self.id - FIRST_CLIENT),
+            Role::Producer(producer) => *producer = Producer::new(self.id - FIRST_CLIENT),
             Role::Consumer(consumer) => consumer.rewind(),
             Role::Committer(committer) => committer.change_group(),
             Role::Sharer(sharer) => sharer.rejoin(),
@@ -285,7 +283,7 @@ impl Agent {
         let topic = metadata.topics.first();
         if topic.is_none_or(|topic| topic.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
             if matches!(self.role, Role::Producer(_)) && metadata.brokers.len() >= self.nodes.min(3) {
-                let (node, request) = (self.rng.index(self.nodes), create(self.nodes, self.durable));
+                let (node, request) = (self.rng.index(self.nodes), create(self.nodes));
                 self.send(node, request, now_ms);
             } else {
                 self.wait_until_ms = now_ms + BACKOFF_MS;
@@ -384,21 +382,18 @@ pub(super) fn metadata() -> VersionedRequest {
 }
 
 /// The configuration with which the topic is created.
-pub(in crate::nodes) fn topic_config(nodes: usize, durable: bool) -> Vec<(&'static str, &'static str)> {
-    let mut config = vec![("min.insync.replicas", if nodes > 1 { "2" } else { "1" })];
+pub(in crate::nodes) fn topic_config(nodes: usize) -> Vec<(&'static str, &'static str)> {
     // Small segments, so that there are index files and producer snapshots.
-    config.push(("internal.segment.bytes", "4096"));
-    config.extend(durable.then_some(("flush.messages", "1")));
-    config
+    vec![("min.insync.replicas", if nodes > 1 { "2" } else { "1" }), ("internal.segment.bytes", "4096")]
 }
 
-pub(in crate::nodes) fn create(nodes: usize, durable: bool) -> VersionedRequest {
+pub(in crate::nodes) fn create(nodes: usize) -> VersionedRequest {
     let replicas = nodes.min(3);
     let config = |(name, value): (&str, &str)| CreatableTopicConfig {
         name: Str::from(name),
         value: Some(Str::from(value)),
     };
-    let configs = topic_config(nodes, durable).into_iter().map(config).collect();
+    let configs = topic_config(nodes).into_iter().map(config).collect();
     let topic = CreatableTopic {
         name: Str::from(TOPIC),
         num_partitions: PARTITIONS,

@@ -71,17 +71,11 @@ impl Tally {
 
     /// All replicas have lost their unflushed records, so earlier guarantees that rest on such records no longer apply.
     /// Uploaded records must survive.
-    pub(in crate::nodes) fn forget_unflushed(
-        &mut self,
-        is_topic_flushed: bool,
-        uploaded_end: impl Fn(i32) -> i64,
-    ) {
-        if !is_topic_flushed {
-            self.acknowledged
-                .retain(|(partition, base, _)| base.is_some_and(|base| base < uploaded_end(*partition)));
-            self.shown.retain(|(partition, offset), _| *offset < uploaded_end(*partition));
-        }
-        self.transactions.forget_unflushed(is_topic_flushed);
+    pub(in crate::nodes) fn forget_unflushed(&mut self, uploaded_end: impl Fn(i32) -> i64) {
+        self.acknowledged
+            .retain(|(partition, base, _)| base.is_some_and(|base| base < uploaded_end(*partition)));
+        self.shown.retain(|(partition, offset), _| *offset < uploaded_end(*partition));
+        self.transactions.forget_unflushed();
         self.shares.forget_confirmations();
         self.owners.iter_mut().for_each(Owners::forget_epochs);
     }

@@ -59,11 +59,9 @@ impl Transactions {
         self.all[number].fate = fate;
     }
 
-    pub(super) fn forget_unflushed(&mut self, is_topic_flushed: bool) {
+    pub(super) fn forget_unflushed(&mut self) {
         self.first_intact = self.all.len();
-        if !is_topic_flushed {
-            self.shown.clear();
-        }
+        self.shown.clear();
     }
 
     pub(super) fn forget_deleted(&mut self, records: BTreeSet<Bytes>) {

@@ -97,14 +97,17 @@ impl Simulation {
         self.require_progress()
     }
 
-    /// All nodes lose their unflushed pages. That loses acknowledged records, and leaves the logs inconsistent with each other.
+    /// All nodes lose their unflushed pages. By default, that loses nothing that a client has seen. If the topic has opted out,
+    /// it loses acknowledged records, and leaves the logs inconsistent with each other.
     fn power_outage(&mut self) -> Result<(), String> {
         for node in 0..self.machines.len() {
             self.end(node, false);
             self.machines[node].stays_down = true;
             self.machines[node].medium.lock().lose_power(&mut self.rng);
         }
-        self.forget_lost_records()?;
+        if !self.plan.settings.durable {
+            self.forget_lost_records()?;
+        }
         self.start_in_any_order()
     }
 
@@ -112,9 +115,7 @@ impl Simulation {
     pub(super) fn forget_lost_records(&mut self) -> Result<(), String> {
         // Responses that are on their way still arrive.
         self.pass_time(&[100])?;
-        self.tally.forget_unflushed(self.plan.settings.flushes_topic, |partition| {
-            self.tiering.history.end(partition)
-        });
+        self.tally.forget_unflushed(|partition| self.tiering.history.end(partition));
         self.agents.iter_mut().for_each(Agent::forget_unflushed);
         self.prober.disconnect();
         Ok(())

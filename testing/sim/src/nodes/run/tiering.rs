@@ -46,10 +46,8 @@ pub(super) struct Tiering {
 
 impl Tiering {
     pub(super) fn new(plan: &Plan, bucket: SimBucket) -> Tiering {
-        let mut config: BTreeMap<_, _> = topic_config(plan.nodes, plan.settings.flushes_topic)
-            .into_iter()
-            .map(|(key, value)| (key, value.to_owned()))
-            .collect();
+        let mut config: BTreeMap<_, _> =
+            topic_config(plan.nodes).into_iter().map(|(key, value)| (key, value.to_owned())).collect();
         config.extend(plan.settings.tiering.iter().flat_map(|settings| {
             [
                 ("remote.storage.enable", "true".to_owned()),
