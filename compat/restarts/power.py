@@ -1,4 +1,4 @@
-"""The effect of a power loss on the data directory of a node that was killed."""
+"""The effect of a power loss on a node that was killed, if its topic has opted out of flushes or its disk has not honoured them."""
 
 import struct
 from pathlib import Path
@@ -38,6 +38,8 @@ def log_end(node: Node, topic: str) -> int:
 def lose_records(node: Node, topic: str, from_offset: int) -> None:
     """Cuts off the batches of the topic's first partition that reach `from_offset` or beyond. There must be some."""
     assert not node.alive()
+    for journal in node.data.glob(".zoolog_journal_*"):
+        journal.unlink()
     segment = active_segment(node, topic)
     position = min(position for position, end in batches(segment) if end > from_offset)
     with segment.open("r+b") as file:

@@ -38,7 +38,7 @@ def logs(cluster):
 
 @pytest.mark.parametrize("lost", ["the open transaction", pytest.param("everything", marks=pytest.mark.long)])
 def test_a_transaction_that_the_coordinator_has_lost_is_aborted(cluster, lost):
-    create_topic(cluster, leader=1, config={"flush.messages": "1"})
+    create_topic(cluster, leader=1)
     writer = producer(cluster.kafka, "forgotten")
     commit(writer, *COMMITTED)
     # One record for the producer id, and three for each transaction.

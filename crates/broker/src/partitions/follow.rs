@@ -378,6 +378,10 @@ impl Partitions {
                 let partition =
                     Partition::new(topic.clone(), index, wanted.topic_id, log, peer_brokers, flusher);
                 if is_found {
+                    // Recovered records may be unflushed, and a single replica should serve them as soon as it leads.
+                    if partition.log().acknowledgeable_end() < partition.log().log_end_offset() {
+                        partition.sync_segments();
+                    }
                     opened.dir.check_against_checkpoints(&partition);
                 }
                 Hosted::Online(Arc::new(Replica { partition, dir: opened.dir }))

@@ -53,7 +53,7 @@ pub(super) async fn produce(
     acknowledged: Arc<Mutex<Acknowledged>>,
 ) {
     if acknowledged.lock().records.is_empty() {
-        let (request, version) = create_topic(nodes, true);
+        let (request, version) = create_topic(nodes);
         call(&frontend, request, version).await;
     }
     let init = InitProducerIdRequest { transaction_timeout_ms: 60_000, ..Default::default() };
