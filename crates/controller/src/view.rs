@@ -313,6 +313,11 @@ pub fn is_coordinator_topic(name: &str) -> bool {
 /// The topic of the schema registry.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
 
+/// Whether a topic's records are fsynced before they are acknowledged, whatever its settings.
+pub fn is_always_flushed(name: &str) -> bool {
+    is_coordinator_topic(name) || name == SCHEMAS_TOPIC
+}
+
 /// Whether a topic holds the server's own state.
 pub fn is_internal_topic(name: &str) -> bool {
     is_coordinator_topic(name) || name == ensemble::ZNODES_TOPIC

@@ -4,7 +4,7 @@
 use crate::frontend::Node;
 use client::kafka::Quorum;
 use controller::ClusterView;
-use controller::view::TopicView;
+use controller::view::is_always_flushed;
 use ensemble::{Ensemble, ZNODES_TOPIC};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -215,7 +215,7 @@ pub fn durability(view: &ClusterView, is_visible: impl Fn(&str) -> bool) -> Dura
         let kinds = [
             (has_one && found.brokers > 1, &mut found.single_replica),
             (topic.config.min_insync_replicas < 2 && topic.replication_factor() >= 3, &mut found.single_ack),
-            (defers_fsync(view, topic), &mut found.unflushed),
+            (topic.config.flush_messages > 1 && !is_always_flushed(&topic.name), &mut found.unflushed),
         ];
         for (applies, sample) in kinds {
             if applies && is_visible(&topic.name) {
@@ -224,16 +224,6 @@ pub fn durability(view: &ClusterView, is_visible: impl Fn(&str) -> bool) -> Dura
         }
     }
     found
-}
-
-/// Whether a topic has opted out of the fsync before an acknowledgement. The coordinators' topics cannot.
-fn defers_fsync(view: &ClusterView, topic: &TopicView) -> bool {
-    let is_set =
-        |own: &str, inherited| topic.overrides.contains_key(own) || view.broker_config.is_set(inherited);
-    topic.config.flush_messages > 1
-        && !controller::view::is_coordinator_topic(&topic.name)
-        && (is_set("flush.messages", "log.flush.interval.messages")
-            || is_set("flush.ms", "log.flush.interval.ms"))
 }
 
 /// The brokers and the unhealthy partitions of a view. A replica that a reassignment is still filling does not count.

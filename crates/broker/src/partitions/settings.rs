@@ -1,12 +1,11 @@
 //! Converts a topic's effective settings to a log configuration.
 use controller::config::{BrokerConfig, CleanupPolicy, TimestampType, TopicCompression, TopicConfig};
-use controller::view::{SCHEMAS_TOPIC, is_coordinator_topic};
+use controller::view::is_always_flushed;
 use log::{Codec, Compression, LogConfig, Retention};
 
 /// The configuration of a topic's logs on this broker. Sizes whose setting cannot be negative are converted without a check.
 pub(crate) fn log_config(name: &str, topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {
     let CleanupPolicy { delete, compact } = topic.cleanup_policy;
-    let is_always_durable = is_coordinator_topic(name) || name == SCHEMAS_TOPIC;
     LogConfig {
         segment_bytes: size(topic.segment_bytes),
         segment_ms: topic.max_segment_ms(),
@@ -18,7 +17,7 @@ pub(crate) fn log_config(name: &str, topic: &TopicConfig, broker: &BrokerConfig)
         local_retention: topic
             .is_tiered()
             .then_some(Retention { ms: topic.local_retention_ms, bytes: topic.local_retention_bytes }),
-        flush_messages: if is_always_durable { 1 } else { topic.flush_messages },
+        flush_messages: if is_always_flushed(name) { 1 } else { topic.flush_messages },
         flush_ms: topic.flush_ms,
         cleanup: log::CleanupPolicy { delete, compact },
         delete_retention_ms: topic.delete_retention_ms,

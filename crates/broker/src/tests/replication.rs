@@ -788,9 +788,9 @@ async fn the_responses_of_a_move_do_not_delay_replicas_that_are_in_sync() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_moving_replica_is_flushed_while_it_is_copied() {
+async fn a_moving_replica_is_flushed_while_it_is_copied_even_if_its_topic_has_opted_out() {
     let cluster = TestCluster::start(3, &[]).await;
-    cluster.create(&[1, 2], &[]).await;
+    cluster.create(&[1, 2], &[("flush.messages", "1000")]).await;
     for _ in 0..24 {
         cluster.produce(1, Acks::All, record(&"x".repeat(512 << 10))).await;
     }
@@ -799,6 +799,6 @@ async fn a_moving_replica_is_flushed_while_it_is_copied() {
         partition.move_reason = Some(controller::placement::MoveReason::Drain);
     });
     cluster.until("3 joins", || cluster.isr() == [1, 2, 3]).await;
-    let flushed = [2, 3].map(|id| cluster.broker(id).partition_for_test("t", 0).log().flushed_offset());
+    let flushed = [2, 3].map(|id| cluster.broker(id).partition_for_test("t", 0).log().durable_offset());
     assert!(flushed[0] == 0 && flushed[1] >= 16, "{flushed:?}");
 }

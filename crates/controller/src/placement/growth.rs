@@ -7,11 +7,8 @@
 use super::{NodeState, Rank, rack_numbers};
 use crate::admin::INTERNAL_REPLICATION_KEYS;
 use crate::config::ConfigValue;
-use crate::view::{ClusterView, OFFSETS_TOPIC, PartitionView, TopicView};
+use crate::view::{ClusterView, OFFSETS_TOPIC, PartitionView, SCHEMAS_TOPIC, TopicView};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The schema registry's topic, which is replicated like the offsets topic.
-pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// The key of the replication factor of new topics.
 const DEFAULT_FACTOR_KEY: &str = "default.replication.factor";
@@ -21,6 +18,7 @@ type Targets = BTreeMap<i32, Vec<i32>>;
 
 /// The key that sets a topic's replication factor, if there is one.
 pub(crate) fn replication_key(topic: &str) -> Option<&'static str> {
+    // The schema registry's topic is replicated like the offsets topic.
     let topic = if topic == SCHEMAS_TOPIC { OFFSETS_TOPIC } else { topic };
     INTERNAL_REPLICATION_KEYS.into_iter().find(|(name, _)| *name == topic).map(|(_, key)| key)
 }

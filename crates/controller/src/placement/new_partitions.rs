@@ -2,10 +2,9 @@
 //!
 //! If too few brokers are running, brokers that are down get the remaining replicas and copy them later, so that
 //! topics can be created during a rolling restart. Internal topics wait for running brokers instead.
-use super::growth::SCHEMAS_TOPIC;
 use super::{DiskUsage, NodeState, PlacementView, Rank, rack_numbers};
 use crate::admin::AdminError;
-use crate::view::{ClusterView, is_internal_topic};
+use crate::view::{ClusterView, SCHEMAS_TOPIC, is_internal_topic};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::ops::Range;

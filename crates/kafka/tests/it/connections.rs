@@ -162,7 +162,7 @@ async fn kafka_2_6_acks_0_has_no_response_and_an_error_closes_the_socket() {
     client.send(9, &produce_request("t", 0, 0, batch(&["a", "b"])).into()).await;
     // The next response is that of the next request.
     assert_eq!(call!(client, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
-    assert_eq!(node.broker.offsets(&broker::TopicKey::Name("t".into()), 0), Ok((2, 0)));
+    testkit::wait_until(|| node.broker.offsets(&broker::TopicKey::Name("t".into()), 0) == Ok((2, 0))).await;
     client.send(9, &produce_request("missing", 0, 0, batch(&["a"])).into()).await;
     client.expect_close().await;
     node.stop().await;

@@ -16,7 +16,7 @@ use controller::link::{
     HOLD_CONFLICT as CONFLICT, HOLD_RECREATED as RECREATED, LinkView, LinkedTopic, MissingTopic, NodeStatus,
     TopicCheck,
 };
-use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicView, is_internal_topic};
+use controller::view::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, TopicView, is_internal_topic};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
 use kafka_wire::messages::{MetadataRequest, MetadataResponse};
@@ -24,7 +24,6 @@ use log::id::format_id;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const SCHEMAS_TOPIC: &str = "_schemas";
 /// Apache Kafka's list of tiered segments, which it does not mark as internal.
 const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
 /// The most partitions that a source can make this cluster create.
