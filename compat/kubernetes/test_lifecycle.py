@@ -19,7 +19,7 @@ from security.authority import Authority
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(5400)]
 
-PREVIOUS = "1a9473b6"
+PREVIOUS = "b0c6917f"
 SECRETS = "/etc/zoolog/secrets"
 JAAS = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 ADMIN = ["--command-config", f"{SECRETS}/admin.properties", "--kafka", f"{NAME}:9095"]

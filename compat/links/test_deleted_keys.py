@@ -5,7 +5,6 @@ import hashlib
 from contextlib import suppress
 
 import pytest
-from released.test_upgrade import release
 
 from harness import topics
 from harness.command import Zoolog
@@ -87,23 +86,20 @@ def test_a_key_is_kept_and_reported_without_evidence_of_compaction(cluster):
     assert b"deleted" not in stored(standby) and b"kept" in stored(standby)
 
 
-def restart(standby, number, binary=None):
+def restart(standby, number):
     standby.terminate(number)
-    standby.nodes[number].binary = binary
     standby.start_node(number)
     standby.wait_in_sync()
 
 
-def fall_behind(cluster, count, old=None):
-    """Returns a standby that has passed the gap of a tombstone, and has not caught up. Its last node can run `old`."""
-    source, standby = compacted_source(cluster), cluster(count=count, binary=old)
+def fall_behind(cluster, count):
+    """Returns a standby that has passed the gap of a tombstone, and has not caught up."""
+    source, standby = compacted_source(cluster), cluster(count=count)
     # A copy from the start would stall before it has the keys.
     write_large(source, "first")
     write(source, "state", "deleted", *KEYS)
     standby.link("start", "--from", source.kafka, "--no-tree")
     logs.wait_equal(source.kafka, standby.kafka, "state")
-    for number in standby.ids if old else []:
-        restart(standby, number, old if number == count else None)
     standby.link("pause")
     delete_and_clean(source, "deleted")
     for key in ("large", "larger", "largest"):
@@ -171,20 +167,6 @@ def test_a_replica_that_is_down_loses_the_key_when_it_returns_after_a_failover(c
     eventually(lambda: standby.cli.run("link", "finalize", "--yes", code=None).returncode, 0)
     for number in standby.nodes:
         data = on_disk(number)
-        assert b"deleted" not in data and all(key.encode() in data for key in KEYS)
-
-
-@pytest.mark.long
-def test_keys_are_removed_when_the_last_node_of_a_release_is_upgraded(cluster):
-    _, standby = fall_behind(cluster, 3, release("94253cb1"))
-    standby.link("throttle", "none")
-    standby.wait_status("upgrade all nodes before a promotion: state-0")
-    assert b"deleted" in stored(standby)
-    restart(standby, 3)
-    standby.link("status", "--wait")
-    standby.link("verify", "--full")
-    for node in standby.nodes.values():
-        data = b"".join(it.read_bytes() for it in (node.data / "state-0").glob("*.log"))
         assert b"deleted" not in data and all(key.encode() in data for key in KEYS)
 
 

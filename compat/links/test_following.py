@@ -3,7 +3,6 @@
 import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient, NewPartitions
-from released.test_upgrade import LATEST, release, replace, wait_level
 
 from harness import ports, topics
 from harness.bucket import SHORT_INTERVALS, FileBucket
@@ -250,20 +249,3 @@ def test_the_copy_stays_equal_while_every_node_on_both_sides_is_killed(cluster):
     sender.end()
     logs.wait_equal(source.kafka, standby.kafka, "orders")
     assert records_of(standby.kafka, "orders") == sorted(sender.acknowledged)
-
-
-@long
-def test_a_link_waits_for_its_own_upgrade_and_follows_through_that_of_the_source(cluster):
-    source, standby = (cluster(count=3, binary=release("1a9473b6")) for _ in range(2))
-    topics.create(source.kafka, "orders", 3, 3)
-    for number in standby.ids:
-        assert standby.cli.run("link", "start", "--from", source.kafka, "--no-tree", code=None).returncode != 0
-        replace(standby, number)
-    wait_level(standby, LATEST)
-    standby.link("start", "--from", source.kafka, "--no-tree")
-    sender = Sender(source.kafka, "orders")
-    for number in source.ids:
-        sender.progress(50)
-        replace(source, number)
-    sender.end()
-    logs.wait_equal(source.kafka, standby.kafka, "orders")

@@ -5,6 +5,7 @@ from contextlib import closing
 
 import pytest
 from confluent_kafka import Producer
+from released.releases import REFUSED
 from released.test_upgrade import release, replace
 
 from harness import ports, topics
@@ -85,8 +86,8 @@ def test_the_sources_own_deny_rule_is_copied_and_is_not_removed_with_the_fence(c
 
 
 @long
-def test_a_fence_of_the_previous_release_is_removed_except_for_the_rules_that_the_operator_keeps(cluster):
-    source, target = cluster(settings=AUTHORIZER), cluster(settings=AUTHORIZER, binary=release("94253cb1"))
+def test_an_unrecorded_fence_is_removed_except_for_the_rules_that_the_operator_keeps(cluster):
+    source, target = cluster(settings=AUTHORIZER), cluster(settings=AUTHORIZER, binary=release(REFUSED))
     topics.create(source.kafka, "orders")
     source.cli("acl", "create", *OWN_RULE)
     own = acls(source)

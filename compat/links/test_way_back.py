@@ -7,7 +7,6 @@ from contextlib import closing
 import pytest
 from confluent_kafka import Consumer, TopicCollection
 from confluent_kafka.admin import AdminClient, ConfigResource, ResourceType
-from released.test_upgrade import LATEST, release, replace, wait_level
 
 from harness import topics
 from links import logs
@@ -198,26 +197,6 @@ def test_a_group_uses_a_topic_that_has_another_id_at_the_source(cluster, kind):
                 write(target, "new", index, partition=index)
             eventually(lambda: poll(moved, direct), ([1, 1], [b"0", b"1", b"promoted"]))
     assert not lost
-
-
-@pytest.mark.long
-def test_a_source_that_would_abort_written_back_transactions_must_be_upgraded(cluster):
-    source, target = cluster(count=3, binary=release("1a9473b6")), cluster()
-    assert "older nodes of the source (1, 2, 3)" in target.link("check", "--from", source.kafka, "--no-tree")
-    forward(source, target, copies=3)
-    writer = transactions.producer(target.kafka, "writer")
-    transactions.begin(writer, "orders", "forwarded")
-    writer.commit_transaction(SECONDS)
-    for number in source.ids:
-        assert f"older nodes of the source ({number}" in target.cli.fails(1, "link", *PROMOTE)
-        assert target.status()["state"] == "forwarding"
-        replace(source, number)
-    wait_level(source, LATEST)
-    target.link(*PROMOTE)
-    transactions.begin(writer, "orders", "promoted")
-    writer.commit_transaction(SECONDS)
-    target.link("demote", "--yes")
-    assert transactions.committed(source.kafka, "orders") == ["forwarded", "promoted"]
 
 
 @pytest.mark.long

@@ -104,7 +104,7 @@ def test_export_and_recover_use_the_members_in_the_log(servers: list[Server], tm
     entries = grow(servers)
     for server in servers:
         server.kill()
-    # Version 0.1.0 leaves the files like this.
+    # An earlier release can leave the files like this.
     configure(first, entries[:1])
     exported = run(first, "export", "--to-zookeeper", str(tmp_path / "zk"), "--to-kafka", str(tmp_path / "kafka"))
     assert exported.returncode == 0, exported.stderr

@@ -52,8 +52,6 @@ class Step:
     compare: Compare
     # A shell command, `4lw COMMAND`, or `METHOD PORT:PATH [BODY]` with the port `admin` or `registry`.
     text: str
-    # The number of the first release that has it.
-    since: int = 2
     # Runs instead of `text`, which then only names the step.
     action: Callable[["Setup"], Outcome] | None = None
     # Whether the step is repeated until its code is 0, because it depends on background work.
@@ -72,7 +70,6 @@ class Scenario:
     # In the values, REGISTRY and KAFKA stand for free addresses, and DIRECTORY for the working directory.
     settings: dict[str, str]
     steps: list[Step]
-    since: int = 1
     # Shell commands that set the node's environment variables and umask, or create its files.
     prelude: str = ""
     # Gives the node a bucket on a mock S3 server. The objects are the files in the directory `bucket`.

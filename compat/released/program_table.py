@@ -1,10 +1,9 @@
-"""Ordinary configurations, command lines and requests, whose results must stay as each release gave them.
+"""Ordinary configurations, command lines and requests, whose results must stay as the previous release gave them.
 
-`program_steps.py` defines the entries. After a change to this table, record the releases again; see the README.
+`program_steps.py` defines the entries. After a change to this table, record that release again; see the README.
 """
 
 import json
-from enum import Enum, auto
 from typing import Any
 
 from harness.bucket import SHORT_INTERVALS
@@ -39,25 +38,25 @@ ZNODES = [
     Step(BYTES, r"printf 'create /script x\nget /script\n' | zoolog shell"),
     Step(CODE, "zoolog rm /app --yes"),
     Step(CODE, "zoolog rm -r /app"),
-    Step(FIELDS, "zoolog history /app -o json", since=3),
-    Step(BYTES, "zoolog history /app --template '{after.data}'", since=3),
-    Step(BYTES, "zoolog history /app -n 1 --template '{zxid}' > good", since=3),
+    Step(FIELDS, "zoolog history /app -o json"),
+    Step(BYTES, "zoolog history /app --template '{after.data}'"),
+    Step(BYTES, "zoolog history /app -n 1 --template '{zxid}' > good"),
     Step(VALUES, "zoolog rm -r /app --yes -o json"),
-    Step(BYTES, "zoolog get /app --at $(cat good)", since=3),
-    Step(FIELDS, "zoolog diff /app --from $(cat good) -o json", since=3),
-    Step(FIELDS, "zoolog restore /app --at $(cat good) --yes -o json", since=3),
-    Step(BYTES, "zoolog get /app; zoolog ls -R /app", since=3),
-    Step(BYTES, "zoolog lock /lock -- sh -c 'echo held; exit 7'", since=3),
-    Step(BYTES, "zoolog history /app --since 2020-01-01 --until 2199-01-01 --template '{after.data}'", since=3),
-    Step(FIELDS, "zoolog diff /app --from $(cat good) --to 2199-01-01 -o json", since=3),
-    Step(BYTES, "zoolog get /app --at 2199-01-01", since=3),
-    Step(CODE, "zoolog restore /app --at 2199-01-01 --yes", since=3),
-    Step(BYTES, "zoolog set /app yellow >&2; zoolog history /app -n 1 --template '{zxid}' > before-topic", since=3),
-    Step(CODE, "zoolog set /app black; zoolog write later a", since=3),
-    Step(CODE, "zoolog restore / --at $(cat before-topic) --yes", since=3, notice="warning: skipped .* of Kafka"),
-    Step(BYTES, "zoolog get /app; zoolog read later", since=3),
-    Step(CODE, "zoolog create /cluster/link mine", since=3, notice="reserved"),
-    Step(FIELDS, "zoolog set /app white >&2; zoolog undo /app --last update --yes -o json", since=4),
+    Step(BYTES, "zoolog get /app --at $(cat good)"),
+    Step(FIELDS, "zoolog diff /app --from $(cat good) -o json"),
+    Step(FIELDS, "zoolog restore /app --at $(cat good) --yes -o json"),
+    Step(BYTES, "zoolog get /app; zoolog ls -R /app"),
+    Step(BYTES, "zoolog lock /lock -- sh -c 'echo held; exit 7'"),
+    Step(BYTES, "zoolog history /app --since 2020-01-01 --until 2199-01-01 --template '{after.data}'"),
+    Step(FIELDS, "zoolog diff /app --from $(cat good) --to 2199-01-01 -o json"),
+    Step(BYTES, "zoolog get /app --at 2199-01-01"),
+    Step(CODE, "zoolog restore /app --at 2199-01-01 --yes"),
+    Step(BYTES, "zoolog set /app yellow >&2; zoolog history /app -n 1 --template '{zxid}' > before-topic"),
+    Step(CODE, "zoolog set /app black; zoolog write later a"),
+    Step(CODE, "zoolog restore / --at $(cat before-topic) --yes", notice="warning: skipped .* of Kafka"),
+    Step(BYTES, "zoolog get /app; zoolog read later"),
+    Step(CODE, "zoolog create /cluster/link mine", notice="reserved"),
+    Step(FIELDS, "zoolog set /app white >&2; zoolog undo /app --last update --yes -o json"),
 ]
 
 RECORDS = [
@@ -89,15 +88,15 @@ RECORDS = [
     Step(COLUMNS, "zoolog group list"),
     Step(VALUES, "zoolog group list -o json"),
     Step(VALUES, "zoolog group show billing -o json"),
-    Step(BYTES, "zoolog read orders -g billing -n 1", since=3),
+    Step(BYTES, "zoolog read orders -g billing -n 1"),
     Step(CODE, "zoolog group delete billing"),
     Step(CODE, "zoolog group delete billing --yes"),
-    Step(FIELDS, "zoolog partition list -o json", since=3),
+    Step(FIELDS, "zoolog partition list -o json"),
     Step(BYTES, "zoolog write __znodes -k /produced hello >&2; zoolog get /produced"),
     Step(BYTES, "zoolog read __znodes --grep /produced -o json | grep -o '{\"key\":\"[a-z_-]*\"' | sort -u"),
-    Step(FIELDS, "zoolog topic delete-records orders --before 1 --yes -o json", since=4),
-    Step(CODE, "zoolog topic set orders retention.ms=7d", since=4),
-    Step(CODE, "zoolog link status", since=4),
+    Step(FIELDS, "zoolog topic delete-records orders --before 1 --yes -o json"),
+    Step(CODE, "zoolog topic set orders retention.ms=7d"),
+    Step(CODE, "zoolog link status"),
     Step(CODE, "zoolog topic delete orders"),
     Step(CODE, "zoolog topic delete orders --yes"),
 ]
@@ -120,19 +119,19 @@ INPUT = [
     _stored("indented", f"echo '{APPLICATION_JSON}' | sed 's/,/,\\n/g'"),
     Step(CODE, "zoolog write source -k k v"),
     Step(BYTES, "zoolog read source -o json | zoolog write copy >&2; zoolog read copy | cut -c 1-9"),
-    Step(BYTES, r"printf 'a\r\n\n' | zoolog write raw --input raw >&2; zoolog read raw", since=3),
+    Step(BYTES, r"printf 'a\r\n\n' | zoolog write raw --input raw >&2; zoolog read raw"),
 ]
 
 OPERATIONS = [
-    Step(CODE, "zoolog --version", since=1),
-    Step(CODE, "zoolog --no-such-flag", since=1),
-    Step(CODE, "zoolog serve missing.cfg", since=1),
-    Step(BYTES, "4lw ruok", since=1),
-    Step(BYTES, "4lw isro", since=1),
-    Step(NAMES, "4lw srvr", since=1),
-    Step(NAMES, "4lw conf", since=1),
-    Step(NAMES, "4lw mntr", since=1),
-    Step(NAMES, "4lw hist", since=3),
+    Step(CODE, "zoolog --version"),
+    Step(CODE, "zoolog --no-such-flag"),
+    Step(CODE, "zoolog serve missing.cfg"),
+    Step(BYTES, "4lw ruok"),
+    Step(BYTES, "4lw isro"),
+    Step(NAMES, "4lw srvr"),
+    Step(NAMES, "4lw conf"),
+    Step(NAMES, "4lw mntr"),
+    Step(NAMES, "4lw hist"),
     Step(CODE, "zoolog write t a; zoolog group seek g start t; zoolog status --wait"),
     Step(FIELDS, "zoolog status -o json"),
     Step(BYTES, "zoolog status -o json | grep -o '\"status\":\"[a-z]*\"'"),
@@ -147,11 +146,11 @@ OPERATIONS = [
     Step(CODE, "zoolog config set --unset log.retention.ms"),
     Step(FIELDS, "echo dataDir=$PWD/new > zoo.cfg; zoolog config check zoo.cfg -o json"),
     Step(CODE, "echo tickTime=soon > bad.cfg; zoolog config check bad.cfg"),
-    Step(FIELDS, "echo secret | zoolog user create ann >&2; zoolog user list -o json", since=3),
-    Step(FIELDS, "zoolog quota set --principal ann producer_byte_rate=1000 >&2; zoolog quota list -o json", since=3),
+    Step(FIELDS, "echo secret | zoolog user create ann >&2; zoolog user list -o json"),
+    Step(FIELDS, "zoolog quota set --principal ann producer_byte_rate=1000 >&2; zoolog quota list -o json"),
     Step(CODE, "GET admin:/livez"),
     Step(CODE, "GET admin:/readyz"),
-    Step(CODE, "GET admin:/readyz/isr", since=3),
+    Step(CODE, "GET admin:/readyz/isr"),
     Step(CODE, "GET admin:/missing"),
     Step(NAMES, "GET admin:/metrics"),
     Step(VALUES, "GET admin:/commands/ruok"),
@@ -167,7 +166,7 @@ OPERATIONS = [
 
 def _register(subject: str, field_type: object) -> Step:
     schema = {"type": "record", "name": "Reading", "fields": [{"name": "value", "type": field_type}]}
-    return Step(CODE, f"POST registry:/subjects/{subject}/versions {json.dumps({'schema': json.dumps(schema)})}", since=3)
+    return Step(CODE, f"POST registry:/subjects/{subject}/versions {json.dumps({'schema': json.dumps(schema)})}")
 
 
 def _first_and_next_version(subject: str, schema_id: int, versions: list[str], **fields: Any) -> tuple[Step, Step]:
@@ -180,7 +179,7 @@ def _first_and_next_version(subject: str, schema_id: int, versions: list[str], *
     def register(setup: Setup) -> Outcome:
         return setup.http("POST", f"registry:/subjects/{subject}/versions", json.dumps({"schema": versions[1], **fields}))
 
-    return Step(CODE, f"store {subject}", 3, store), Step(CODE, f"register the next version of {subject}", 3, register)
+    return Step(CODE, f"store {subject}", store), Step(CODE, f"register the next version of {subject}", register)
 
 
 def _customer(**more: object) -> str:
@@ -218,11 +217,11 @@ SCHEMAS = [
     Step(VALUES, "DELETE registry:/subjects/s-value"),
     _register("floats-value", "float"),
     Step(BYTES, """zoolog write floats --schema '{"value": 21.11111111111111}' '{"value": 0.30000000000000004}'""",
-         since=3, notice="nearest"),
-    Step(BYTES, "zoolog read floats", since=3),
+        notice="nearest"),
+    Step(BYTES, "zoolog read floats"),
     _register("unions-value", ["null", "int", "long"]),
-    Step(CODE, """zoolog write unions --schema '{"value": {"long": 5}}' '{"value": {"long": 6}}'""", since=3),
-    Step(BYTES, "zoolog read unions", since=3, notice="branch"),
+    Step(CODE, """zoolog write unions --schema '{"value": {"long": 5}}' '{"value": {"long": 6}}'"""),
+    Step(BYTES, "zoolog read unions", notice="branch"),
 ]
 
 STORED_SCHEMAS = [
@@ -266,30 +265,30 @@ CONFIGURATIONS = {
 }
 
 SCENARIOS = [
-    Scenario("znodes", {}, ZNODES, since=2),
-    Scenario("records", SMALL, RECORDS, since=2),
-    Scenario("input", {}, INPUT, since=2),
+    Scenario("znodes", {}, ZNODES),
+    Scenario("records", SMALL, RECORDS),
+    Scenario("input", {}, INPUT),
     Scenario("operations", HTTP | SMALL, OPERATIONS),
-    Scenario("schemas", REGISTRY, SCHEMAS, since=3),
-    Scenario("stored schemas", REGISTRY | {"schema.registry.parser.max.bytes": str(32 << 20)}, STORED_SCHEMAS, since=3),
+    Scenario("schemas", REGISTRY, SCHEMAS),
+    Scenario("stored schemas", REGISTRY | {"schema.registry.parser.max.bytes": str(32 << 20)}, STORED_SCHEMAS),
     Scenario("S3 without checksums", BUCKET, [
         TIERED_WRITES, Step(CODE, HAS_UPLOADS, repeats=True, logged="WARN.*s3.checksum.algorithm"),
-    ], since=3, s3=Faults(rejects_checksums=True)),
+    ], s3=Faults(rejects_checksums=True)),
     # With the default of 30 s, the two timeouts take longer than a step is repeated.
     Scenario("AWS_TIMEOUT", BUCKET, [
         Step(CODE, "find bucket -type f | grep .", repeats=True, logged="WARN.*AWS_POOL_IDLE_TIMEOUT"),
-    ], since=3, prelude="export AWS_TIMEOUT=1s AWS_POOL_IDLE_TIMEOUT=20s", s3=Faults(timeouts=2)),
+    ], prelude="export AWS_TIMEOUT=1s AWS_POOL_IDLE_TIMEOUT=20s", s3=Faults(timeouts=2)),
     Scenario("a bucket for a group", BUCKET | {"remote.log.storage.url": "file://DIRECTORY/bucket"}, [
         TIERED_WRITES,
         Step(CODE, HAS_UPLOADS, repeats=True),
         # `find` fails if the node renames a file meanwhile.
         Step(BYTES, "find bucket -printf '%y %M\\n' | sort -u", repeats=True),
-    ], since=3, prelude="umask 007; mkdir -m 2770 bucket"),
+    ], prelude="umask 007; mkdir -m 2770 bucket"),
     Scenario("a growing cluster", SMALL | {
         "node.id": "1", "controller.quorum.voters": "1@KAFKA", "listeners": "PLAINTEXT://KAFKA",
         "offsets.topic.replication.factor": "3", "transaction.state.log.replication.factor": "3",
         "transaction.state.log.num.partitions": "1",
-    }, GROWING_CLUSTER, since=3),
+    }, GROWING_CLUSTER),
     Scenario("production replication", SMALL | {
         "offsets.topic.replication.factor": "3", "transaction.state.log.replication.factor": "3",
         "transaction.state.log.min.isr": "2",
@@ -298,57 +297,6 @@ SCENARIOS = [
     *(Scenario(name, settings, WRITES) for name, settings in CONFIGURATIONS.items()),
 ]
 
-
-class Reason(Enum):
-    """The only reasons for which a result may differ from that of a release."""
-
-    WRONG_RESULT = auto()
-    SECURITY_HOLE = auto()
-    # Two releases contradict each other, and the later one holds.
-    LATER_RELEASE = auto()
-    # The release broke what worked in an earlier one, whose result is restored.
-    EARLIER_RELEASE = auto()
-
-
-WRONG_RESULT, SECURITY_HOLE, LATER_RELEASE, EARLIER_RELEASE = Reason
-PRINCIPAL_BUILDER = ("a custom principal builder: start", SECURITY_HOLE, "Ignoring the class gave clients other names.")
-
-# By release: text that only one step's name contains, why its result differs, and how.
-ACCEPTED: dict[str, list[tuple[str, Reason, str]]] = {
-    "d80a6cd": [
-        PRINCIPAL_BUILDER,
-        ("keys without effect: start", LATER_RELEASE, "Such keys cause warnings and no longer stop the start."),
-    ],
-    "eda726c": [
-        PRINCIPAL_BUILDER,
-        ("write crlf", LATER_RELEASE, "Line endings and final empty lines are removed, with a notice."),
-        ("write copy", LATER_RELEASE, "The output of `read -o json` is copied as records, with a notice."),
-        ("num.partitons", WRONG_RESULT, "A misspelled key was reported as set."),
-    ],
-    "1a9473b6": [
-        ("write binary", WRONG_RESULT, "Binary data was converted like text."),
-        *((f"write {topic} ", WRONG_RESULT, "Input that eda726c stored was rejected.") for topic in (
-            "gzip", "pairs", "marked", "cr", "application", "indented")),
-        *((step, WRONG_RESULT, "A valid key without effect rejected the whole change.") for step in (
-            "num.io.threads", "config show message.max.bytes", "background.threads")),
-        ("production replication: zoolog group", WRONG_RESULT, "A standalone node waited for brokers that do not exist."),
-        *((f"{name}: start", WRONG_RESULT, "Keys that cannot matter on this node stopped it.") for name in (
-            "revocation without TLS", "TLS plug-ins without TLS", "an ID for all SASL users")),
-        ("restore /app --at 2199", WRONG_RESULT, "A restore to a time in the future changed nothing and reported success."),
-        ("zoolog read unions", LATER_RELEASE, "A union's branch is named if the value alone is ambiguous, with a notice."),
-        ("next version of wide", SECURITY_HOLE, "Comparing large schemas could exhaust the node's memory."),
-        ("create /cluster/link", SECURITY_HOLE, "A client could create a link, which replaces znodes regardless of their ACLs."),
-    ],
-    "94253cb1": [
-        *((step, EARLIER_RELEASE, "A read could not name a time in the future.") for step in (
-            "--until 2199", "--to 2199", "get /app --at 2199")),
-        ("restore / --at", EARLIER_RELEASE, "Skipping Kafka's own znodes counted as a failure."),
-        *((step, EARLIER_RELEASE, "Numbers were not rounded to a float.") for step in ("write floats", "read floats")),
-        ("next version of customer", EARLIER_RELEASE, "A reference that the stored version has was rejected."),
-        ("S3 without checksums: find", EARLIER_RELEASE, "Every upload had a checksum header."),
-        ("AWS_TIMEOUT: find", EARLIER_RELEASE, "The variable was ignored."),
-        ("find bucket -printf", EARLIER_RELEASE, "The group of a setgid directory had no access."),
-        *((f"topics/{topic}", EARLIER_RELEASE, "The topic kept one replica.") for topic in (
-            "__consumer_offsets", "__transaction_state")),
-    ],
-}
+# The deliberate differences from the previous release: text that only one step's name contains, and what users gain.
+# The changelog has the upgrade step of each.
+CHANGED: dict[str, str] = {}

@@ -1,6 +1,6 @@
 """Runs the table of `program_table.py` against a binary, and compares the results of two binaries.
 
-`python -m released.programs BINARY COMMIT` records the results of a release.
+`python -m released.programs BINARY` records the results of the previous release.
 """
 
 import json
@@ -16,8 +16,9 @@ from harness.node import NodeError
 from harness.waiting import wait_until
 from released.program_steps import Compare, Outcome, Scenario, Setup, Step
 from released.program_table import SCENARIOS
-from released.releases import RELEASES, Release
+from released.releases import PREVIOUS, RELEASES
 
+RECORDING = Path(__file__).parent / RELEASES[PREVIOUS].directory / "programs.json"
 # How long a step or a log message may wait for background work.
 WAIT_SECONDS = 50.0
 
@@ -98,16 +99,8 @@ def _notices(step: Step, outcome: Outcome, setup: Setup) -> dict[str, list[str]]
     return {}
 
 
-def run_scenario(scenario: Scenario, binary: Path, release: Release | None = None) -> Results:
-    """Starts a node and runs the steps that a release has. A node that does not start runs none.
-
-    Without `release`, all steps run, and the results include their notices.
-    """
-    def exists(entry: Scenario | Step) -> bool:
-        return release is None or entry.since <= release.number
-
-    if not exists(scenario):
-        return {}
+def run_scenario(scenario: Scenario, binary: Path, is_released: bool) -> Results:
+    """Starts a node and runs the steps. A node that does not start runs none. The results of a release have no notices."""
     with (
         tempfile.TemporaryDirectory(prefix="zoolog-programs-") as directory,
         closing(Setup(scenario, binary, Path(directory))) as setup,
@@ -117,18 +110,18 @@ def run_scenario(scenario: Scenario, binary: Path, release: Release | None = Non
         except NodeError:
             return {f"{scenario.name}: start": {"code": 1, "facts": []}}
         results: Results = {f"{scenario.name}: start": {"code": 0, "facts": []}}
-        for step in filter(exists, scenario.steps):
+        for step in scenario.steps:
             outcome = _execute(step, setup)
-            notices = {} if release else _notices(step, outcome, setup)
+            notices = {} if is_released else _notices(step, outcome, setup)
             results[f"{scenario.name}: {step.text}"] = {
                 "code": outcome.code, "facts": facts(outcome.output, step.compare), **notices}
         results[f"{scenario.name}: stop"] = {"code": setup.node.stop(), "facts": []}
     return results
 
 
-def run(binary: Path, release: Release | None = None) -> Results:
+def run(binary: Path, is_released: bool = False) -> Results:
     """The results of the whole table, for a released binary or else for the one under test."""
-    return {name: result for scenario in SCENARIOS for name, result in run_scenario(scenario, binary, release).items()}
+    return {name: result for scenario in SCENARIOS for name, result in run_scenario(scenario, binary, is_released).items()}
 
 
 def differences(released: Results, current: Results) -> dict[str, str]:
@@ -147,19 +140,13 @@ def differences(released: Results, current: Results) -> dict[str, str]:
     return found
 
 
-def recording(release: Release) -> Path:
-    """The file with the recorded results of a release."""
-    return Path(__file__).parent / release.directory / "programs.json"
-
-
 def main() -> None:
     """Records a release, one step in each line."""
-    binary, commit = sys.argv[1:]
-    release = RELEASES[commit]
-    results = run(Path(binary).resolve(), release)
+    (binary,) = sys.argv[1:]
+    results = run(Path(binary).resolve(), is_released=True)
     lines = (f"{json.dumps(name)}: {json.dumps(result)}" for name, result in results.items())
-    recording(release).parent.mkdir(exist_ok=True)
-    recording(release).write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")
+    RECORDING.parent.mkdir(exist_ok=True)
+    RECORDING.write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")
 
 
 if __name__ == "__main__":

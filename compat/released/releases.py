@@ -1,4 +1,4 @@
-"""The released commits. xtask/src/upgrade.rs builds them."""
+"""The released commits."""
 
 from dataclasses import dataclass
 
@@ -7,8 +7,6 @@ from dataclasses import dataclass
 class Release:
     """A released commit."""
 
-    # Its position in the order of releases, from 1.
-    number: int
     # The highest cluster level that it supports. Several releases and the checkout can have the same level.
     level: int
     # The directory with the data and the results that it has written.
@@ -16,8 +14,11 @@ class Release:
 
 
 RELEASES = {
-    "d80a6cd": Release(1, level=1, directory="0.1.0"),
-    "eda726c": Release(2, level=2, directory="0.1.0-eda726c"),
-    "1a9473b6": Release(3, level=3, directory="0.2.0"),
-    "94253cb1": Release(4, level=4, directory="0.3.0"),
+    "d80a6cd": Release(level=1, directory="0.1.0"),
+    "eda726c": Release(level=2, directory="0.1.0-eda726c"),
+    "1a9473b6": Release(level=3, directory="0.2.0"),
+    "94253cb1": Release(level=4, directory="0.3.0"),
+    "b0c6917f": Release(level=5, directory="0.4.0"),
 }
+# The release from which rolling upgrades work, and one whose nodes are refused. xtask/src/upgrade.rs builds both.
+PREVIOUS, REFUSED = "b0c6917f", "94253cb1"

@@ -7,7 +7,7 @@ import pytest
 from harness.command import Zoolog
 from harness.node import from_environment
 from released import data_dirs, level3, listing
-from released.releases import RELEASES
+from released.releases import PREVIOUS, RELEASES
 from released.test_upgrade import give_roles, marks_of, release, replace
 from schemas import support
 
@@ -68,14 +68,12 @@ def test_the_bucket_of_a_release_is_restored(expected, tmp_path):
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize("commit", [commit for commit, it in RELEASES.items() if it.level >= 3])
-def test_uploads_and_backups_continue_through_a_rolling_upgrade(commit, tmp_path):
-    data_dirs.unpack(data_dirs.HERE / RELEASES[commit].directory / level3.ARCHIVE, tmp_path)
-    old, end = release(commit), 60
+def test_uploads_and_backups_continue_through_a_rolling_upgrade(tmp_path):
+    data_dirs.unpack(data_dirs.HERE / RELEASES[PREVIOUS].directory / level3.ARCHIVE, tmp_path)
+    old, end = release(PREVIOUS), 60
     with level3.cluster_in(tmp_path, old) as cluster:
         zoolog = level3.client(cluster)
-        if RELEASES[commit].level >= 4:
-            level3.take_over(cluster)
+        level3.take_over(cluster)
         # The first node goes back once, after it has used the bucket.
         for number, binary in ((1, None), (1, old), (1, None), (2, None), (3, None)):
             replace(cluster, number, binary)

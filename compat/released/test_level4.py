@@ -17,7 +17,7 @@ from moving.servers import succeeded, zoolog
 from released import data_dirs, level3
 from released.contents import SESSION_MS
 from released.level4 import links, migrations, states, timelines
-from released.releases import RELEASES
+from released.releases import PREVIOUS, RELEASES
 from released.test_upgrade import release
 from transactions import clients as transactions
 
@@ -33,11 +33,12 @@ def archive_of(commit, name):
 
 
 def each_state(name, fast, without=None):
-    """Parametrizes a test with the states in each release's archive. All except `fast` are marked `long`."""
+    """Parametrizes a test with the states in each release's archive. All but the oldest one's `fast` are marked `long`."""
     return pytest.mark.parametrize(("archive", "state"), [
-        pytest.param(archive, state, id=f"{archive.parents[1].name}-{state}", marks=[] if state in fast else [pytest.mark.long])
-        for archive in (archive_of(commit, name) for commit in COMMITS)
-        for state in states.listing(archive) if state != without])
+        pytest.param(
+            archive_of(commit, name), state, id=f"{RELEASES[commit].directory}-{state}",
+            marks=[] if state in fast and commit == COMMITS[0] else [pytest.mark.long])
+        for commit in COMMITS for state in states.listing(archive_of(commit, name)) if state != without])
 
 
 def assert_records(cluster, expected):
@@ -102,7 +103,7 @@ def test_a_link_continues_until_it_is_finalized(archive, state, tmp_path):
 @pytest.mark.long
 @pytest.mark.parametrize("first", ["source", "target"])
 @pytest.mark.parametrize("state", ["following", "forwarding", "promoted"])
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("commit", [PREVIOUS])
 def test_linked_clusters_are_upgraded_one_at_a_time(commit, state, first, tmp_path):
     old, records = release(commit), states.unpack(archive_of(commit, links.ARCHIVE), state, tmp_path)["records"]
     with links.pair_in(tmp_path, old) as pair:
@@ -118,7 +119,7 @@ def test_linked_clusters_are_upgraded_one_at_a_time(commit, state, first, tmp_pa
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("commit", [PREVIOUS])
 def test_a_link_switches_at_each_step_of_a_rolling_upgrade_and_of_its_rollback(commit):
     old, records = release(commit), []
     with closing(ZoologCluster(binary=old)) as source, closing(ZoologCluster(3, binary=old)) as target:
@@ -128,9 +129,6 @@ def test_a_link_switches_at_each_step_of_a_rolling_upgrade_and_of_its_rollback(c
         switches = {"forwarding": links.PROMOTE, "promoted": ("link", "demote", "--yes")}
         for number, binary in ((1, None), (1, old), (1, None), (2, None), (3, None)):
             state = target.status()["state"]
-            if number == 3:
-                target.cli.fails(1, "link", "update", "--delete-delay", "5m")
-                assert not target.status().get("source_brokers")
             target.terminate(number)
             target.nodes[number].binary = binary
             target.start_node(number)
@@ -147,7 +145,7 @@ def test_a_link_switches_at_each_step_of_a_rolling_upgrade_and_of_its_rollback(c
 
 @pytest.mark.long
 @pytest.mark.parametrize("state", ["following", "paused", "promoted-with-znodes", "failed-over"])
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("commit", [PREVIOUS])
 def test_a_standby_with_znodes_keeps_its_state_through_a_rolling_upgrade(commit, state):
     old, records = release(commit), []
     with closing(ZoologCluster(binary=old)) as source, closing(ZoologCluster(3, binary=old)) as target:
@@ -219,7 +217,7 @@ def test_a_migration_from_zookeeper_is_completed(archive, state, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("commit", [PREVIOUS])
 def test_the_fence_of_an_old_host_holds_until_it_is_removed(commit, tmp_path):
     old, expected = ensemble_on(archive_of(commit, migrations.ZOOKEEPER_ARCHIVE), "old-host-fenced", tmp_path)
     with closing(old), closing(NewHosts(old)) as new:
@@ -233,7 +231,7 @@ def test_the_fence_of_an_old_host_holds_until_it_is_removed(commit, tmp_path):
 
 @pytest.mark.long
 @pytest.mark.parametrize("state", ["replaced", "new-hosts-promoted"])
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("commit", [PREVIOUS])
 def test_a_rollback_to_apache_zookeeper_stays_possible(commit, state, tmp_path):
     ensemble, expected = ensemble_on(archive_of(commit, migrations.ZOOKEEPER_ARCHIVE), state, tmp_path)
     with closing(ensemble):
@@ -249,7 +247,7 @@ def test_a_rollback_to_apache_zookeeper_stays_possible(commit, state, tmp_path):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("commit", COMMITS)
+@pytest.mark.parametrize("commit", [PREVIOUS])
 def test_nodes_are_upgraded_while_a_migration_is_open(commit, tmp_path, monkeypatch):
     old = release(commit)
     ensemble, expected = ensemble_on(archive_of(commit, migrations.ZOOKEEPER_ARCHIVE), "replaced", tmp_path)

@@ -1,4 +1,4 @@
-"""Programs written against a release keep working: the table of `program_table.py` gives the results that each release gave."""
+"""Programs written against the previous release keep working: the table of `program_table.py` gives the results that it gave."""
 
 import json
 
@@ -8,8 +8,8 @@ from harness.node import from_environment
 from harness.paths import server_binary
 from released import programs
 from released.program_steps import Compare
-from released.program_table import ACCEPTED, Reason
-from released.releases import RELEASES
+from released.program_table import CHANGED
+from released.releases import PREVIOUS
 from released.test_upgrade import release
 
 pytestmark = pytest.mark.timeout(600)
@@ -22,42 +22,31 @@ def current():
     return programs.run(server_binary())
 
 
-def recorded(commit):
-    return json.loads(programs.recording(RELEASES[commit]).read_text())
+def recorded():
+    return json.loads(programs.RECORDING.read_text())
 
 
-def matches_a_release(commits, name, current):
-    results = (recorded(commit).get(name) for commit in commits)
-    return any(result and not programs.differences({name: result}, current) for result in results)
-
-
-def check(commit, released, current):
-    found, failures, commits = programs.differences(released, current), [], list(RELEASES)
-    position = commits.index(commit)
-    others = {Reason.EARLIER_RELEASE: commits[:position], Reason.LATER_RELEASE: commits[position + 1:]}
-    for text, reason, _ in ACCEPTED[commit]:
+def check(released, current):
+    found, failures = programs.differences(released, current), []
+    for text in CHANGED:
         names = [name for name in found if text in name]
-        if len(names) != 1:
-            failures.append(f"{text}\n    an accepted difference must match exactly one step, but matches {names}")
-        elif reason not in others or matches_a_release(others[reason], names[0], current):
+        if len(names) == 1:
             del found[names[0]]
         else:
-            found[names[0]] += f"; none of the releases {others[reason]} has this result"
+            failures.append(f"{text}\n    a deliberate difference must match exactly one step, but matches {names}")
     failures += [f"{name}\n    {difference}" for name, difference in found.items()]
     assert not failures, "\n".join(failures)
 
 
-@pytest.mark.parametrize("commit", RELEASES)
-def test_results_match_the_recorded_ones(commit, current):
-    check(commit, recorded(commit), current)
+def test_results_match_the_recorded_ones(current):
+    check(recorded(), current)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("commit", RELEASES)
-def test_results_match_those_of_the_released_binary(commit, current):
-    released = programs.run(release(commit), RELEASES[commit])
-    assert released.keys() == recorded(commit).keys(), "the table has changed; record the releases again"
-    check(commit, released, current)
+def test_results_match_those_of_the_released_binary(current):
+    released = programs.run(release(PREVIOUS), is_released=True)
+    assert released.keys() == recorded().keys(), "the table has changed; record the release again"
+    check(released, current)
 
 
 def test_each_notice_is_printed_once(current):
@@ -67,7 +56,7 @@ def test_each_notice_is_printed_once(current):
 
 
 def test_every_step_is_recorded(current):
-    assert current.keys() <= {name for commit in RELEASES for name in recorded(commit)}
+    assert current.keys() <= recorded().keys()
 
 
 @pytest.mark.parametrize(("compare", "old", "extended", "broken"), [

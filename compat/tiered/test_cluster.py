@@ -6,7 +6,6 @@ from pathlib import Path
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 from disks.nodes import DISK_BYTES, small_disk
-from released.test_upgrade import release
 
 from harness.bucket import Bucket
 from harness.waiting import wait_until
@@ -103,35 +102,3 @@ def test_disks_that_fill_during_an_outage_are_freed_after_it(bucket: Bucket, tmp
         total = DISK_BYTES // RECORD_BYTES + 100
         cluster.produce(range(count, total), cluster.producer())
         assert read(cluster.consumer()) == list(range(total))
-
-
-@pytest.mark.long
-def test_tiering_is_rejected_until_the_upgrade_ends(bucket: Bucket) -> None:
-    old, cluster = release("eda726c"), TieredCluster(bucket)
-    for node in cluster.nodes.values():
-        node.binary = old
-        node.settings |= dict.fromkeys(bucket.settings)
-
-    def upgrade(number: int) -> None:
-        assert cluster.terminate(number) == 0
-        cluster.nodes[number].binary = None
-        cluster.nodes[number].settings |= bucket.settings
-        cluster.start_node(number)
-        cluster.zoolog("status", "--wait")
-
-    enable: dict[str, object] = {"of": {"topic": TOPIC}, "name": "remote.storage.enable", "value": "true"}
-    with cluster:
-        cluster.create(TIERED | {"remote.storage.enable": "false"})
-        upgrade(1)
-        upgrade(2)
-        cluster.produce(range(50))
-        assert "Finish the rolling upgrade" in cluster.console("setting/set", 1, "admin", 400, **enable)["error"]
-        cluster.console("setting/set", 3, "admin", 400, **enable)
-        with pytest.raises(KafkaException, match="INVALID_CONFIG"):
-            cluster.create(topic="new")
-        assert bucket.objects(".meta") == []
-        upgrade(3)
-        wait_until(lambda: "\nzoolog_cluster_level 5\n" in cluster.http("/metrics"), WAIT, every=0.2)
-        cluster.console("setting/set", 1, "admin", 200, **enable)
-        cluster.wait_tiered(40)
-        assert read(cluster.consumer()) == list(range(50))

@@ -5,7 +5,6 @@ import os
 from pathlib import Path
 
 import pytest
-from released.test_upgrade import release
 
 from harness.bucket import Bucket
 from harness.command import Zoolog
@@ -97,19 +96,3 @@ def test_a_rolling_restart_turns_encryption_on(bucket: Bucket, tmp_path: Path) -
         wait_until(cluster.leader, WAIT)
         write_secret(cluster, bucket, "/secret")
         cluster.zoolog("status", "--wait")
-
-
-@pytest.mark.long
-def test_a_node_with_a_key_writes_no_backups_until_the_upgrade_ends(bucket: Bucket, tmp_path: Path) -> None:
-    keys, cluster = key_file(tmp_path / "keys"), TieredCluster(bucket, settings={INTERVAL: 100})
-    for node in cluster.nodes.values():
-        node.binary = release("1a9473b6")
-    with cluster:
-        for number in cluster.ids:
-            if number > 1:
-                wait_problem(cluster, "node 1: cannot back up .* Encrypted backups need cluster level 4")
-                assert "backup/encrypted" not in bucket.objects()
-            cluster.nodes[number].binary = None
-            restart(cluster, number, keys)
-        cluster.zoolog("status", "--wait")
-        write_secret(cluster, bucket, "/secret")

@@ -25,7 +25,7 @@ def with_sasl(settings, plaintext, address):
 
 @pytest.mark.parametrize(("kind", "refusal"), [
     ("zoolog", "is not hanging"),
-    # Like Zoolog 0.3.0, this leader cannot make the check.
+    # Like Apache Kafka, this leader cannot make the check.
     pytest.param("kafka-4.3.1", "may not describe all transactional IDs", marks=pytest.mark.long),
 ])
 @pytest.mark.usefixtures("new_node")

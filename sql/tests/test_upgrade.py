@@ -41,9 +41,7 @@ def test_stored_jobs_keep_their_state_and_their_output_format(jobs, version):
         assert version1.output(jobs, name) == job["output"] != []
 
 
-def test_a_new_job_has_the_oldest_version_that_can_run_it(jobs):
-    topic = jobs.topic([Record({"n": 1})])
-    for column, expected in [("n", {"version", "table"}), ("lag(n) OVER (ORDER BY n) AS m", {"version", "relation"})]:
-        name = fresh()
-        jobs(f"CREATE STREAM {name} AS SELECT {column} FROM {topic}")
-        assert json.loads(jobs.run("get", f"/streams/jobs/{name}").stdout)["output"].keys() == expected
+def test_a_new_job_has_the_current_version(jobs):
+    topic, name = jobs.topic([Record({"n": 1})]), fresh()
+    jobs(f"CREATE STREAM {name} AS SELECT n FROM {topic}")
+    assert json.loads(jobs.run("get", f"/streams/jobs/{name}").stdout)["output"]["version"] == 3

@@ -6,15 +6,12 @@ use anyhow::{Context, Result};
 
 use crate::{compat, process, programs, toolbox, upgrade};
 
-/// compat/kubernetes/test_lifecycle.py names this release too.
-const PREVIOUS: &str = "1a9473b6";
-
 /// Runs the suite; `arguments` are for pytest.
 pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
     programs::kubernetes(root)?;
     let releases = toolbox::target(root).join("releases");
-    upgrade::build(root, &releases, PREVIOUS)
-        .with_context(|| format!("cannot build the release {PREVIOUS}"))?;
+    upgrade::build(root, &releases, upgrade::PREVIOUS)
+        .with_context(|| format!("cannot build the release {}", upgrade::PREVIOUS))?;
     compat::build_server_under_test(root)?;
     let mut pytest = compat::python(root, &toolbox::python(root)?);
     pytest.env("ZOOLOG_RELEASES", &releases).args(["-m", "pytest", "--capture=no", "kubernetes"]);

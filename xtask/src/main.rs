@@ -82,7 +82,7 @@ enum Command {
     },
     /// Build each released commit, and upgrade three nodes from it under load
     Upgrade {
-        /// Arguments for pytest, such as -k eda726c
+        /// Arguments for pytest, such as -k rolling
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         pytest: Vec<String>,
     },

@@ -1,5 +1,5 @@
 //! Exclusive locks on files. On Linux, flock(2) and fcntl(2) locks do not see each other, so both are held: Java uses the second kind,
-//! and version 0.1.0 of this program the first.
+//! and other programs the first.
 #![allow(unsafe_code, reason = "rustix has no open file description locks")]
 use std::fs;
 use std::io;

@@ -39,7 +39,7 @@ pub use partition::{
     Appended, ImportError, LinkMode, MirrorPosition, Partition, PartitionRead, ReadOptions, Reader,
     error_code,
 };
-pub use partitions::{HangingCall, HangingCalls, Partitions};
+pub use partitions::{HangingCall, HangingCalls, Partitions, PartitionsFile};
 pub use produce::PendingProduce;
 pub use replication::{
     AlteredIsr, FollowerSession, InSyncReplicas, PeerBrokers, SessionPartition, UnreportedLogs,

@@ -19,3 +19,6 @@ pub mod zookeeper;
 
 pub use access::{Access, KafkaLogin, TIMEOUT_DEFAULT, ZooKeeperLogin, parse_servers, system_authorities};
 pub use error::Error;
+
+/// Why Apache's servers cannot execute a request that only Zoolog has.
+const REQUIRES_ZOOLOG: &str = "this command requires Zoolog on the server";

@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use crate::output::{note, warn};
 use crate::target::Context;
-use client::kafka::{BalancerQuery, Cluster, Kafka};
+use client::kafka::{Cluster, Kafka};
 use futures_util::future::join_all;
 use health::{Facts, Finding, Severity, Survey, cause};
 use serde_json::{Map, Value, json};
@@ -74,26 +74,6 @@ pub(crate) async fn announce_stalled_uploads(kafka: &Kafka, cluster: &Cluster) {
 pub(crate) fn warn_of_offline_coordinators(cluster: &Cluster, topic: &str, entries: &str) {
     if cluster.topic(topic).is_ok_and(|topic| topic.partitions.iter().any(|it| it.leader < 0)) {
         warn(format!("{entries} may be missing, because {topic} has offline partitions"));
-    }
-}
-
-/// Takes the states that operators have set from the controller if the survey lacks them, as one from Zoolog 0.3.0 does.
-pub(crate) async fn add_desired_states(kafka: &Kafka, cluster: &Cluster, facts: &mut Facts) {
-    let controller =
-        cluster.address_of(cluster.controller).filter(|_| !facts.is_unavailable(cluster.controller));
-    let is_needed = |it: &&mut Survey| {
-        it.is_current()
-            && !it.members.is_empty()
-            && it.members.iter().all(|member| member.desired_state.is_none())
-    };
-    let Some((survey, controller)) = facts.survey.as_mut().filter(is_needed).zip(controller) else { return };
-    let client = kafka.clone().with_timeout(crate::status::TIMEOUT);
-    let report =
-        client.at(controller.clone()).query_balancer(BalancerQuery::Status).await.unwrap_or_default();
-    let report: Value = serde_json::from_slice(&report).unwrap_or_default();
-    for member in &mut survey.members {
-        let node = crate::balance::items(&report, "nodes").iter().find(|node| node["node"] == member.id);
-        member.desired_state = node.and_then(|node| node["state"].as_str()).map(str::to_owned);
     }
 }
 

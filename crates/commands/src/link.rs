@@ -362,8 +362,6 @@ async fn show_status(
 
 /// How far a wait may exceed its limit if the copy appears complete. The confirmation needs the next poll of the source's metadata.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
-/// The exact lag that is assumed for a server of 0.3.0, which does not report it: twice the interval of its metadata polls.
-const ASSUMED_LAG_MS: u64 = 4_000;
 /// How long a status may still show what an operator has just changed.
 const STATUS_DELAY: Duration = Duration::from_secs(3);
 
@@ -396,18 +394,12 @@ fn needs_operator(status: &Value) -> Option<&'static str> {
 
 /// Whether the copy has everything that the source had when the wait began.
 fn has_caught_up(status: &Value, waited: Duration) -> bool {
-    // A server of 0.3.0 does not report the lag of the metadata, so only its errors and its pause show that a poll is missing.
-    let has_metadata = match status.get("exact_metadata_lag_ms") {
-        Some(lag_ms) => is_within(lag_ms.as_u64(), waited),
-        None => status["is_paused"] != true && items(status, "errors").is_empty(),
-    };
-    has_metadata && has_records(status, waited)
+    is_within(status["exact_metadata_lag_ms"].as_u64(), waited) && has_records(status, waited)
 }
 
 /// Whether the copy has the topics, records and znodes that the source had when the wait began.
 fn has_records(status: &Value, waited: Duration) -> bool {
-    let exact_lag_ms = status.get("exact_lag_ms").map_or(Some(ASSUMED_LAG_MS), Value::as_u64);
-    shows_no_older_lag(status, waited) && is_within(exact_lag_ms, waited)
+    shows_no_older_lag(status, waited) && is_within(status["exact_lag_ms"].as_u64(), waited)
 }
 
 /// Whether a lag is known and began after the wait, with a margin for changes that are still propagating within the source.
@@ -465,7 +457,7 @@ mod tests {
             json!({"state": "following", "lag_records": 0, "lag_ms": 0, "partitions": [partition]});
         let after = |status: &Value, ms| has_caught_up(status, Duration::from_millis(ms));
         assert!(shows_no_older_lag(&status, POLL_INTERVAL), "a short limit is extended");
-        assert_eq!([1_000, 4_250].map(|ms| after(&status, ms)), [false, true], "a server of 0.3.0");
+        status["exact_metadata_lag_ms"] = 0.into();
         status["exact_lag_ms"] = Value::Null;
         assert!(!after(&status, 60_000));
         status["exact_lag_ms"] = 1_500.into();
@@ -484,9 +476,5 @@ mod tests {
         assert!(has_caught_up_with("exact_metadata_lag_ms", json!(4_000)));
         assert!(!has_caught_up_with("exact_metadata_lag_ms", json!(6_000)));
         assert!(!has_caught_up_with("exact_metadata_lag_ms", Value::Null));
-        // A server of 0.3.0.
-        assert!(has_caught_up_with("errors", json!([])));
-        assert!(!has_caught_up_with("errors", json!(["cannot copy group offsets"])));
-        assert!(!has_caught_up_with("is_paused", json!(true)));
     }
 }

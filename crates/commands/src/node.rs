@@ -103,9 +103,6 @@ async fn list(context: &mut Context) -> Result<Vec<Value>, Failure> {
         }
         None => kafka.quorum().await?,
     };
-    if let Some(cluster) = &cluster {
-        diagnosis::add_desired_states(&kafka, cluster, &mut facts).await;
-    }
     facts.survey = facts.survey.or(quorum.as_ref().map(|quorum| quorum.survey(&[])));
     facts.metadata = cluster.as_ref().map(|cluster| cluster.health_facts(|_| 0));
     facts

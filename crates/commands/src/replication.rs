@@ -44,7 +44,7 @@ pub(crate) async fn plan(kafka: &Kafka, name: &str, factor: usize) -> Result<Tar
         )));
     }
     let mut cluster = kafka.cluster().await?;
-    // Apache Kafka and older nodes have no balancer, and therefore no draining nodes.
+    // Apache Kafka has no balancer, and therefore no draining nodes.
     let report = kafka.query_balancer(BalancerQuery::Status).await.unwrap_or_default();
     let report: serde_json::Value = serde_json::from_slice(&report).unwrap_or_default();
     for node in report["nodes"].as_array().into_iter().flatten() {

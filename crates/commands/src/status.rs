@@ -164,7 +164,6 @@ pub(crate) async fn check_kafka(
     let reports = cluster.brokers.iter().map(async |it| (it.id, kafka.verified_report(&cluster, it).await));
     let (reports, levels) = tokio::join!(join_all(reports), kafka.levels(&cluster));
     facts.reports.extend(reports);
-    diagnosis::add_desired_states(kafka, &cluster, facts).await;
     if facts.survey.is_none() {
         let configured = levels.as_ref().map_or(&[][..], |levels| &levels.configured_voters);
         match kafka.quorum().await {

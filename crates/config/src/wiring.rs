@@ -52,7 +52,7 @@ pub fn settings(mut config: NodeConfig) -> Settings {
         jaas: config.jaas,
         kerberos: KERBEROS,
         cluster_size: config.cluster.size,
-        supported_level: node::ClusterLevel::LATEST,
+        supported_level: node::ClusterLevel::CURRENT,
         broker_runtime: None,
         bucket: None,
         broker: config.broker,

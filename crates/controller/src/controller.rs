@@ -10,14 +10,14 @@ use crate::event_loop::Command;
 use crate::incarnation::Incarnation;
 use crate::layout::OfflineReplicas;
 use crate::lease::Lease;
-use crate::level::{ClusterLevel, MemberLevel};
+use crate::level::ClusterLevel;
 use crate::topic_check::TreeSyncs;
 use crate::view::ClusterView;
 use arc_swap::ArcSwapOption;
 use base::{Mutex, World};
 use ensemble::Coordinator;
 use log::id::{format_id, random_id};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -52,7 +52,7 @@ pub struct ControllerOptions {
     pub cluster_id: Option<String>,
     /// The broker epoch under which all log directories were closed, if the last shutdown was clean.
     pub clean_shutdown_epoch: Option<i64>,
-    /// [`ClusterLevel::LATEST`], unless a test lets the node stand in for an older version.
+    /// [`ClusterLevel::CURRENT`], unless a test lets the node stand in for the previous release.
     pub supported_level: ClusterLevel,
 }
 
@@ -71,8 +71,6 @@ pub(crate) struct Shared {
     pub(crate) offline: watch::Sender<OfflineReplicas>,
     /// The replicas of this broker that have no space for new records.
     pub(crate) full: watch::Sender<OfflineReplicas>,
-    /// The levels that this node found for brokers that report none.
-    pub(crate) probed: watch::Sender<BTreeMap<i32, MemberLevel>>,
     pub(crate) unclean_elections: base::Counter,
     /// Whether this process has taken a block of producer IDs.
     pub(crate) has_producer_ids: AtomicBool,
@@ -119,7 +117,6 @@ impl Controller {
             brokers_expected: AtomicUsize::new(1),
             offline: watch::Sender::default(),
             full: watch::Sender::default(),
-            probed: watch::Sender::default(),
             balancer: BalancerShared::default(),
             stopping: watch::Sender::new(false),
             stopped: watch::Sender::new(false),
@@ -218,7 +215,6 @@ impl Shared {
             // The sender lives in `self`, so waiting can't fail.
             _ = stopping.wait_for(|stopping| *stopping) => {}
             () = self.sessions(connect, &mut commands) => {}
-            () = self.record_levels() => {}
         }
         if let Some(coordinator) = self.coordinator.load_full() {
             let withdrawal = self.withdraw(&**coordinator);

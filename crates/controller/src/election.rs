@@ -6,7 +6,6 @@
 //! leader until its replicas have reported their logs: see `recovery`.
 use crate::evidence::{Evidence, IsrTransition};
 use crate::layout::PartitionState;
-use crate::level::ClusterLevel;
 use crate::recovery::{Choice, Obstacle, Recovery};
 use crate::view::{BrokerView, ClusterView, PartitionView, TopicView};
 use std::collections::{BTreeMap, BTreeSet};
@@ -128,10 +127,9 @@ impl ElectionContext<'_> {
         );
         let min_isr = usize::try_from(topic.config.min_insync_replicas).unwrap_or(0);
         let has_restarted = |id: &i32| self.is_live(*id, partition) && !self.is_steady(*id, partition);
-        let keeps_elr = self.view.level >= ClusterLevel::ELIGIBLE_LEADERS
-            && (isr.len() < min_isr.max(2)
-                || !partition.evidence.elr.is_empty()
-                || partition.isr.iter().any(has_restarted));
+        let keeps_elr = isr.len() < min_isr.max(2)
+            || !partition.evidence.elr.is_empty()
+            || partition.isr.iter().any(has_restarted);
         let evidence = match &*topic.name == ensemble::ZNODES_TOPIC {
             // The quorum tracks the replicas of the znode log.
             true => Evidence::default(),
@@ -197,13 +195,11 @@ impl ElectionContext<'_> {
     /// The state with the leader that the reports have led to.
     fn recovered(&self, topic: &TopicView, partition: &PartitionView, choice: Choice) -> PartitionState {
         base::mark!("controller.election_by_evidence");
-        let Choice { leader, isr, is_compared, deletion } = choice;
+        let Choice { leader, isr, deletion } = choice;
         debug_assert!(isr.contains(&leader), "leader {leader} is not in the ISR {isr:?}");
-        let mut state = match is_compared {
-            // The other candidates stay on record: the leader may lose its disk before they have rejoined the ISR.
-            true => self.successor(topic, partition, (leader, partition.leader_epoch.saturating_add(1)), isr),
-            false => self.unproven(partition, leader, isr, partition.recovering),
-        };
+        // The other candidates stay on record: the leader may lose its disk before they have rejoined the ISR.
+        let mut state =
+            self.successor(topic, partition, (leader, partition.leader_epoch.saturating_add(1)), isr);
         // The recorded one wins among equal offsets.
         state.evidence.deletion =
             deletion.into_iter().chain(state.evidence.deletion).max_by_key(|it| it.offset);

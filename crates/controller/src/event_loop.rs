@@ -151,8 +151,7 @@ impl<'a> EventLoop<'a> {
         if elected.is_some() {
             shared.purge_config_changes(&*coordinator).await?;
         }
-        let level = shared.options.supported_level;
-        let follower = ViewBuilder::start(config.node_id, config.clone(), level, coordinator.clone()).await?;
+        let follower = ViewBuilder::start(config.node_id, config.clone(), coordinator.clone()).await?;
         let mut live = EventLoop {
             shared,
             coordinator,

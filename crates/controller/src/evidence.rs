@@ -8,7 +8,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The field `evidence` of a partition's state. Kafka's tools and version 0.1.0 ignore it.
+/// The field `evidence` of a partition's state. Kafka's tools ignore it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evidence {
     /// The eligible leader replicas. While logs are compared, they include the last ISR.
@@ -58,7 +58,7 @@ pub struct LogReport {
     pub broker_epoch: i64,
     /// Where the log begins and ends.
     pub log: LogExtent,
-    /// Its log start offset, which the election records if a member of the new ISR has a lower one. From cluster level 5 on.
+    /// Its log start offset, which the election records if a member of the new ISR has a lower one.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub deletion: Option<RecordedDeletion>,
     /// The replica is in the ELR, and its broker has not crashed since the replica left the ISR.

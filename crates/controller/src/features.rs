@@ -1,7 +1,6 @@
 //! The levels of the features that the whole cluster has agreed on (KIP-584), and their znode `/feature`.
 //!
-//! A cluster without the znode has the highest levels that its cluster level allows. In the znode, as in Kafka, a feature that isn't named has level 0.
-use crate::level::ClusterLevel;
+//! A cluster without the znode has the highest levels. In the znode, as in Kafka, a feature that isn't named has level 0.
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -24,7 +23,7 @@ pub struct Features {
     pub streams_version: i16,
     /// 1: records of transactions with tagged fields. 2: an epoch for each transaction (KIP-890).
     pub transaction_version: i16,
-    /// Grows with every change: the zxid that wrote the znode, or 0 without one. -1 while the cluster level allows no features.
+    /// Grows with every change: the zxid that wrote the znode, or 0 without one.
     pub epoch: i64,
 }
 
@@ -40,11 +39,6 @@ impl Features {
         epoch: i64,
     ) -> Features {
         Features { group_version, share_version, streams_version, transaction_version, epoch }
-    }
-
-    /// These levels as far as the cluster level allows them.
-    pub(crate) fn limited_to(self, level: ClusterLevel) -> Features {
-        if level < ClusterLevel::TRANSACTIONS { Features::of([0; 4], -1) } else { self }
     }
 
     /// Each feature's name and level.

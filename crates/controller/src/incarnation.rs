@@ -42,7 +42,7 @@ pub(crate) struct Incarnation {
 }
 
 impl Controller {
-    /// How a broker last registered. The 0.1.0 releases do not record this.
+    /// How a broker last registered, if that is recorded.
     pub async fn last_registration(&self, id: i32) -> Option<LastRegistration> {
         let path = layout::incarnation_path(id);
         let (data, _) = self.coordinator().ok()?.get(&path).await.ok()??;

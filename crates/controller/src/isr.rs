@@ -10,7 +10,6 @@ use crate::controller::Controller;
 use crate::evidence::{Evidence, IsrTransition, RecordedDeletion};
 use crate::fenced_writes::topic_exists;
 use crate::layout::{self, PartitionState};
-use crate::level::ClusterLevel;
 use crate::view::ClusterView;
 use ensemble::{Coordinator, CoordinatorError, Write, Written};
 use std::collections::BTreeMap;
@@ -160,7 +159,7 @@ async fn prepare(
     let evidence = match resigns {
         true => after_resignation(&state.evidence, transition, node_id),
         false => {
-            let keeps_elr = change.is_below_min_isr && view.level >= ClusterLevel::ELIGIBLE_LEADERS;
+            let keeps_elr = change.is_below_min_isr;
             Evidence { deletion: change.deletion, ..state.evidence.after(transition, |_| keeps_elr) }
         }
     };

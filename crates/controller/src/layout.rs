@@ -123,7 +123,7 @@ pub const CONTROLLER: &str = "/controller";
 /// The controller's generation, decimal text.
 pub const CONTROLLER_EPOCH: &str = "/controller_epoch";
 pub const CLUSTER_ID: &str = "/cluster/id";
-/// The cluster level and the last known level of each member.
+/// The quorum leader's copy of the cluster level.
 pub const CLUSTER_LEVEL: &str = "/cluster/level";
 /// Parent of the records of each broker's last registration, by which a clean shutdown is recognized.
 pub const INCARNATIONS: &str = "/cluster/incarnations";
@@ -225,8 +225,8 @@ pub(crate) fn acl_parents() -> Vec<String> {
     acl_roots().flat_map(|root| ResourceType::VALUES.iter().map(move |it| format!("{root}/{it}"))).collect()
 }
 
-/// Whether the pattern's name must be URL-encoded. Nodes below cluster level 3 ignore the ACLs of such a pattern.
-pub fn is_acl_name_encoded(pattern: &ResourcePattern) -> bool {
+/// Whether the pattern's name must be URL-encoded.
+fn is_acl_name_encoded(pattern: &ResourcePattern) -> bool {
     pattern.name.contains('/') || !tree::is_valid_path(&format!("/{}", pattern.name))
 }
 
@@ -339,13 +339,13 @@ pub struct BrokerRegistration {
     /// Assigned replicas that the broker cannot serve. Kafka's tools ignore this field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub offline_replicas: OfflineReplicas,
-    /// Replicas that have no space for new records. Written from [`ClusterLevel::FULL_REPLICAS`] on.
+    /// Replicas that have no space for new records.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub full_replicas: OfflineReplicas,
-    /// The highest cluster level that the broker supports. Version 0.1.0 reports none.
+    /// The highest cluster level that the broker supports. Apache Kafka reports none.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub supported_level: Option<ClusterLevel>,
-    /// The version of the broker's program. Version 0.1.0 reports none.
+    /// The version of the broker's program. Apache Kafka reports none.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub software_version: Option<String>,
 }
@@ -453,7 +453,7 @@ pub struct ClusterId {
     pub version: String,
     /// 22 characters of base64.
     pub id: String,
-    /// See [`crate::ClusterView::failover_epoch`]. It is absent until there is a failover. Older nodes never rewrite this znode.
+    /// See [`crate::ClusterView::failover_epoch`]. It is absent until there is a failover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failover_epoch: Option<i32>,
 }

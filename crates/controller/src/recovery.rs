@@ -6,7 +6,6 @@
 //! Invariant: pure. Without an unclean election, no replica is elected while one that may have more committed records has not reported.
 //! Tested in `crates/controller/src/reconcile/tests/recovery.rs`.
 use crate::evidence::{LogReport, RecordedDeletion};
-use crate::level::ClusterLevel;
 use crate::view::{ClusterView, PartitionView};
 
 /// A partition that waits for reports, with the reports that count.
@@ -23,8 +22,6 @@ pub(crate) struct Choice {
     pub(crate) leader: i32,
     /// The leader and the replicas that are known to have its committed records.
     pub(crate) isr: Vec<i32>,
-    /// Whether the leader is known to be complete, or was compared with every candidate that can open its log.
-    pub(crate) is_compared: bool,
     /// A deletion that a member of `isr` has missed.
     pub(crate) deletion: Option<RecordedDeletion>,
 }
@@ -55,15 +52,11 @@ impl<'a> Recovery<'a> {
         if let Some((leader, report)) = longest(complete()) {
             let isr: Vec<i32> = complete().map(|(id, _)| id).collect();
             let deletion = self.missed_deletion(report, &isr);
-            return Ok(Choice { leader, isr, is_compared: true, deletion });
+            return Ok(Choice { leader, isr, deletion });
         }
         let pending = self.pending_reports();
         if !pending.is_empty() {
             return Err(Obstacle::Reports(pending));
-        }
-        if let Some(choice) = self.without_reports() {
-            base::mark!("controller.election_without_reports");
-            return Ok(choice);
         }
         let is_absent = |id: &i32| !self.view.brokers.contains_key(id) && self.may_hold_more(*id);
         let absent: Vec<i32> = holders(self.partition).filter(is_absent).collect();
@@ -83,12 +76,12 @@ impl<'a> Recovery<'a> {
         // A replica outside the ISR and the ELR can lead or be among the equals, and may have missed a deletion that is not recorded.
         let deletion =
             self.longest_usable(self.eligible()).and_then(|(_, it)| self.missed_deletion(it, &isr));
-        Ok(Choice { leader, isr, is_compared: true, deletion })
+        Ok(Choice { leader, isr, deletion })
     }
 
-    /// The live replicas that have not reported yet, and whose version reports logs.
+    /// The live replicas that have not reported yet.
     pub(crate) fn pending_reports(&self) -> Vec<i32> {
-        self.unreported_replicas().filter(|id| self.can_report(*id)).collect()
+        holders(self.partition).filter(|id| self.is_live(*id) && self.report(*id).is_none()).collect()
     }
 
     /// The log start offset of the best eligible log, if one of `isr` has a lower one. Higher offsets of other logs do not count,
@@ -122,16 +115,6 @@ impl<'a> Recovery<'a> {
         longest(reports.filter(|(_, report)| !(report.is_corrupt && has_intact)))
     }
 
-    /// During a rolling upgrade: an ISR member of an older version never reports, so the first live member leads, as in that version.
-    fn without_reports(&self) -> Option<Choice> {
-        let is_member = |id: &i32| self.partition.isr.contains(id);
-        self.unreported_replicas().find(is_member)?;
-        let is_usable =
-            |id: &i32| self.is_live(*id) && self.report(*id).is_none_or(|report| !report.is_damaged);
-        let isr: Vec<i32> = holders(self.partition).filter(is_member).filter(is_usable).collect();
-        Some(Choice { leader: *isr.first()?, isr, is_compared: false, deletion: None })
-    }
-
     /// Whether a replica can hold committed records that none of the reported logs has.
     fn may_hold_more(&self, id: i32) -> bool {
         let evidence = &self.partition.evidence;
@@ -146,26 +129,12 @@ impl<'a> Recovery<'a> {
         self.reports.iter().copied().filter(|(id, _)| self.partition.evidence.elr.contains(id))
     }
 
-    /// The live replicas that have not reported.
-    fn unreported_replicas(&self) -> impl Iterator<Item = i32> {
-        holders(self.partition).filter(|id| self.is_live(*id) && self.report(*id).is_none())
-    }
-
     fn report(&self, id: i32) -> Option<&'a LogReport> {
         self.reports.iter().find(|(other, _)| *other == id).map(|(_, report)| *report)
     }
 
     fn is_live(&self, id: i32) -> bool {
         self.view.brokers.contains_key(&id) && !self.partition.offline.contains(&id)
-    }
-
-    fn can_report(&self, id: i32) -> bool {
-        self.view.level >= ClusterLevel::ELIGIBLE_LEADERS
-            || self
-                .view
-                .member_levels()
-                .get(&id)
-                .is_some_and(|member| member.level >= ClusterLevel::ELIGIBLE_LEADERS)
     }
 }
 

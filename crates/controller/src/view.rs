@@ -4,7 +4,7 @@ use crate::config::{BrokerConfig, ConfigMap, GroupConfig, TopicConfig};
 use crate::evidence::Evidence;
 use crate::features::Features;
 use crate::layout::{self, NamedPartition, OfflineReplicas, WantedReplicas};
-use crate::level::{ClusterLevel, MemberLevels};
+use crate::level::{ClusterLevel, MemberLevel};
 use crate::link::LinkView;
 use crate::placement::{MoveReason, PlacementView};
 use crate::quotas::QuotaView;
@@ -26,11 +26,11 @@ pub struct ClusterView {
     pub controller: Option<i32>,
     /// `/controller_epoch`.
     pub controller_epoch: i32,
-    /// The cluster level. Use a feature only if this is at least the feature's level; it can fall again.
+    /// The cluster level. It never falls. Write a format of this release only if it is at least [`ClusterLevel::CURRENT`].
     pub level: ClusterLevel,
-    /// What the level is computed from.
-    pub members: Arc<MemberLevels>,
-    /// The levels of features. All are 0 below [`ClusterLevel::TRANSACTIONS`].
+    /// What each broker's last registration reported, also if it is down.
+    pub members: Arc<BTreeMap<i32, MemberLevel>>,
+    /// The levels of features.
     pub features: Features,
     /// The live brokers.
     pub brokers: BTreeMap<i32, Arc<BrokerView>>,

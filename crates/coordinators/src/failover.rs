@@ -33,9 +33,8 @@ pub struct FailoverOptions {
 /// What is known about the copies on all nodes.
 #[derive(Default)]
 pub(crate) struct Copies {
-    /// `None` while some nodes are too old to provide it.
-    pub(crate) evidence: Option<CopyEvidence>,
-    /// `None` without that evidence, or if offsets are polled.
+    pub(crate) evidence: CopyEvidence,
+    /// `None` if offsets are polled.
     pub(crate) outputs: Option<Outputs>,
 }
 
@@ -64,19 +63,18 @@ impl Coordinators {
         &self,
         broker: &Broker,
         options: FailoverOptions,
-        evidence: Option<CopyEvidence>,
+        evidence: CopyEvidence,
         report: &mut FailoverReport,
     ) -> Result<(), String> {
         let (view, led) = (broker.partitions().view(), led_partitions(broker, options.is_dry_run)?);
         let mut copies = Copies { evidence, outputs: None };
-        if let (Some(evidence), Some(link)) =
-            (&copies.evidence, view.link.as_ref().filter(|it| it.copies_coordinators))
+        if let Some(link) = view.link.as_ref().filter(|it| it.copies_coordinators)
             && let Some((offsets, _)) = led.iter().find(|(it, _)| &**it.topic() == OFFSETS_TOPIC)
         {
             let expiration_ms = offsets.log().config().producer_id_expiration_ms;
             let expired_until_ms = broker.world().clock.wall_ms().saturating_sub(expiration_ms);
             let outputs = Outputs::new(
-                &evidence.markers,
+                &copies.evidence.markers,
                 options.complete_until_ms..options.compared_since_ms,
                 expired_until_ms,
             );

@@ -272,7 +272,7 @@ async fn keep_alive(id: SessionId, ensemble: Ensemble, timeout_ms: i32) {
 
 /// Converts a write to an operation, and also returns its client path.
 fn op_of(write: Write, client: &EmbeddedClient) -> (Op, String) {
-    let EmbeddedClient { ensemble, chroot, acl_of, .. } = client;
+    let EmbeddedClient { chroot, acl_of, .. } = client;
     let full = |path: &str| ZnodePath::from(chroot.full(path));
     match write {
         Write::Create { path, data, mode, acl } => {
@@ -290,14 +290,8 @@ fn op_of(write: Write, client: &EmbeddedClient) -> (Op, String) {
         Write::SetAcl { path, acl, version } => (Op::SetAcl { path: full(&path), acl, version }, path),
         Write::Check { path, version } => (Op::Check { path: full(&path), version }, path),
         Write::CheckCreated { path, version, czxid } => {
-            let op = match ensemble.ensemble_level() >= ClusterLevel::KEEPER_EXTENSIONS {
-                true => {
-                    ExtensionOp::CheckStat { path: full(&path), version, stat: Stat { czxid, ..Stat::ANY } }
-                        .into()
-                }
-                false => Op::Check { path: full(&path), version },
-            };
-            (op, path)
+            let stat = Stat { czxid, ..Stat::ANY };
+            (ExtensionOp::CheckStat { path: full(&path), version, stat }.into(), path)
         }
     }
 }
@@ -316,8 +310,8 @@ impl Coordinator for EmbeddedClient {
         self.session.id()
     }
 
-    fn voters_below(&self, level: ClusterLevel) -> Vec<i32> {
-        self.ensemble.core.voters_below(level)
+    fn cluster_level(&self) -> ClusterLevel {
+        self.ensemble.cluster_level()
     }
 
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (Zxid, Vec<Written>)> {

@@ -58,8 +58,10 @@ pub struct EnsembleConfig {
     pub cluster: ClusterConfig,
     /// The membership that is published to ZooKeeper clients. With `None`, `/zookeeper/config` is not updated.
     pub membership: Option<Membership>,
-    /// The level that this node reports. Tests lower it to imitate an older release.
+    /// The level that this node reports. Tests lower it to imitate the previous release.
     pub supported_level: ClusterLevel,
+    /// Finds Kafka's metadata in the tree.
+    pub brokers: Option<crate::FindBrokers>,
     /// Advances Kafka's metadata when a timeline begins on this node.
     pub timeline_changes: Option<TimelineChanges>,
     /// Set if this node has replaced a server in a rolling migration from Apache ZooKeeper.
@@ -193,7 +195,8 @@ impl EnsembleConfig {
             shortcuts: true,
             cluster: ClusterConfig::alone(),
             membership: None,
-            supported_level: ClusterLevel::LATEST,
+            supported_level: ClusterLevel::CURRENT,
+            brokers: None,
             timeline_changes: None,
             conversion: None,
         }

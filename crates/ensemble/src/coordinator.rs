@@ -81,8 +81,7 @@ pub enum Write {
     },
     /// Fails the multi unless the znode has this version.
     Check { path: String, version: i32 },
-    /// Like `Check`, and also fails with `BadVersion` if the znode was deleted and created again, which resets its version. Below
-    /// [`ClusterLevel::KEEPER_EXTENSIONS`], only the version is compared.
+    /// Like `Check`, and also fails with `BadVersion` if the znode was deleted and created again, which resets its version.
     CheckCreated {
         path: String,
         /// The version that the znode must have, or -1.
@@ -109,8 +108,8 @@ pub enum Written {
 pub trait Coordinator: Send + Sync + 'static {
     /// The id of the session, the owner of its ephemerals.
     fn session(&self) -> SessionId;
-    /// The IDs of the quorum's voters that are not known to support a level.
-    fn voters_below(&self, level: ClusterLevel) -> Vec<i32>;
+    /// See [`Ensemble::cluster_level`](crate::Ensemble::cluster_level).
+    fn cluster_level(&self) -> ClusterLevel;
     /// Executes the writes as one atomic transaction and returns its zxid.
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (Zxid, Vec<Written>)>;
     /// A znode's data and stat; `None` if there is no such znode.

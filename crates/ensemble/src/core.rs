@@ -11,8 +11,8 @@
 //! Each component takes its own locks. The lock order is `snapshotting`, `replica`, `order`, `state`, `log`. A later lock may be
 //! taken while an earlier one is held, never the reverse.
 use crate::config::EnsembleConfig;
+use crate::level::Levels;
 use crate::log::{SnapshotReceiver, ZnodeLog};
-use crate::member_levels::MemberLevels;
 use crate::members::ReconfigState;
 use crate::metrics::Metrics;
 use crate::order::{Halt, Order};
@@ -46,7 +46,7 @@ pub(crate) struct Core {
     pub(crate) migration_status: Mutex<Option<crate::MigrationStatus>>,
     /// Held while history is deleted.
     pub(crate) enforcing_retention: Mutex<()>,
-    pub(crate) levels: MemberLevels,
+    pub(crate) levels: Levels,
     pub(crate) duplicates: crate::duplicates::Duplicates,
     pub(crate) node_queries: std::sync::OnceLock<crate::NodeQueryHandler>,
     /// Held while a snapshot is written or installed.
@@ -83,7 +83,7 @@ impl Core {
             history_status: Mutex::default(),
             migration_status: Mutex::default(),
             enforcing_retention: Mutex::default(),
-            levels: MemberLevels::new(),
+            levels: Levels::default(),
             duplicates: crate::duplicates::Duplicates::default(),
             node_queries: std::sync::OnceLock::new(),
             snapshotting: Mutex::new(()),
@@ -327,7 +327,8 @@ impl Core {
     fn carry(self: &Arc<Self>, call: Call) {
         let core = self.clone();
         self.runtime.spawn(base::boxed(async move {
-            let ended = call.end(&core.replica, &core.log, || core.state.subscribe()).await;
+            let mut ended = call.end(&core.replica, &core.log, || core.state.subscribe()).await;
+            ended.refuse_unless(|peer, level| core.admits(peer, level));
             if core.stopped() {
                 return;
             }

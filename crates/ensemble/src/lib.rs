@@ -38,7 +38,6 @@ mod level;
 pub mod link;
 mod log;
 mod login_sessions;
-mod member_levels;
 mod members;
 mod metrics;
 mod migration;
@@ -69,8 +68,7 @@ pub use election_status::ElectionStatus;
 pub use ensemble::{ConnectError, ConnectParams, Connected, Ensemble, Mode, Session, Status};
 pub use follower_counts::FollowerCounts;
 pub use forced_quorum::{DataSummary, ForcedQuorum};
-pub use level::ClusterLevel;
-pub use member_levels::LEVELS_ZNODE;
+pub use level::{Brokers, ClusterLevel, FindBrokers, LEVELS_ZNODE};
 pub use members::{Member, MemberList, Members, Membership, MembershipWatch, ReconfigError, Role};
 pub use metrics::Metrics;
 pub use migration::{

@@ -3,7 +3,7 @@ use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::members;
 use crate::order::{ForwardRejection, Forwarded, LeaderDecision, decode_leader_requests, encode_decision};
-use crate::replica::{Correction, ErrorResponder, QuorumRequest};
+use crate::replica::{Correction, ErrorResponder, QuorumRequest, request_level, response_level};
 use crate::state::Owner;
 use crate::timeline::Timeline;
 use kafka_wire::messages::fetch::FetchTiming;
@@ -23,7 +23,7 @@ const VERSION: i16 = 0;
 pub type NodeQueryHandler = Box<dyn Fn(&Ensemble, NodeQuery) -> NodeReport + Send + Sync>;
 
 impl Ensemble {
-    /// Sets the handler of [`NodeQuery`], once. Without one the node responds like a version that does not know the query.
+    /// Sets the handler of [`NodeQuery`], once. Without one the node responds with INVALID_REQUEST.
     pub fn serve_node_queries(&self, handler: NodeQueryHandler) {
         self.core.node_queries.get_or_init(|| handler);
     }
@@ -50,13 +50,22 @@ impl Ensemble {
             return Response::Envelope(serve_envelope(&self.core, envelope).await);
         }
         let refuser = ErrorResponder::of(&request);
-        serve_quorum(&self.core, request, version).await.unwrap_or_else(|error| refuser.with(error))
+        self.with_level(
+            serve_quorum(&self.core, request, version).await.unwrap_or_else(|error| refuser.with(error)),
+        )
+    }
+
+    fn with_level(&self, mut response: Response) -> Response {
+        if let Some(level) = response_level(&mut response) {
+            *level = self.core.config.supported_level.0;
+        }
+        response
     }
 
     /// Rejects an inter-node request that arrived on a connection not trusted as a node's. A node that is discovering the cluster
     /// learns the leader and its address. Nothing else is revealed or changed.
     pub fn reject_non_peer(&self, request: Request, version: i16) -> Response {
-        self.core.replica.reject_non_peer(request, version)
+        self.with_level(self.core.replica.reject_non_peer(request, version))
     }
 
     /// Whether other nodes may connect to this one on one of these ports.
@@ -80,9 +89,13 @@ impl Ensemble {
     }
 }
 
-async fn serve_quorum(core: &Arc<Core>, request: Request, version: i16) -> Result<Response, ErrorCode> {
+async fn serve_quorum(core: &Arc<Core>, mut request: Request, version: i16) -> Result<Response, ErrorCode> {
     let begun_us = core.world.clock.monotonic_us();
+    let level = request_level(&mut request).copied();
     let parsed = core.replica.parse(request)?;
+    if level.is_some_and(|level| !core.admits(parsed.sender(), level)) {
+        return Err(ErrorCode::UNSUPPORTED_VERSION);
+    }
     let room = parsed.room();
     let (waiting, correction) = hand_over(core, parsed)?;
     // The sender is dropped when the node stops or installs a snapshot.
@@ -146,6 +159,9 @@ async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> Envelope
     };
     if !core.replica.is_of_this_cluster(forwarded.cluster_id.as_deref()) {
         return refuse(ErrorCode::INCONSISTENT_CLUSTER_ID);
+    }
+    if !core.admits_forwarded(forwarded.node_id, forwarded.supported_level) {
+        return refuse(ErrorCode::UNSUPPORTED_VERSION);
     }
     let epoch = forwarded.leader_epoch;
     if !until_leading(core, epoch).await {

@@ -142,6 +142,7 @@ impl RunningEnsemble {
             },
         };
         let core = Arc::new(assemble(world, config, peers, vote, diverged, znode_log, restored)?);
+        core.load_level().map_err(StartError::Failed)?;
         core.measures().load_ms.add(core.world.clock.monotonic_ms().saturating_sub(begun_ms));
         core.handle_updates(&mut core.replica.turn(&core.log)).map_err(StartError::Failed)?;
         let (workers, tasks) = tasks::start(&core).map_err(failed_to_spawn)?;

@@ -7,7 +7,7 @@
 use crate::error::Error;
 use crate::replay::{Budget, Node, State, ancestry};
 use base::Mutex;
-use ensemble::{ClusterLevel, Ensemble, Identities, RetainedLog};
+use ensemble::{Ensemble, Identities, RetainedLog};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -46,9 +46,7 @@ impl Access {
     /// Whether the leader lets the client raise the counters of a znode with this ACL. `is_created` is set if the same
     /// transaction creates the znode.
     pub(crate) fn may_raise_counters(&self, acl: &AclList, is_created: bool) -> bool {
-        self.permits(acl, Perms::ADMIN)
-            || ((is_created || self.permits(acl, tree::COUNTER_PERMS))
-                && self.ensemble.ensemble_level() >= ClusterLevel::RESTORED_COUNTERS)
+        self.permits(acl, Perms::ADMIN) || is_created || self.permits(acl, tree::COUNTER_PERMS)
     }
 
     pub(crate) fn current_acl(&self, path: &str) -> Option<AclList> {

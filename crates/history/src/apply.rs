@@ -11,7 +11,7 @@ use crate::plan::{self, COUNTERS, Plan};
 use crate::replay::Node;
 use crate::response::Item;
 use crate::znodes::parent_of;
-use ensemble::{ClusterLevel, Refusal};
+use ensemble::Refusal;
 use std::collections::{HashMap, HashSet};
 use tree::{AclList, Create, ExtensionOp, Op, Owner, Perms, RawStat, Refused, Stat, TreeError, ZnodePath};
 
@@ -75,7 +75,6 @@ fn next_batch(
     let (mut ops, mut raises, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);
     // The ACLs that the transaction gives to znodes, and the parents whose counters it raises.
     let (mut acls, mut parents) = (HashMap::<Box<str>, AclList>::new(), HashSet::<Box<str>>::new());
-    let level = access.ensemble.ensemble_level();
     for (index, item) in items.iter_mut().enumerate() {
         count += 1;
         let writes_content = |item: &Item| item.kind.is_change() && item.detail != COUNTERS;
@@ -96,7 +95,7 @@ fn next_batch(
         }
         if writes_content(item) {
             bytes += item.memory();
-            ops.extend(item.before.as_ref().map(|current| (index, precondition(&item.path, current, level))));
+            ops.extend(item.before.as_ref().map(|current| (index, precondition(&item.path, current))));
             ops.extend(operations(access, item).into_iter().map(|op| (index, op)));
             acls.extend(item.after.as_ref().map(|wanted| (item.path.clone(), wanted.acl.clone())));
         }
@@ -140,12 +139,9 @@ fn raise_parent(
     if live.map_or(0, |(cversion, _)| cversion) < highest.cversion { Err(JAMS_PARENT) } else { Ok(None) }
 }
 
-/// Makes the leader reject the transaction if the znode has changed. Older leaders can compare only the version.
-fn precondition(path: &str, current: &Node, level: ClusterLevel) -> Op {
+/// Makes the leader reject the transaction if the znode has changed.
+fn precondition(path: &str, current: &Node) -> Op {
     let (path, RawStat { czxid, mzxid, version, aversion, .. }) = (path.into(), current.stat);
-    if level < ClusterLevel::KEEPER_EXTENSIONS {
-        return Op::Check { path, version };
-    }
     let stat = Stat { czxid, mzxid, version, aversion, ..Stat::ANY };
     ExtensionOp::CheckStat { path, version, stat }.into()
 }

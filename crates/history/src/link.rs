@@ -5,7 +5,7 @@
 use crate::reserved::Reserved;
 use crate::znodes::{Znodes, parent_of};
 use ensemble::link::{Chunk, Fence, Promotion, Rejection, StoredState, TreeRequest};
-use ensemble::{ClusterLevel, Ensemble, Identities, Refusal, ZnodeTopic};
+use ensemble::{Ensemble, Identities, Refusal, ZnodeTopic};
 use tree::{AclList, Owner, Perms, Tree, View, Zxid};
 
 /// How many sessions are closed concurrently.
@@ -97,10 +97,6 @@ async fn check_fencing(
     stored: &StoredState,
     promotion: &Promotion,
 ) -> Result<(), Rejection> {
-    ensemble
-        .cluster_level()
-        .require(ClusterLevel::LINKS, "Promotions")
-        .map_err(|reason| Rejection::Refused(format!("at the source: {reason}")))?;
     if stored.state.following.is_some() {
         return Err(Rejection::Refused("the source is itself a standby".to_owned()));
     }

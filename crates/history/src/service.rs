@@ -9,7 +9,7 @@ use crate::plan::Plan;
 use crate::query::Query;
 use crate::response::{Item, ResponseBuilder};
 use crate::{accident, apply, changes, plan, reads, undo};
-use ensemble::{ClusterLevel, Ensemble, Identities, Refusal, TxnInfo};
+use ensemble::{Ensemble, Identities, Refusal, TxnInfo};
 use jute::history::{EntryKind, HistoryRequest, HistoryResponse, Operation, Point, Summary};
 use std::io;
 use tokio::sync::Semaphore;
@@ -60,12 +60,6 @@ impl History {
         }
         let writes =
             request.apply && matches!(operation, Operation::Restore | Operation::Undo | Operation::UndoLast);
-        if writes {
-            self.ensemble
-                .cluster_level()
-                .require(ClusterLevel::TRANSACTIONS, "Restores")
-                .map_err(Error::Unavailable)?;
-        }
         let _admitted = self.admitted.try_acquire().map_err(|_| Error::Busy)?;
         let _running = self.running.acquire().await.map_err(|_| Error::Busy)?;
         self.sync().await?;

@@ -58,7 +58,7 @@ wire_enum! {
         Restore = 3 "restore",
         /// Reverts the changes of `session` between `from` and `to`, inclusive.
         Undo = 4 "undo",
-        /// Reverts the changes that `accident` selects, from `from` on. Requires 0.3.0.
+        /// Reverts the changes that `accident` selects, from `from` on.
         UndoLast = 5 "undo",
     }
 }
@@ -250,12 +250,12 @@ records! {
         truncated: bool,
         /// The result.
         entries: Vec<Entry>,
-        /// Present for a restore or an undo, from 0.3.0 on.
+        /// Present for a restore or an undo.
         summary: Option<Summary>,
     }
 }
 
-/// Implements an optional last field of a message. Version 0.2.0 neither sends nor reads it.
+/// Implements an optional last field of a message.
 macro_rules! trailing {
     ($($type:ty)*) => {$(
         impl Wire for Option<$type> {

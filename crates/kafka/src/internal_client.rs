@@ -10,7 +10,6 @@ use crate::in_process::InProcessConnection;
 use crate::login::{self, Fingerprint, Registry};
 use crate::tls;
 use bytes::Bytes;
-use controller::ClusterLevel;
 use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse};
 use kafka_wire::{ApiKey, ErrorCode, Request, RequestHeader, Response, Str};
 use net::{CallError, Lane};
@@ -281,11 +280,6 @@ impl InternalClient {
         let reply = if node == self.acceptor.ensemble.config().node_id {
             without_size(&self.connection.pass(frame).await.ok_or(InternalClientError::NotServed)?)
         } else {
-            // A node of level 1 takes every Envelope for forwarded znode writes.
-            let level =
-                frontend.view().member_levels().get(&node).map_or(ClusterLevel::LATEST, |it| it.level);
-            let allowed = level.require(ClusterLevel::TRANSACTIONS, "Console requests to other nodes");
-            allowed.map_err(|reason| InternalClientError::Unreachable { node, reason })?;
             let mut places: Vec<_> = self.acceptor.ensemble.address_of(node).into_iter().collect();
             places.extend(frontend.node.broker.addresses_of(node));
             places.dedup();

@@ -30,14 +30,11 @@ pub struct Levels {
     pub parts: BTreeMap<String, Option<Level>>,
 }
 
-/// Logger names that also apply to a module with another name: those of released versions whose code has moved, and Kafka's.
-pub const ALIASES: [(&str, &str); 11] = [
+/// Logger names that also apply to a module with another name: those that cover several crates, and Kafka's.
+pub const ALIASES: [(&str, &str); 8] = [
     ("broker", "coordinators"),
-    ("broker::coordinators", "coordinators"),
-    ("broker::telemetry", "kafka::telemetry"),
     ("peers", "net::calls"),
     ("zoolog", "config"),
-    ("zoolog::config", "config"),
     ("kafka.controller", "controller"),
     ("kafka.coordinator.group", "coordinators::groups"),
     ("kafka.coordinator.transaction", "coordinators::transactions"),

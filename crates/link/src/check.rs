@@ -154,11 +154,10 @@ pub async fn inspect(
     }
     inspection.credentials(&login).await?;
     inspection.settings(&values);
-    let obstacle = match required_upgrade(&inspection.source).await? {
-        None => transaction_obstacle(&inspection.source).await?,
-        upgrade => upgrade,
-    };
-    if let Some(reason) = obstacle {
+    if let Some(reason) = required_upgrade(&inspection.source).await? {
+        inspection.add(Severity::Error, reason);
+    }
+    if let Some(reason) = transaction_obstacle(&inspection.source).await? {
         inspection.add(Severity::Warning, reason);
     }
     record.copies_coordinators =
@@ -167,16 +166,14 @@ pub async fn inspect(
     Ok(inspection.findings)
 }
 
-/// Why a Zoolog source must be upgraded before a write-back. Version 0.2.0 cannot disable its check for hanging transactions.
+/// Why a Zoolog source must be upgraded before a link starts, forwards or switches. Copying and failovers work with any source.
 pub(super) async fn required_upgrade(source: &Kafka) -> Result<Option<String>, Error> {
-    let mut nodes =
-        source.levels(&source.cluster_with(&[]).await?).await.map_or_else(Vec::new, |it| it.nodes);
-    nodes.retain(|node| node.level < ClusterLevel::LINKS.0);
-    Ok((!nodes.is_empty()).then(|| {
+    let levels = source.levels(&source.cluster_with(&[]).await?).await;
+    Ok(levels.filter(|it| it.level < ClusterLevel::PREVIOUS.0).map(|it| {
         format!(
-            "older nodes of the source ({}) would abort transactions that are written back after a promotion. Upgrade them to \
-             Zoolog 0.3.0 or later",
-            examples(nodes.iter().map(|node| node.id))
+            "the source is at cluster level {}; upgrade it to level {} or later first",
+            it.level,
+            ClusterLevel::PREVIOUS
         )
     }))
 }

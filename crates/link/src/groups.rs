@@ -1,11 +1,10 @@
 //! The requests between nodes about group offsets, and the evidence from all nodes with which a failover corrects them.
 use crate::{LinkContext, local_groups};
 use bytes::Bytes;
-use controller::ClusterLevel;
 use controller::layout::encode;
 use controller::link::{CopyEvidence, GroupsRequest, LinkView, NodeRequest};
-use controller::view::{SHARE_STATE_TOPIC, TopicView};
-use std::collections::{BTreeMap, BTreeSet};
+use controller::view::SHARE_STATE_TOPIC;
+use std::collections::BTreeSet;
 
 /// Executes another node's request.
 pub(crate) async fn serve(
@@ -43,7 +42,7 @@ pub(crate) async fn serve(
 /// topic ID, but the source can have other records at the offsets that a share group has completed here.
 ///
 /// A failure delays the copies only after a demotion or in a fail-back, where this cluster has had records of its own. Otherwise it
-/// is logged, so that an unavailable share coordinator or a node of an older version does not keep a standby from copying new topics.
+/// is logged, so that an unavailable share coordinator does not keep a standby from copying new topics.
 pub(crate) async fn delete_share_states(
     context: &LinkContext,
     link: &LinkView,
@@ -60,7 +59,7 @@ pub(crate) async fn delete_share_states(
         Ok(_) => format!("a partition of {SHARE_STATE_TOPIC} has no leader"),
         Err(reason) => reason,
     };
-    if view.level >= ClusterLevel::VERIFIED_LINKS && (link.demotions > 0 || link.is_failback) {
+    if link.demotions > 0 || link.is_failback {
         return Err(format!("cannot delete the share group state of earlier copies: {reason}"));
     }
     tracing::warn!(
@@ -71,16 +70,13 @@ pub(crate) async fn delete_share_states(
     Ok(())
 }
 
-/// The evidence about every linked partition, with the markers since `since_ms`. `None` if some nodes may not know the request.
+/// The evidence about every linked partition, with the markers since `since_ms`.
 pub(crate) async fn evidence(
     context: &LinkContext,
     link: &LinkView,
     since_ms: i64,
-) -> Result<Option<CopyEvidence>, String> {
+) -> Result<CopyEvidence, String> {
     let view = context.broker.partitions().view();
-    if view.level < ClusterLevel::VERIFIED_LINKS {
-        return Ok(None);
-    }
     let (request, mut all) =
         (NodeRequest::Groups(GroupsRequest::Evidence { since_ms }), CopyEvidence::default());
     for evidence in context.call_nodes::<CopyEvidence>(link, request).await?.into_values() {
@@ -95,10 +91,5 @@ pub(crate) async fn evidence(
             return Err(format!("a partition of {} is changing its leader", topic.name));
         }
     }
-    Ok(Some(all))
-}
-
-/// The partitions of these topics, by name.
-pub(crate) fn all_partitions<'a>(topics: impl Iterator<Item = &'a TopicView>) -> BTreeMap<String, Vec<i32>> {
-    topics.map(|topic| (topic.name.to_string(), (0..topic.partitions.len() as i32).collect())).collect()
+    Ok(all)
 }

@@ -5,10 +5,9 @@
 //! driver can repeat it.
 //! Tested in `compat/links/test_standby_groups.py`.
 use crate::LinkContext;
-use controller::ClusterLevel;
 use controller::link::{
-    ExportedGroups, FailoverReport, GroupsRequest, LinkRecord, LinkState, LinkView, LoweredOffset,
-    MovedOffset, NodeRequest,
+    ExportedGroups, FailoverReport, GroupsRequest, LinkState, LinkView, LoweredOffset, MovedOffset,
+    NodeRequest,
 };
 use controller::view::{LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, is_internal_topic};
 use coordinators::groups::Groups;
@@ -25,14 +24,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 type Served = [Vec<i32>; 2];
 /// The committed offsets by group ID.
 pub(crate) type GroupOffsets = BTreeMap<String, Vec<MovedOffset>>;
-
-/// Checks the expression for local groups in a new or changed record.
-pub(crate) fn check(context: &LinkContext, record: &LinkRecord) -> Result<(), String> {
-    match record.group_pattern()? {
-        Some(_) => context.controller.view().level.require(ClusterLevel::VERIFIED_LINKS, "Local groups"),
-        None => Ok(()),
-    }
-}
 
 /// Moves the offsets of the local groups to the topic that the next states use. All nodes must have confirmed the current one.
 pub(crate) async fn settle(context: &LinkContext, link: &LinkView) -> Result<(), String> {
@@ -186,7 +177,7 @@ pub(crate) async fn lower(
     let offsets_topic = if link.copies_coordinators { LOCAL_GROUPS_TOPIC } else { OFFSETS_TOPIC };
     let counts =
         [offsets_topic, SHARE_STATE_TOPIC].map(|name| view.topic(name).map_or(0, |it| it.partitions.len()));
-    if counts == [0, 0] || is_internal_topic(topic) || view.level < ClusterLevel::VERIFIED_LINKS {
+    if counts == [0, 0] || is_internal_topic(topic) {
         return Ok(());
     }
     let failed = |reason: String| format!("cannot lower the offsets of this cluster's groups: {reason}");

@@ -7,11 +7,11 @@ use super::data::CONFIRMED_MS;
 use super::driver::{SYNC_INTERVAL, listed};
 use super::sync::delay_warning;
 use super::{missing_topics, verify};
+use controller::ClusterView;
 use controller::link::{
     DirectClient, LinkRecord, LinkState, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus,
 };
 use controller::view::is_coordinator_topic;
-use controller::{ClusterLevel, ClusterView};
 use futures_util::future::{join, join_all};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -209,9 +209,7 @@ fn exact_lag_ms(status: &LinkStatus, has_polled_metadata: bool) -> Option<i64> {
     let followed = status.partitions.iter().filter(|it| !status.held_topics.contains_key(&it.topic));
     // The coordinators' topics are not written back.
     let copied = followed.filter(|it| !(writes_back && is_coordinator_topic(&it.topic)));
-    // A node of 0.3.0 reports only the lag with the threshold.
-    let partitions =
-        copied.map(|it| it.is_lag_measured().then(|| it.exact_lag_ms.unwrap_or(it.lag_ms.max(CONFIRMED_MS))));
+    let partitions = copied.map(|it| it.exact_lag_ms.filter(|_| it.is_lag_measured()));
     let tree = status.tree.iter().map(|it| it.exact_lag_ms);
     partitions.chain(tree).try_fold(status.metadata_age_ms, |highest, lag_ms| Some(highest.max(lag_ms?)))
 }
@@ -244,9 +242,8 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     };
     let has_polled_metadata = reports.iter().any(|(_, it)| it.has_polled_metadata);
     let listed = reports.iter().find_map(|(_, it)| it.missing_topics.as_ref());
-    // The link's record lacks the topics that are new at the source. A controller of an earlier version never reports a list.
-    let may_lack_topics =
-        listed.is_none() && link.state.copies() && view.level >= ClusterLevel::VERIFIED_LINKS;
+    // The link's record lacks the topics that are new at the source.
+    let may_lack_topics = listed.is_none() && link.state.copies();
     status.link.missing_topics =
         missing_topics::remaining(view, link, listed.unwrap_or(&link.missing_topics).clone());
     let mut reported = BTreeMap::new();
@@ -347,17 +344,15 @@ mod tests {
 
     #[test]
     fn the_lag_in_records_is_unknown_until_the_controller_has_read_the_topics_of_the_source() {
-        let lag_records = |level, state, missing_topics| {
-            let view = ClusterView { level, ..Default::default() };
+        let lag_records = |state, missing_topics| {
+            let view = ClusterView::default();
             let link = LinkView { record: LinkRecord { state, ..Default::default() }, ..Default::default() };
             combine(&view, &link, vec![(1, NodeStatus { missing_topics, ..Default::default() })], 0)
                 .lag_records
         };
-        let level = ClusterLevel::VERIFIED_LINKS;
-        assert_eq!(lag_records(level, LinkState::Following, None), None);
-        assert_eq!(lag_records(level, LinkState::Following, Some(BTreeMap::new())), Some(0));
-        assert_eq!(lag_records(level, LinkState::Promoted, None), Some(0));
-        assert_eq!(lag_records(ClusterLevel::LINKS, LinkState::Following, None), Some(0));
+        assert_eq!(lag_records(LinkState::Following, None), None);
+        assert_eq!(lag_records(LinkState::Following, Some(BTreeMap::new())), Some(0));
+        assert_eq!(lag_records(LinkState::Promoted, None), Some(0));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Kafka's checkpoint files: a version line (`0`), a count line, then one line per entry.
 //!
 //! They are replaced atomically, so a reader finds the old or the new content, whole. The format has no checksum, so a broker adds one as
-//! the entry of a partition that cannot exist. Kafka and older versions ignore that entry, and drop it when they write the file.
+//! the entry of a partition that cannot exist. Kafka ignores that entry, and drops it when it writes the file.
 use crate::error::LogError;
 use base::Disk;
 use std::collections::BTreeMap;

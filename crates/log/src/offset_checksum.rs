@@ -4,7 +4,7 @@
 //! The checksum is the name of an empty file, so it is never torn, and recovery does not rebuild it from a corrupt segment.
 //!
 //! Invariants: a mismatch is corruption only if a second checksum shows that the segment still has the same batches, because
-//! version 0.3.0 changes segments without updating the file. The file is durably removed before other batches take the place of
+//! Apache Kafka changes segments without updating the file. The file is durably removed before other batches take the place of
 //! those that it covers. Tested in `crates/log/tests/suite/offset_checksums.rs`.
 use crate::error::LogError;
 use crate::partition_log::{Log, Writer};

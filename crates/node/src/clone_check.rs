@@ -85,7 +85,7 @@ async fn look(
     }
     while let Some(outcome) = calls.join_next().await {
         let Ok(Ok(Response::DescribeQuorum(response))) = outcome else { continue };
-        // Version 0.2.0 only names the leader. Without a leader, a peer that is down must not delay the start.
+        // A peer that cannot reach the leader only names it. Without a leader, a peer that is down must not delay the start.
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         if !partitions.any(|it| it.error_code != ErrorCode::NONE && it.leader_id >= 0) {
             return observation(&response, settings.ensemble.node_id, directory_id);

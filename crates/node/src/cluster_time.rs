@@ -157,8 +157,6 @@ impl ClusterClock {
                     previous =
                         previous.or((report.cluster_time_ms >= 0).then(|| offset_of(report.cluster_time_ms)));
                 }
-                // During a rolling upgrade, retention continues as it did before.
-                Reply::Unsupported => offsets.extend(own),
                 _ => continue,
             }
             outcome = estimate(&mut offsets, others.len() + 1, previous);

@@ -118,8 +118,7 @@ impl Claim {
         let mut with_other_data =
             reports.iter().filter(|it| it.has_data && it.directory_id != self.directory_id);
         if self.is_owner_configured {
-            let is_any_older = replies.iter().any(|(_, reply)| matches!(reply, Reply::Unsupported));
-            return match is_any_older || with_other_data.next().is_some() {
+            return match with_other_data.next().is_some() {
                 false if reports.len() < replies.len() => Decision::Wait,
                 is_refused => refuse_if(is_refused),
             };
@@ -129,8 +128,7 @@ impl Claim {
             |report: &NodeReport, id| report.voter_ids.contains(&id) || report.broker_ids.contains(&id);
         let are_both_members =
             with_other_data.any(|it| is_member(it, self.node_id) && is_member(it, self.owner));
-        let has_evidence = replies.is_empty()
-            || replies.iter().any(|(_, reply)| matches!(reply, Reply::Report(_) | Reply::Unsupported));
+        let has_evidence = replies.is_empty() || !reports.is_empty();
         // Voters cannot wait for each other, because all of them may hold copies.
         if has_evidence || self.is_voter { refuse_if(are_both_members) } else { Decision::Wait }
     }
@@ -171,7 +169,6 @@ mod tests {
             ([down(2), down(3)], Wait),
             ([down(2), running(3, 3, false)], Refuse),
             ([down(2), running(3, 2, false)], Wait),
-            ([down(2), (Some(3), Reply::Unsupported)], Refuse),
             ([running(2, 2, false), down(3)], Adopt),
             ([running(2, 2, true), running(3, 3, true)], Refuse),
             ([running(2, 1, false), down(3)], Refuse),

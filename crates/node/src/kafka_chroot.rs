@@ -1,10 +1,11 @@
 //! Chooses the chroot of Kafka's metadata: the root, or the path at the end of `zookeeper.connect`.
 //!
 //! Invariants: a cluster has one chroot, regardless of its nodes' settings. The first broker records it in a znode. Metadata at
-//! the root stays there, including that of older versions. Existing znodes of other writers are adopted only if they describe the
+//! the root stays there. Existing znodes of other writers are adopted only if they describe the
 //! partitions that a node brings.
 use controller::layout;
-use ensemble::{Chroot, Ensemble, Refusal};
+use ensemble::{Brokers, Chroot, Ensemble, Refusal};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use takeover::{is_kafka_at_root, recorded_kafka_chroot};
 use tree::{AclList, AuthId, Create, CreateMode, Op, Request, Tree};
@@ -78,6 +79,20 @@ impl ChrootClaim<'_> {
 /// A message for the user if the chroot znode is invalid.
 pub(crate) fn current_chroot(ensemble: &Ensemble) -> Result<Option<Chroot>, String> {
     ensemble.read(|view| recorded_kafka_chroot(view.tree()))
+}
+
+/// The [`ensemble::FindBrokers`] of every node. It finds the brokers that [`controller::ClusterView::knows_broker`] accepts.
+pub(crate) fn brokers(tree: &Tree) -> Option<Brokers> {
+    let chroot = recorded_kafka_chroot(tree).ok()??;
+    let znode = |path: &str| tree.get(&chroot.full(path));
+    let named =
+        [layout::BROKER_IDS, layout::NODE_STATES].into_iter().filter_map(znode).flat_map(|it| it.children());
+    let mut ids: BTreeSet<i32> = named.filter_map(|name| name.parse().ok()).collect();
+    let path = layout::topic_path(ensemble::ZNODES_TOPIC);
+    let assignment = znode(&path)
+        .and_then(|it| layout::decode::<layout::TopicAssignment>("topic", &path, it.data()?).ok());
+    ids.extend(assignment.into_iter().flat_map(|it| it.partitions.into_values().flatten()));
+    Some(Brokers { chroot, ids })
 }
 
 /// Determines the chroot. This node's claim applies only if it is the first broker.

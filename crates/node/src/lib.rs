@@ -21,7 +21,6 @@ mod disk_space;
 mod failed_dirs;
 mod hung_io;
 mod kafka_chroot;
-mod levels;
 mod migration;
 mod new_hosts;
 mod node;
@@ -42,6 +41,7 @@ mod settings;
 mod start_error;
 mod startup_warnings;
 mod timeline_conflict;
+mod upgrade;
 
 pub use check::{check_authentication, check_directories};
 pub use controller::ClusterLevel;

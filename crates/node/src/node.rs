@@ -16,7 +16,6 @@ use crate::cluster_time::ClusterClock;
 use crate::controller_start::start_controller;
 use crate::data_dirs::{DataDirectories, DirectoryError};
 use crate::hung_io::{BrokerSession, Watchdog};
-use crate::levels::{self, LevelTasks};
 use crate::peer_transports::{PeerTransports, broker_fallbacks};
 use crate::ports::{Network, NodeEndpoints};
 use crate::reverted_tree::RevertedTree;
@@ -71,7 +70,6 @@ pub struct Node {
     zookeeper: Option<zookeeper::RunningFrontend>,
     admin: Vec<RunningAdmin>,
     controller: Option<(Controller, JoinHandle<()>)>,
-    levels: Option<LevelTasks>,
     balancing: Option<tokio::task::JoinSet<()>>,
     broker: Option<Arc<Broker>>,
     coordinators: Option<Arc<Coordinators>>,
@@ -131,13 +129,12 @@ impl Node {
         }
         self.until_failure(self.ensemble().until_membership_applied()).await?;
         if let Some(frontend) = self.zookeeper.as_ref().filter(|_| !is_migrating) {
-            self.ensemble().until_levels_recorded().await;
             frontend.serve();
         }
         Ok(())
     }
 
-    /// Admits ZooKeeper clients at once. Their sessions are running out, and a server that still runs Apache ZooKeeper reports no level.
+    /// Admits ZooKeeper clients at once. Their sessions are running out.
     async fn serve_during_migration(&mut self) -> Result<(), StartError> {
         self.until_failure(self.ensemble().until_membership_applied()).await?;
         self.zookeeper.iter().for_each(zookeeper::RunningFrontend::serve);
@@ -146,6 +143,9 @@ impl Node {
 
     /// Starts the Kafka side of the node.
     async fn start_broker(&mut self) -> Result<(), StartError> {
+        for dir in &self.dirs.logs {
+            crate::upgrade::convert(&self.world, dir.path())?;
+        }
         let options = ControllerOptions {
             world: self.world.clone(),
             config: self.settings.broker.clone(),
@@ -180,7 +180,6 @@ impl Node {
         }
         self.kafka.load_dynamic_tls(&controller).await;
         self.inherit(&controller).await?;
-        self.find_level(&controller).await?;
         let tiering =
             Tiering::new(self.world.clone(), self.store.clone(), controller.clone(), self.ensemble().clone());
         let starting = Broker::start(BrokerOptions {
@@ -240,15 +239,6 @@ impl Node {
         };
         self.admin.iter().for_each(|admin| admin.show_broker(serving.clone()));
         self.kafka.serve(serving);
-        Ok(())
-    }
-
-    /// Starts to probe the brokers that report no level, and waits for the results that the cluster level depends on.
-    async fn find_level(&mut self, controller: &Controller) -> Result<(), StartError> {
-        let peers = self.ways.as_ref().map(|ways| &ways.to_brokers);
-        self.levels = Some(LevelTasks::start(controller, self.ensemble(), peers));
-        self.until_failure(levels::until_known(controller)).await?;
-        self.ensemble().set_cluster_level(controller.view().level);
         Ok(())
     }
 
@@ -368,7 +358,6 @@ impl Node {
     }
 
     async fn stop_in_order(mut self) -> Result<usize, String> {
-        self.levels = None;
         self.balancing = None;
         if let (Some(controller), Some(ways), Some(broker)) = (self.controller(), &self.ways, &self.broker) {
             controlled_shutdown::hand_over_partitions(controller, broker, &ways.to_brokers).await;
@@ -415,31 +404,37 @@ impl Node {
         (self.ensemble, self.controller, self.broker, self.dirs, self.broker_runtime)
     }
 
-    /// Waits until the ensemble has a leader and this node serves, and periodically logs what it is waiting for.
+    /// Waits until the ensemble has a leader and a supported level and this node serves, and periodically logs what it is waiting for.
     async fn until_serving(&self) -> Result<(), StartError> {
         let ensemble = self.ensemble();
-        let serving = ensemble.serving();
+        let serving = async {
+            ensemble.serving().await.map_err(StartError::Failed)?;
+            self.until_failure(ensemble.until_level_is_supported()).await
+        };
         tokio::pin!(serving);
         loop {
             match tokio::time::timeout(WAITING_REPORT, &mut serving).await {
-                Ok(outcome) => return outcome.map_err(StartError::Failed),
-                Err(_) => match (ensemble.leader(), ensemble.migration_status()) {
-                    (Some(leader), _) => {
-                        tracing::warn!("the node is catching up with leader {leader}");
+                Ok(outcome) => return outcome,
+                Err(_) => {
+                    match (ensemble.refusal_of_peer(), ensemble.leader(), ensemble.migration_status()) {
+                        (Some(refusal), ..) => tracing::warn!("the node is waiting: {refusal}"),
+                        (None, Some(leader), _) => {
+                            tracing::warn!("the node is catching up with leader {leader}");
+                        }
+                        (None, None, Some(status)) => {
+                            tracing::info!(next_step = status.next_step, "migration stage {}", status.stage);
+                        }
+                        (None, None, None) => {
+                            tracing::warn!(
+                                "{}",
+                                startup_warnings::waiting_message(
+                                    &ensemble.config().cluster,
+                                    &ensemble.election_status()
+                                )
+                            );
+                        }
                     }
-                    (None, Some(status)) => {
-                        tracing::info!(next_step = status.next_step, "migration stage {}", status.stage);
-                    }
-                    (None, None) => {
-                        tracing::warn!(
-                            "{}",
-                            startup_warnings::waiting_message(
-                                &ensemble.config().cluster,
-                                &ensemble.election_status()
-                            )
-                        );
-                    }
-                },
+                }
             }
         }
     }

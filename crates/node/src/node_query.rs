@@ -2,9 +2,9 @@
 use base::World;
 use controller::layout;
 use ensemble::Ensemble;
+use kafka_wire::Response;
 use kafka_wire::messages::EnvelopeRequest;
 use kafka_wire::messages::node_query::{NodeQuery, NodeReport, VERSION};
-use kafka_wire::{ErrorCode, Response};
 use log::MetaProperties;
 use net::{Address, CallError, Lane, Peers};
 use std::sync::Arc;
@@ -24,8 +24,6 @@ const NODE_IDS_MAX: usize = 8;
 #[derive(Clone, Debug)]
 pub(crate) enum Reply {
     Report(NodeReport),
-    /// The node runs a version without this query.
-    Unsupported,
     /// No process listens at the address.
     Refused,
     /// There was no usable response in time.
@@ -44,9 +42,6 @@ pub(crate) async fn send(peers: Peers, address: Address, query: NodeQuery) -> Re
     };
     let request = EnvelopeRequest { request_data, ..EnvelopeRequest::default() };
     match peers.call(&address, Lane::Probe, 0, request.into(), TIMEOUT).await {
-        Ok(Response::Envelope(response)) if response.error_code == ErrorCode::INVALID_REQUEST => {
-            Reply::Unsupported
-        }
         Ok(Response::Envelope(response)) => {
             let report = response.response_data.and_then(|data| kafka_wire::decode_prefixed(data).ok());
             report.map_or(Reply::Silent, |(_, report)| Reply::Report(report))

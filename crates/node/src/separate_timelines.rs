@@ -196,7 +196,6 @@ impl SeparateTimelines {
                         let separate = report.timelines.into_iter().find(is_separate);
                         others.extend(separate.map(|timeline| (report.node_id, address, timeline)));
                     }
-                    Reply::Unsupported => {}
                     Reply::Refused | Reply::Silent => outcome = Outcome::Incomplete,
                 }
             }

@@ -58,7 +58,7 @@ pub struct Settings {
     pub rolling_obstacle: Option<&'static str>,
     /// The number of nodes in the configuration, including this one.
     pub cluster_size: usize,
-    /// [`ClusterLevel::LATEST`], unless a test or the simulator lets the node stand in for an older version. No setting changes it.
+    /// [`ClusterLevel::CURRENT`], unless a test or the simulator lets the node stand in for the previous release. No setting changes it.
     pub supported_level: ClusterLevel,
     /// A runtime for the broker that the simulator drives. Without one the node starts the broker's threads itself.
     pub broker_runtime: Option<tokio::runtime::Handle>,
@@ -92,7 +92,7 @@ impl Settings {
             kerberos: None,
             rolling_obstacle: None,
             cluster_size: 1,
-            supported_level: ClusterLevel::LATEST,
+            supported_level: ClusterLevel::CURRENT,
             broker_runtime: None,
             bucket: None,
             broker,

@@ -70,8 +70,6 @@ pub enum Event {
     },
     /// An epoch that no election will announce, such as that of an observer. A later one ends this replica's epoch, as a vote request would.
     EpochSeen(i32),
-    /// These nodes run a release whose leader ignores configuration files, so its followers must request their own votes.
-    LegacyNodes(Vec<i32>),
     /// The ensemble that this replica was converted from has committed everything below this offset. A shorter log cannot be elected
     /// with this replica's vote.
     SourceCommitted(i64),

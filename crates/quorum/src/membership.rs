@@ -277,7 +277,7 @@ impl Quorum {
 
     /// Requests changes to this follower's own membership. A voter updates its endpoints or its unknown directory ID. An
     /// auto-joining observer (`controller.quorum.auto.join.enable`) requests a vote, after the voter with its lost disk has been
-    /// removed. If files define the voters, the follower reports them and the leader does the rest, unless it is a legacy node.
+    /// removed. If files define the voters, the follower reports them and the leader does the rest.
     /// If only requests do, it reclaims the vote of its lost disk but requests no new one.
     pub(crate) fn request_membership(&mut self, leader: Peer, step: &mut Step<'_>) {
         let Role::Follower(follower) = &self.role else { return };
@@ -290,7 +290,6 @@ impl Quorum {
         let voter = self.voters().get(own.replica.id);
         let is_known = voter.is_some_and(|voter| voter.replica.names(own.replica));
         let joins = self.config.auto_join;
-        let is_legacy_leader = || matches!(leader, Peer::Node(id) if self.legacy_nodes.contains(&id));
         let request = match voter {
             Some(voter) if *voter == own && !must_report => return,
             _ if is_known || must_report => Request::UpdateVoter(UpdateVoterRequest {
@@ -300,7 +299,7 @@ impl Quorum {
                 named: self.configured.as_ref().map(ConfiguredVoters::named).unwrap_or_default(),
                 uptime_ms: self.configured.as_ref().map_or(0, |configured| configured.uptime_ms(step.now)),
             }),
-            _ if self.configured.is_some() && !is_legacy_leader() => return,
+            _ if self.configured.is_some() => return,
             Some(voter) if joins || self.config.by_request || self.config.reclaims_vote => {
                 Request::RemoveVoter(RemoveVoterRequest { voter: voter.replica })
             }

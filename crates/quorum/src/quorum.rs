@@ -44,8 +44,6 @@ pub struct Quorum {
     pub(crate) has_acknowledged_entries: bool,
     /// The disk has a [`Start::caught_up_at`] that the log covers.
     pub(crate) has_persisted_catch_up: bool,
-    /// See [`Event::LegacyNodes`].
-    pub(crate) legacy_nodes: Vec<i32>,
     /// See [`Event::SourceCommitted`].
     pub(crate) source_committed: i64,
     pub(crate) high_watermark: i64,
@@ -135,7 +133,6 @@ impl Quorum {
             started_empty: log.end().offset == 0,
             has_acknowledged_entries: false,
             has_persisted_catch_up: start.caught_up_at.is_some_and(|position| log.end().covers(position)),
-            legacy_nodes: Vec::new(),
             source_committed: 0,
             vote,
             durable,
@@ -311,7 +308,6 @@ impl Quorum {
             Event::SnapshotRejected => self.on_snapshot_rejected(step.now),
             Event::Recalled { committed } => self.recall(committed, step),
             Event::EpochSeen(epoch) => drop(self.learn(CurrentLeader { id: None, epoch }, step)),
-            Event::LegacyNodes(ids) => self.legacy_nodes = ids,
             Event::SourceCommitted(end) => self.source_committed = self.source_committed.max(end),
             Event::FetchWindow(window) => self.config.fetch_window = window,
             Event::Request { correlation, request } => self.on_request(correlation, request, step),

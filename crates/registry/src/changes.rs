@@ -32,8 +32,6 @@ pub(crate) struct Change {
     /// Keys and values.
     pub(crate) records: Vec<(String, Option<String>)>,
     pub(crate) response: String,
-    /// Whether it stores a Protobuf edition, which nodes before 0.3.0 cannot parse.
-    pub(crate) has_edition: bool,
 }
 
 impl Change {
@@ -142,7 +140,6 @@ impl Catalog<'_> {
             );
             self.admit(&mut candidate, &live, &deleted)?;
         }
-        change.has_edition = candidate.schema()?.has_edition();
         let stored = self.find_stored_spelling(&candidate)?;
         let is_reformatted = candidate.version.definition.text != candidate.submitted;
         let mut new = candidate.into_version();

@@ -7,7 +7,6 @@ use crate::error::require;
 use crate::peers::lost;
 use crate::{Code, Error, Registry, Request, Result, TOPIC, failover};
 use broker::{Cursor, Partition, RequiredRole, Source, TopicKey};
-use controller::ClusterLevel;
 use controller::admin::{AdminError, NewTopic};
 use controller::view::OFFSETS_TOPIC;
 use kafka_wire::messages::schema_registry::{RegistryCall, RegistryResult};
@@ -19,8 +18,6 @@ use std::time::Duration;
 pub(crate) const FETCH_BYTES: usize = 1 << 20;
 /// `max.message.bytes` of a new topic. It fits the largest schema as an escaped JSON string.
 const BATCH_BYTES_MAX: usize = 8 << 20;
-/// The first level at which all nodes can parse Protobuf editions.
-const EDITIONS_LEVEL: ClusterLevel = ClusterLevel::TIMELINES;
 /// The time limit of each step of a change.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -124,10 +121,6 @@ impl Registry {
             .await?;
         if change.records.is_empty() {
             return Ok(change.response);
-        }
-        if change.has_edition {
-            let level = self.cluster.controller.view().level;
-            level.require(EDITIONS_LEVEL, "Protobuf editions").map_err(Error::invalid_schema)?;
         }
         let config = self.cluster.controller.view().broker_config.clone();
         let (group, bytes_max) = (&config.schema_registry.group_id, config.schema_registry.max_bytes);

@@ -3,8 +3,8 @@ use crate::records::to_json;
 use crate::state::Position;
 use crate::{Code, Error, Registry, Request, Result, TOPIC};
 use bytes::Bytes;
+use controller::ClusterView;
 use controller::view::OFFSETS_TOPIC;
-use controller::{ClusterLevel, ClusterView};
 use kafka_wire::messages::schema_registry::{RegistryCall, RegistryResult};
 use kafka_wire::messages::{ApiVersionsRequest, EnvelopeRequest, EnvelopeResponse};
 use kafka_wire::{ErrorCode, Response, abs_java_hash, decode_prefixed, encode_prefixed};
@@ -85,10 +85,6 @@ impl Registry {
         if let Some(response) = (self.cluster.forward_to_source)(request.clone()).await? {
             return Ok(response);
         }
-        let level = self.cluster.controller.view().level;
-        level
-            .require(ClusterLevel::ELIGIBLE_LEADERS, "Changes to the schema registry")
-            .map_err(|it| Code::STORE_ERROR.with(it))?;
         let call = RegistryCall {
             kind: CHANGE,
             topic_id: self.ensure_topic().await?,
@@ -136,9 +132,6 @@ impl Registry {
         if state.leader == self.cluster.broker.partitions().peer_brokers().node_id() {
             return self.serve(call).await;
         }
-        view.level
-            .require(ClusterLevel::ELIGIBLE_LEADERS, "Schema registry requests to other nodes")
-            .map_err(Error::unavailable)?;
         let mut views = self.cluster.controller.subscribe();
         let result = tokio::select! {
             result = self.send(state.leader, &call) => result?,

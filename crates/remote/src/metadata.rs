@@ -93,8 +93,8 @@ pub struct SegmentMetadata {
     pub topic: String,
     /// What the segment's znode holds.
     pub segment: RemoteSegment,
-    /// The history of the committed segment that this one continues, or its own if it continues none. Version 0.3.0 neither
-    /// writes nor reads it.
+    /// The history of the committed segment that this one continues, or its own if it continues none. Uploads of
+    /// 0.3.0 and earlier lack it.
     #[serde(default)]
     pub previous_history: Option<u16>,
     pub index: SegmentIndex,

@@ -109,11 +109,6 @@ impl Schema {
         }
     }
 
-    /// Whether this is a Protobuf schema that declares an edition.
-    pub fn has_edition(&self) -> bool {
-        matches!(&self.parsed, Parsed::Protobuf(schema) if schema.has_edition())
-    }
-
     /// The `FileDescriptorProto` of a Protobuf schema in Base64.
     pub fn serialized(&self) -> Option<String> {
         match &self.parsed {

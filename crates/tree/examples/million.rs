@@ -1,5 +1,5 @@
 //! Measures what a million znodes of 100 bytes cost: memory per node, time per create, snapshot, restore and lookup.
-//! Run with `cargo run --release -p tree@0.4.0 --example million`.
+//! Run with `cargo run --release --manifest-path crates/tree/Cargo.toml --example million`.
 
 use std::convert::Infallible;
 

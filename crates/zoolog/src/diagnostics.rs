@@ -194,8 +194,6 @@ mod tests {
             ("warn,broker=debug", true),
             ("debug,broker=warn", false),
             ("warn,broker::groups=debug", true),
-            ("broker=warn,broker::coordinators=debug", true),
-            ("warn,broker::coordinators::groups=debug", true),
             ("warn,broker::fetch=debug", false),
             ("broker=debug,coordinators=warn", false),
             ("warn,kafka.coordinator.group=debug", true),

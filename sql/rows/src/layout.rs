@@ -179,14 +179,6 @@ impl Layout {
         }
     }
 
-    /// Whether Zoolog 0.2.0 would ignore a part of it, and so read records differently.
-    pub fn is_extended(&self) -> bool {
-        self.converts_times
-            || self.has_schema_ids == Some(false)
-            || self.fields.iter().any(Field::has_aliases)
-            || self.key.as_ref().is_some_and(|it| it.kind().has_aliases())
-    }
-
     /// Whether values are bytes, not text.
     pub fn has_binary_values(&self) -> bool {
         matches!(self.format, Format::Avro(_) | Format::Framed { .. } | Format::Bytes)

@@ -79,8 +79,6 @@ pub(crate) struct Properties {
     pub(crate) aggregates_table: bool,
     /// Whether it has windows or a join of streams.
     pub(super) has_windows: bool,
-    /// Whether it has an operator that jobs have only since version 3.
-    pub(crate) needs_version_3: bool,
     /// Whether it unnests arrays.
     pub(crate) unnests: bool,
     /// The scans that advance the watermark.
@@ -395,16 +393,13 @@ impl Compiler<'_> {
         } else {
             format!("{}:", self.properties.state_types.len())
         };
-        let (mode, is_version_3) = match operator {
-            Operator::Deduplicate(_) => ("first ", false),
-            Operator::TableGroups(_) => ("table ", true),
-            Operator::Reorder(_) => ("held ", true),
-            Operator::Lag(_) => ("lag ", true),
-            Operator::Groups(_) | Operator::Sessions(_) | Operator::TopN(_) | Operator::Join(..) => {
-                ("", false)
-            }
+        let mode = match operator {
+            Operator::Deduplicate(_) => "first ",
+            Operator::TableGroups(_) => "table ",
+            Operator::Reorder(_) => "held ",
+            Operator::Lag(_) => "lag ",
+            Operator::Groups(_) | Operator::Sessions(_) | Operator::TopN(_) | Operator::Join(..) => "",
         };
-        self.properties.needs_version_3 |= is_version_3;
         self.properties.has_windows |= offset_ms.is_some() && !matches!(operator, Operator::Reorder(_));
         self.properties.state_types.push(format!("{prefix} {mode}{}", kinds.join(", ")));
         let connect = |(Branch { mut node, scan, .. }, columns)| {

@@ -40,8 +40,7 @@ pub(crate) struct Job {
     output: Option<Output>,
 }
 
-/// The highest job version. A job keeps its version, and so the format of its output and state. A new job gets version 2 if it needs
-/// nothing newer, so that older workers can run it.
+/// The highest job version. A job keeps its version, and so the format of its output and state.
 const VERSION: u32 = 3;
 
 /// The output of a planned job. Older programs cannot parse the form of a newer version, so they neither run nor rewrite such a job.
@@ -179,8 +178,7 @@ impl Plan {
             output.topic
         );
         let table = output.clone();
-        let is_extended = properties.needs_version_3 || job.tables.values().any(|it| it.layout.is_extended());
-        job.output = Some(match job.version().unwrap_or(if is_extended { VERSION } else { 2 }) {
+        job.output = Some(match version {
             1 => Output::Legacy(table),
             2 => Output::Second { version: 2, table },
             version => Output::Current { version, relation: table },

@@ -6,6 +6,7 @@
 mod invariants;
 mod mask;
 mod pages;
+mod releases;
 mod rows;
 mod source;
 mod text;
@@ -48,6 +49,7 @@ fn check(files: &[File]) -> Vec<Violation> {
     let mut violations = rows::check(files);
     violations.extend(invariants::check(files));
     violations.extend(pages::check(files));
+    violations.extend(releases::check(files));
     violations.extend(source::check(files));
     violations.extend(text::check(files));
     violations.extend(vocabulary::check(files));

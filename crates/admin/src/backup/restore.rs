@@ -7,7 +7,7 @@ use super::{Command, LastStarted, Refusal};
 use crate::caller::Caller;
 use crate::http::{self, Page};
 use crate::state::AdminState;
-use ensemble::{ClusterLevel, Ensemble};
+use ensemble::Ensemble;
 use history::{Restore, Znodes};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
@@ -42,9 +42,6 @@ pub(super) async fn handle(
     if is_anonymous && !caller.is_local {
         return Err(not_authorized("an anonymous restore is accepted only from localhost"));
     }
-    // A node of level 1 stops at the record kind `counters`.
-    let allowed = state.sources.ensemble.cluster_level().require(ClusterLevel::TRANSACTIONS, "Restores");
-    allowed.map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))?;
     Command::Restore.check_rate_limit(state, turns, internal_client.is_super())?;
     let file = read(state, body).await?;
     let ensemble = state.sources.ensemble.clone();

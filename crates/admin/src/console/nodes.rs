@@ -216,17 +216,8 @@ async fn collect(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> Fa
         let (disks, problems) = (disks.await.unwrap_or_default(), facts::problems(&sources.world));
         facts.reports.insert(own, NodeReport { disks, problems, ..NodeReport::default() });
     } else if let Some((brokers, metadata)) = describable(context).zip(metadata) {
-        let (mut requests, levels) =
-            (Vec::new(), context.view().map(|view| view.member_levels()).unwrap_or_default());
-        // An older node does not accept the console's requests, which is no failure.
-        let is_old =
-            |id: &i32| levels.get(id).is_some_and(|it| it.level < controller::ClusterLevel::TRANSACTIONS);
-        for id in metadata
-            .brokers
-            .iter()
-            .map(|broker| broker.id)
-            .filter(|id| !facts.is_unavailable(*id) && !is_old(id))
-        {
+        let mut requests = Vec::new();
+        for id in metadata.brokers.iter().map(|broker| broker.id).filter(|id| !facts.is_unavailable(*id)) {
             requests.push(async move {
                 (id, timeout(TIMEOUT, brokers.at(id).node_report()).await.unwrap_or_else(|_| timed_out()))
             });

@@ -7,8 +7,8 @@ use super::timeline::{INTERVAL_MS, Sample, Timeline};
 use crate::metrics::Collector;
 use crate::state::AdminState;
 use client::kafka::list_offsets::{self, LATEST, Offsets};
+use controller::ClusterView;
 use controller::view::{OFFSETS_TOPIC, is_internal_topic};
-use controller::{ClusterLevel, ClusterView};
 use ensemble::{ZNODES_TOPIC, ZnodeTopic};
 use futures_util::future::join_all;
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestGroup;
@@ -103,8 +103,7 @@ impl Cluster<'_> {
     }
 
     async fn call(&self, id: i32, version: i16, request: Request) -> Option<Response> {
-        let peers =
-            self.state.sources.peers.as_ref().filter(|_| self.view.level >= ClusterLevel::TRANSACTIONS)?;
+        let peers = self.state.sources.peers.as_ref()?;
         let call = peers.call(self.node.broker.addresses_of(id).first()?, LANE, version, request, TIMEOUT);
         tokio::time::timeout(TIMEOUT, call).await.ok()?.ok()
     }

@@ -60,7 +60,7 @@ pub(super) fn put_unclean_elections(out: &mut Exposition, count: u64) {
     }
 }
 
-/// Every node reports these, because the controller may run a version that has no levels.
+/// Every node reports these, not only the controller.
 fn put_levels(out: &mut Exposition, view: &ClusterView, own: i32) {
     out.one(Kind::Gauge, "zoolog_cluster_level", view.level);
     if let Some(member) = view.member_levels().get(&own) {

@@ -11,13 +11,11 @@ mod source;
 use base::Mutex;
 use broker::{BackupMonitor, Broker, PartitionTask, Partitions, Step, TaskRunner, Tiering};
 use chain::{ChainWriter, OpenChain};
-use controller::ClusterLevel;
 use controller::tiering::{BACKED_UP_TOPICS, TieringError};
 use ensemble::Ensemble;
 use futures_util::future::BoxFuture;
 use log::TopicPartition;
 use log::id::format_id;
-use remote::RemoteError;
 use remote::backup::{BrokerOffsets, ReplicaOffsets};
 use source::Source;
 use std::collections::BTreeMap;
@@ -100,8 +98,7 @@ impl Backup {
         for round in 1u64.. {
             let (begun_ms, interval) =
                 (self.tiering.now_ms(), tokio::time::sleep(Duration::from_millis(self.interval_ms)));
-            let is_complete = self.partitions.view().level >= ClusterLevel::TIERED_STORAGE
-                && self.back_up_all(&mut written, round % CHECK_INTERVALS == 0).await;
+            let is_complete = self.back_up_all(&mut written, round % CHECK_INTERVALS == 0).await;
             self.monitor.end_round(begun_ms, is_complete);
             interval.await;
         }
@@ -131,14 +128,6 @@ impl Backup {
     /// Whether this node may write backups now.
     async fn check_bucket(&self) -> Result<(), TieringError> {
         let store = self.tiering.owned_store().await?;
-        if store.encrypts_backups() {
-            // Older nodes would continue to write unencrypted backups, and could not restore the others.
-            self.partitions
-                .view()
-                .level
-                .require(ClusterLevel::ENCRYPTED_BACKUPS, "Encrypted backups")
-                .map_err(RemoteError::Encryption)?;
-        }
         store.check_backup_encryption(self.tiering.setting(|it| it.allows_unencrypted_backups)).await?;
         if !self.is_key_registered.load(Ordering::Acquire) {
             if let Some(current) = store.register_backup_key().await? {

@@ -6,7 +6,6 @@
 //! survives even if the leader that executed it could not record it.
 //! Tested in `crates/broker/src/tests/deletion.rs`.
 use super::{Leadership, Partition};
-use controller::ClusterLevel;
 use controller::evidence::RecordedDeletion;
 use std::sync::atomic::Ordering;
 
@@ -33,7 +32,7 @@ impl Partition {
     }
 
     fn can_record_deletion(&self, offset: i64) -> bool {
-        offset > 0 && !self.is_tiered() && self.view().level >= ClusterLevel::RECORDED_DELETIONS
+        offset > 0 && !self.is_tiered()
     }
 
     /// The log start offset as a deletion for other replicas to repeat, if the state can record it.

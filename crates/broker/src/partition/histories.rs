@@ -8,7 +8,6 @@
 use super::{Leadership, LinkMode, Partition, PartitionRead, blocking};
 use crate::ErrorCode;
 use crate::requests::{FetchPartition, History, Replica};
-use controller::ClusterLevel;
 use ensemble::Timeline;
 use log::{LogError, Sample, WriterSpan};
 use std::sync::atomic::Ordering;
@@ -34,11 +33,9 @@ impl Partition {
         self.log.samples(end, !self.integrity.was_compared.load(Ordering::Acquire))
     }
 
-    /// A leader has accepted the samples. Later leaders need only the last record, unless this one may have ignored them.
+    /// A leader has accepted the samples. Later leaders need only the last record.
     pub(crate) fn note_compared(&self) {
-        if self.view().level >= ClusterLevel::TIMELINES {
-            self.integrity.was_compared.store(true, Ordering::Release);
-        }
+        self.integrity.was_compared.store(true, Ordering::Release);
     }
 
     /// Compares a follower's samples with the leader's log. Returns whether they differ, and stores how in `read`.

@@ -8,8 +8,8 @@ use crate::requests::{FetchPartition, FileRanges};
 use crate::tiering::{Tier, Tiering};
 use crate::waiters::Waiter;
 use bytes::Bytes;
+use controller::ClusterView;
 use controller::tiering::RemoteLog;
-use controller::{ClusterLevel, ClusterView};
 use kafka_wire::Records;
 use log::epochs::LeaderEpochs;
 use log::{LogError, ProducerSnapshot, ReadLimits};
@@ -123,8 +123,7 @@ impl Partition {
 
     /// The offset below which all local records are in committed segments of this log's history.
     fn uploaded_end(&self, remote: &RemoteLog) -> i64 {
-        // A follower of an older version can copy only local records.
-        if self.view().level < ClusterLevel::TIERED_STORAGE || self.diverges_from(remote) {
+        if self.diverges_from(remote) {
             return 0;
         }
         let gap = remote.gaps().find(|gap| gap.end > self.log.log_start_offset());
@@ -384,7 +383,7 @@ impl Partition {
 
     /// Whether this follower can upload any of these offsets at the leader's request.
     pub(crate) fn may_upload_any(&self, remote: &RemoteLog, offsets: Range<i64>) -> bool {
-        !self.uploadable(remote, offsets, self.view().level >= ClusterLevel::LOST_MARKERS).is_empty()
+        !self.uploadable(remote, offsets, true).is_empty()
     }
 
     /// Whether a restart would discard records that this follower may have to upload into a gap.

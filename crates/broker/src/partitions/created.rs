@@ -1,12 +1,9 @@
 //! Records which partitions have had a directory on this node, to distinguish a lost directory from one that
 //! never existed.
 //!
-//! The file `.zoolog_partitions` in each log directory holds a zxid: every partition that was created up to
+//! The file `.zoolog_partitions_checked` in each log directory holds a zxid and its checksum: every partition that was created up to
 //! it and assigned to this node has had a directory. An older replica that is in the ISR but has no directory
 //! has lost its records, for example because a volume is not mounted.
-//!
-//! Older versions accept only a number in that file, so a second file has the zxid with a checksum. They do not update the second
-//! file, and they write the number without a plus sign, which shows that it is the newer one.
 //!
 //! Invariant: the zxid is written after the directory entries are durable, and never covers a partition whose
 //! directory could not be created. It is fsynced before a new partition accepts records, because with an older zxid a lost directory
@@ -20,8 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-const FILE: &str = ".zoolog_partitions";
-const CHECKED_FILE: &str = ".zoolog_partitions_checked";
+const FILE: &str = ".zoolog_partitions_checked";
 /// The maximum size of a valid file: a number, a checksum and a newline.
 const BYTES_MAX: u64 = 32;
 
@@ -29,11 +25,11 @@ const BYTES_MAX: u64 = 32;
 pub(super) struct CreatedDirectories {
     world: World,
     dirs: Vec<PathBuf>,
-    /// Whether the files are still those of an earlier process, which may be corrupt or lack the checksum.
-    is_inherited: AtomicBool,
+    /// Until this is set, the files are those of an earlier process, and one of them may be corrupt.
+    is_written: AtomicBool,
     /// The directories of partitions created up to this transaction have existed.
     up_to: Mutex<i64>,
-    /// Partitions that had a directory under a version that did not write the file.
+    /// The partitions in the checkpoints, if no directory has a valid file, as after a migration from Apache Kafka.
     listed: BTreeSet<TopicPartition>,
 }
 
@@ -44,7 +40,8 @@ impl CreatedDirectories {
         dirs: &[Arc<LogDir>],
         listed: BTreeSet<TopicPartition>,
     ) -> CreatedDirectories {
-        let known = dirs.iter().filter_map(|dir| stored_zxid(&world, dir.path())).max();
+        let known =
+            dirs.iter().filter_map(|dir| PartitionsFile { world: &world, dir: dir.path() }.read()).max();
         // Every log directory that was ever used has this checkpoint. One without it is new, and the directory that it replaced
         // may have contained anything.
         let is_new =
@@ -53,7 +50,7 @@ impl CreatedDirectories {
         let listed = if known.is_some() { BTreeSet::new() } else { listed };
         CreatedDirectories {
             dirs: dirs.iter().map(|dir| dir.path().to_owned()).collect(),
-            is_inherited: AtomicBool::new(known.is_some()),
+            is_written: AtomicBool::new(false),
             up_to: Mutex::new(known.unwrap_or(unknown)),
             listed,
             world,
@@ -68,23 +65,16 @@ impl CreatedDirectories {
     /// Records that the directories of all partitions up to this transaction have been created.
     pub(super) fn note(&self, up_to: i64) {
         let mut known = self.up_to.lock();
-        let is_inherited = self.is_inherited.swap(false, Ordering::Relaxed);
+        let is_first = !self.is_written.swap(true, Ordering::Relaxed);
         if *known == i64::MAX || *known < up_to {
             *known = up_to;
-        } else if !is_inherited {
+        } else if !is_first || *known < 0 {
             return;
         }
-        let contents = [(CHECKED_FILE, with_checksum(*known)), (FILE, format!("{:+020}\n", *known))];
         for dir in &self.dirs {
-            for (name, text) in &contents {
-                // The checked file takes precedence, unless an older version has written the other one.
-                let needs_fsync = *name == CHECKED_FILE || is_inherited;
-                let file = overwrite(&self.world, dir, name, text);
-                if let Err(error) = file.and_then(|file| if needs_fsync { file.sync_data() } else { Ok(()) })
-                {
-                    let path = dir.join(name);
-                    tracing::warn!(path = %path.display(), %error, "cannot record which partition directories exist");
-                }
+            if let Err(error) = (PartitionsFile { world: &self.world, dir }).write(*known) {
+                let path = dir.join(FILE);
+                tracing::warn!(path = %path.display(), %error, "cannot record which partition directories exist");
             }
         }
     }
@@ -104,14 +94,25 @@ fn with_checksum(zxid: i64) -> String {
     format!("{zxid:020} {:08x}\n", crc_fast::crc32_iscsi(&zxid.to_be_bytes()))
 }
 
-/// The zxid in a log directory: the one with a valid checksum, unless an older version has written one since.
-fn stored_zxid(world: &World, dir: &Path) -> Option<i64> {
-    let read = |name: &str| String::from_utf8(world.disk.read_file(&dir.join(name), BYTES_MAX).ok()?).ok();
-    let checked = read(CHECKED_FILE).and_then(|text| {
+/// The file of one log directory.
+pub struct PartitionsFile<'a> {
+    /// The disk.
+    pub world: &'a World,
+    /// The log directory.
+    pub dir: &'a Path,
+}
+
+impl PartitionsFile<'_> {
+    /// The zxid, if the file exists and its checksum matches.
+    pub fn read(&self) -> Option<i64> {
+        let text =
+            String::from_utf8(self.world.disk.read_file(&self.dir.join(FILE), BYTES_MAX).ok()?).ok()?;
         let zxid: i64 = text.split_once(' ')?.0.parse().ok()?;
         (text == with_checksum(zxid)).then_some(zxid)
-    });
-    let text = read(FILE).unwrap_or_default();
-    let unchecked: Option<i64> = text.trim().parse().ok();
-    if text.starts_with('0') { unchecked.or(checked) } else { checked.or(unchecked) }
+    }
+
+    /// Stores a zxid durably.
+    pub fn write(&self, zxid: i64) -> io::Result<()> {
+        overwrite(self.world, self.dir, FILE, &with_checksum(zxid))?.sync_data()
+    }
 }

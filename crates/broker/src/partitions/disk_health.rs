@@ -4,7 +4,6 @@
 use super::Partitions;
 use super::log_dirs::LogDirectory;
 use crate::replication::InSyncReplicas;
-use controller::ClusterLevel;
 use controller::layout::OfflineReplicas;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -48,9 +47,6 @@ impl Partitions {
     }
 
     fn full_replicas(&self) -> OfflineReplicas {
-        if self.view().level < ClusterLevel::FULL_REPLICAS {
-            return OfflineReplicas::new();
-        }
         let (now_ms, replicas) = (self.peer_brokers.now_ms(), self.replicas());
         let mut full = OfflineReplicas::new();
         for partition in replicas.iter().map(|it| &it.partition).filter(|it| it.is_full(now_ms)) {

@@ -49,7 +49,7 @@ impl Partitions {
         let before = self.view();
         self.peer_brokers.show(view.clone());
         // Until then the node can be rolled back to a release that would not replay the journal.
-        if view.level >= ClusterLevel::LATEST {
+        if view.level >= ClusterLevel::CURRENT {
             self.dirs.all().iter().for_each(|dir| dir.flusher.journal.enable());
         }
         let mut changes = Vec::new();

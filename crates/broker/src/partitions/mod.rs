@@ -51,6 +51,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+pub use created::PartitionsFile;
 pub(crate) use evidence::Queue;
 pub(crate) use follow::{Change, run_in_parallel};
 pub use hanging::{HangingCall, HangingCalls};

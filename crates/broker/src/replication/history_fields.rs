@@ -1,4 +1,4 @@
-//! The tagged fields of Fetch with which replicas compare their logs. Older versions ignore them.
+//! The tagged fields of Fetch with which replicas compare their logs.
 //!
 //! They belong to the request and the response as a whole, so that a partition that has none costs nothing to encode.
 use super::session::Key;

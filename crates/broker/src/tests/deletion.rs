@@ -2,14 +2,13 @@
 use super::cluster::{IsrOutcome, TestCluster, record};
 use crate::ErrorCode;
 use crate::requests::{Acks, DeleteRecords};
+use controller::Lease;
 use controller::evidence::RecordedDeletion;
-use controller::{ClusterLevel, Lease};
 use tokio::sync::watch;
 
 /// Three brokers with three records of `t`, led by 1. No follower leaves the ISR by itself.
 async fn with_records() -> TestCluster {
     let cluster = TestCluster::start(3, &[("replica.lag.time.max.ms", "600000")]).await;
-    cluster.shared.change(|view| view.level = ClusterLevel::RECORDED_DELETIONS);
     cluster.create(&[1, 2, 3], &[]).await;
     for value in ["a", "b", "c"] {
         assert_eq!(cluster.produce(1, Acks::All, record(value)).await.error, ErrorCode::NONE);
@@ -111,9 +110,8 @@ async fn a_leader_that_cannot_write_its_checkpoint_waits_for_the_state_write() {
 }
 
 /// Broker 3 is down, and the partition state cannot be written.
-async fn with_elr(level: ClusterLevel, isr: &[i32], elr: &[i32]) -> TestCluster {
+async fn with_elr(isr: &[i32], elr: &[i32]) -> TestCluster {
     let cluster = with_records().await;
-    cluster.shared.change(|view| view.level = level);
     *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
     cluster.stop_node(3).await;
     cluster.deregister(3).await;
@@ -125,26 +123,20 @@ async fn with_elr(level: ClusterLevel, isr: &[i32], elr: &[i32]) -> TestCluster 
     cluster
 }
 
-/// Cluster level 4 responds as version 0.3.0 does, with a success that the next election undoes.
 #[tokio::test(start_paused = true)]
-async fn a_deletion_that_an_eligible_replica_can_undo_is_acknowledged_only_at_an_older_cluster_level() {
-    for (level, error) in [
-        (ClusterLevel::TIMELINES, ErrorCode::NONE),
-        (ClusterLevel::RECORDED_DELETIONS, ErrorCode::REQUEST_TIMED_OUT),
-    ] {
-        let mut cluster = with_elr(level, &[1, 2], &[3]).await;
-        assert_eq!((delete(&cluster, 2).await, cluster.log_start(1)), (error, 2));
-        cluster.stop_node(1).await;
-        cluster.stop_node(2).await;
-        cluster.start_node(3).await;
-        cluster.elect(3, &[3]).await;
-        assert_eq!((cluster.log_start(3), cluster.log_end(3)), (0, 3), "the deleted records are back");
-    }
+async fn a_deletion_that_an_eligible_replica_can_undo_is_not_acknowledged() {
+    let mut cluster = with_elr(&[1, 2], &[3]).await;
+    assert_eq!((delete(&cluster, 2).await, cluster.log_start(1)), (ErrorCode::REQUEST_TIMED_OUT, 2));
+    cluster.stop_node(1).await;
+    cluster.stop_node(2).await;
+    cluster.start_node(3).await;
+    cluster.elect(3, &[3]).await;
+    assert_eq!((cluster.log_start(3), cluster.log_end(3)), (0, 3), "the deleted records are back");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_unrecorded_deletion_does_not_wait_for_a_replica_outside_the_isr_and_the_elr() {
-    let cluster = with_elr(ClusterLevel::RECORDED_DELETIONS, &[1], &[2]).await;
+    let cluster = with_elr(&[1], &[2]).await;
     assert_eq!((delete(&cluster, 2).await, recorded(&cluster)), (ErrorCode::NONE, None));
     assert_eq!([1, 2].map(|id| cluster.log_start(id)), [2; 2]);
 }
@@ -206,12 +198,4 @@ async fn a_node_without_a_bucket_does_not_report_uploaded_records_as_deleted() {
     assert_eq!(partition.start_as_deletion().map(|it| it.offset), Some(2));
     partition.log().set_uploaded_end(Some(log::UploadedEnd { generation: 0, offset: 2 })).unwrap();
     assert_eq!(partition.start_as_deletion(), None);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_cluster_level_records_no_deletion() {
-    let cluster = with_records().await;
-    cluster.shared.change(|view| view.level = ClusterLevel::TIMELINES);
-    cluster.settle().await;
-    assert_eq!((delete(&cluster, 2).await, recorded(&cluster)), (ErrorCode::NONE, None));
 }

@@ -170,43 +170,24 @@ async fn a_partition_that_never_had_a_directory_gets_one() {
 
 #[tokio::test(start_paused = true)]
 async fn a_flipped_bit_in_the_stored_zxid_does_not_take_a_new_partition_offline() {
-    for name in [".zoolog_partitions", ".zoolog_partitions_checked"] {
-        let mut cluster = with_records(&[1]).await;
-        cluster.stop_node(1).await;
-        let path = cluster.path(1).join(name);
-        let intact = std::fs::read(&path).expect("the file");
-        let mut corrupt = intact.clone();
-        corrupt[10] ^= 1;
-        std::fs::write(&path, corrupt).expect("the disk works");
-        cluster.start_node(1).await;
-        cluster.stop_node(1).await;
-        assert_eq!(std::fs::read(&path).expect("the file"), intact, "a start repairs {name}");
-
-        let mut corrupt = intact;
-        corrupt[10] ^= 1;
-        std::fs::write(&path, corrupt).expect("the disk works");
-        cluster.shared.create_many(1, &[1]);
-        cluster.start_node(1).await;
-        cluster.until("the new one has a directory", || cluster.path(1).join("many0-0").exists()).await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_stored_zxid_survives_a_rollback_to_a_version_without_the_checksum() {
+    let name = ".zoolog_partitions_checked";
     let mut cluster = with_records(&[1]).await;
     cluster.stop_node(1).await;
-    // That version parses the whole file, and creates a directory that is then lost.
-    let path = cluster.path(1).join(".zoolog_partitions");
-    let stored = std::fs::read_to_string(&path).expect("the file");
-    assert_eq!(
-        (stored.len(), stored.trim().parse::<i64>()),
-        (21, Ok(cluster.shared.partition("t").created_zxid))
-    );
-    cluster.shared.create_many(1, &[1]);
-    let zxid = cluster.shared.partition("many0").created_zxid;
-    std::fs::write(&path, format!("{zxid:020}\n")).expect("the disk works");
+    let path = cluster.path(1).join(name);
+    let intact = std::fs::read(&path).expect("the file");
+    let mut corrupt = intact.clone();
+    corrupt[10] ^= 1;
+    std::fs::write(&path, corrupt).expect("the disk works");
     cluster.start_node(1).await;
-    cluster.until("the replica is offline", || cluster.shared.is_offline(1, "many0")).await;
+    cluster.stop_node(1).await;
+    assert_eq!(std::fs::read(&path).expect("the file"), intact, "a start repairs {name}");
+
+    let mut corrupt = intact;
+    corrupt[10] ^= 1;
+    std::fs::write(&path, corrupt).expect("the disk works");
+    cluster.shared.create_many(1, &[1]);
+    cluster.start_node(1).await;
+    cluster.until("the new one has a directory", || cluster.path(1).join("many0-0").exists()).await;
 }
 
 #[tokio::test(start_paused = true)]

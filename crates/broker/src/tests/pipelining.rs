@@ -2,7 +2,6 @@
 use super::cluster::{TestCluster, record};
 use crate::ErrorCode;
 use crate::requests::Acks;
-use controller::ClusterLevel;
 use futures_util::future::join_all;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -48,14 +47,12 @@ async fn every_write_commits_in_one_round_trip_and_followers_stay_in_the_isr() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pipelining_needs_the_setting_and_the_cluster_level() {
+async fn pipelining_needs_the_setting() {
     let disabled = distant(&[("replica.fetch.pipelining.enable", "false")]).await;
     assert!(round_trips_per_write(&disabled, 1).await > 1.9);
     let cluster = distant(&[]).await;
     assert!(cluster.broker(1).has_distant_followers());
-    cluster.shared.change(|view| view.level = ClusterLevel::TIERED_STORAGE);
-    assert!(round_trips_per_write(&cluster, 1).await > 1.9);
-    assert!(!cluster.broker(1).has_distant_followers());
+    assert!(!disabled.broker(1).has_distant_followers());
 }
 
 #[tokio::test(start_paused = true)]

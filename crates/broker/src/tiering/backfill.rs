@@ -15,7 +15,6 @@ use super::{Tier, Tiering, until_applied};
 use crate::partition::Partition;
 use crate::partitions::Partitions;
 use bytes::Bytes;
-use controller::ClusterLevel;
 use controller::tiering::znodes::Backfill;
 use controller::tiering::{LeaderFence, RemoteLog, TieringError};
 use log::ProducerSnapshot;
@@ -100,7 +99,7 @@ fn discards_uploads(partition: &Partition) -> bool {
 /// A follower uploads open transactions only after all have declined to upload these records with their markers.
 fn holder(partition: &Partition, tier: &Tier, remote: &RemoteLog, gap: &Range<i64>) -> Holder {
     match find_holder(partition, tier, gap, false) {
-        Holder::NoneBelow(_) if partition.view().level >= ClusterLevel::LOST_MARKERS => {
+        Holder::NoneBelow(_) => {
             let first_unstable = partition.log().first_unstable_offset();
             find_holder(partition, tier, gap, true).defer_if_open(gap, remote.end_offset(), first_unstable)
         }

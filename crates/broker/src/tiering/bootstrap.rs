@@ -5,7 +5,6 @@
 use super::Tier;
 use super::loading::RETRY_BACKOFF;
 use crate::partition::{Partition, Restart};
-use controller::ClusterLevel;
 use controller::tiering::TieringError;
 use log::ProducerSnapshot;
 use remote::SegmentId;
@@ -46,8 +45,7 @@ impl Tier {
     /// Whether this follower keeps its log, so that it can upload its records of these segments if the operator gives them up.
     fn awaits_take_over(&self, partition: &Partition, missing: &[SegmentId]) -> bool {
         let remote = self.log.load_full();
-        let can_take_over = !self.service.is_read_only() && partition.view().level >= ClusterLevel::TIMELINES;
-        can_take_over
+        !self.service.is_read_only()
             && !partition.is_leader()
             && missing.iter().any(|id| partition.may_upload_any(&remote, id.base_offset..id.end_offset))
     }

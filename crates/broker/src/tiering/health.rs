@@ -8,7 +8,6 @@ use super::{Tier, Tiering};
 use crate::broker::Broker;
 use crate::partition::Partition;
 use crate::partitions::{Partitions, millis};
-use controller::ClusterLevel;
 use controller::tiering::TieringError;
 use remote::RemoteError;
 use std::sync::Arc;
@@ -140,8 +139,7 @@ impl Tiering {
     }
 
     fn has_tiered_topics(&self) -> bool {
-        let view = self.controller.view();
-        view.level >= ClusterLevel::TIERED_STORAGE && view.has_tiered_topics()
+        self.controller.view().has_tiered_topics()
     }
 
     async fn pause_checks(&self) {
@@ -193,7 +191,6 @@ impl Tiering {
             health.bootstrap_error.clone_from(&bootstrap);
             health.backup.clone()
         };
-        let has_backups = self.controller.view().level >= ClusterLevel::TIERED_STORAGE;
         for (kind, message) in [
             (
                 "bucket_unusable",
@@ -202,7 +199,7 @@ impl Tiering {
             ("bucket_upload_failed", upload),
             ("bucket_read_failed", read),
             ("bucket_bootstrap_failed", bootstrap),
-            ("backup_failed", backup.filter(|_| has_backups).and_then(|it| it.problem(now_ms))),
+            ("backup_failed", backup.and_then(|it| it.problem(now_ms))),
         ] {
             self.world.problems.replace(kind, message.map(|message| (String::new(), message)));
         }

@@ -1,6 +1,6 @@
 //! Decides whether this node may write to the bucket and delete from it, and keeps the bucket's mark current.
 //!
-//! Invariants: from cluster level 4, a process writes only after a mark that is newer than its broker registration, and
+//! Invariants: a process writes only after a mark that is newer than its broker registration, and
 //! deletes only after a mark that is newer than the decision, which it has just verified. A process that no mark covers
 //! yet advances the mark only if it runs where the owner ran, and only after the owner's heartbeat has stopped. An owner that
 //! has moved deletes nothing until the move is confirmed.
@@ -10,9 +10,9 @@ use super::heartbeat::{HeartbeatWatch, Verdict};
 use super::location::Evidence;
 use crate::partitions::millis;
 use base::Mutex;
+use controller::ClusterView;
 use controller::tiering::znodes::Location;
 use controller::tiering::{MarkWriter, Ownership, TAKE_OVER_ADVICE, TieringError};
-use controller::{ClusterLevel, ClusterView};
 use ensemble::{TreeStream, ZNODES_TOPIC};
 use log::TopicPartition;
 use remote::{Owner, Store};
@@ -49,8 +49,6 @@ pub(super) struct OwnershipState {
     pub(super) is_original: AtomicBool,
     /// Whether it runs at another location than the owner did, and the tree does not show that yet.
     pub(super) has_moved: AtomicBool,
-    /// Whether it was allowed to write below cluster level 4.
-    has_written_without_marks: AtomicBool,
     /// Why the cluster may not write, as of the last periodic check.
     pub(super) refusal: Mutex<Option<String>>,
     /// Starts the next periodic check.
@@ -117,9 +115,7 @@ impl Tiering {
         self.require_writable()?;
         let (ownership, view) =
             (self.controller.verify_ownership(&self.store).await?, self.controller.view());
-        if view.level < ClusterLevel::TIMELINES {
-            self.ownership.has_written_without_marks.store(true, Ordering::Release);
-        } else if !covers_broker(&ownership, &view, self.controller.node_id()) {
+        if !covers_broker(&ownership, &view, self.controller.node_id()) {
             return Err(self
                 .ownership
                 .refusal
@@ -151,7 +147,7 @@ impl Tiering {
             return Err(TieringError::Outdated);
         }
         // The first round may only complete a mark that was pending before the decision.
-        while self.controller.view().level >= ClusterLevel::TIMELINES && !ownership.covers(decided_zxid) {
+        while !ownership.covers(decided_zxid) {
             ownership = self.advance(ownership).await?;
         }
         drop(advancing);
@@ -227,9 +223,8 @@ impl Tiering {
             return;
         }
         let mut seen = Observations { advanced_ms: self.now_ms(), ..Observations::default() };
-        let (mut views, members) = (self.controller.subscribe(), |view: &ClusterView| {
-            (view.registrations, view.controller, view.level)
-        });
+        let (mut views, members) =
+            (self.controller.subscribe(), |view: &ClusterView| (view.registrations, view.controller));
         loop {
             let before = members(&self.controller.view());
             let mut pause_ms = self.setting(|it| it.task_interval_ms);
@@ -276,15 +271,9 @@ impl Tiering {
     /// The controller advances the mark. Another broker does so if no mark covers the controller, or if a mark is
     /// overdue, as when the controller's node cannot reach the bucket.
     async fn check_ownership(&self, seen: &mut Observations) -> Result<(), TieringError> {
-        if self.controller.view().level < ClusterLevel::TIERED_STORAGE {
-            return Ok(());
-        }
         let _advancing = self.ownership.advancing.lock().await;
         let ownership = self.controller.verify_ownership(&self.store).await?;
         let (view, own) = (self.controller.view(), self.controller.node_id());
-        if view.level < ClusterLevel::TIMELINES {
-            return Ok(());
-        }
         let ownership = self.check_move(ownership).await?;
         let (is_covered, controller) =
             (covers_broker(&ownership, &view, own), view.controller.ok_or(TieringError::Outdated)?);
@@ -321,7 +310,7 @@ impl Tiering {
         covers_broker(&advanced, &view, own).then_some(()).ok_or(TieringError::Outdated)
     }
 
-    /// Version 0.2.0 writes no marks. Before the first one, only the newest backup of the tree shows that the tree is behind.
+    /// A bucket can have backups but no mark. Before the first mark, only the newest backup of the tree shows that the tree is behind.
     async fn check_backups(&self, ownership: &Ownership, view: &ClusterView) -> Result<(), TieringError> {
         if ownership.znode.mark.is_some() || ownership.znode.pending_mark.is_some() {
             return Ok(());
@@ -329,10 +318,8 @@ impl Tiering {
         let chains = self.store.backup_chains(&TopicPartition::new(ZNODES_TOPIC, 0)).await?;
         let Some(newest) = chains.last() else { return Ok(()) };
         let end_offset = TreeStream::new(&self.ensemble, Some(0)).end_offset();
-        // In this controller epoch, only this process can have written a backup for this cluster.
-        let has_written = self.ownership.has_written_without_marks.load(Ordering::Acquire);
-        let is_of_own_past = newest.id.epoch < view.controller_epoch
-            || (newest.id.epoch == view.controller_epoch && has_written);
+        // This process writes no backup before the first mark.
+        let is_of_own_past = newest.id.epoch < view.controller_epoch;
         if is_of_own_past && newest.objects.iter().all(|object| object.end_offset <= end_offset) {
             return Ok(());
         }

@@ -38,7 +38,7 @@ impl Tiering {
             }
             self.world.problems.replace(PROBLEM, damage.values().cloned());
             if is_due {
-                if view.is_some_and(|view| view.level >= controller::ClusterLevel::TIERED_STORAGE)
+                if view.is_some()
                     && self.store.is_configured()
                     && let Err(error) = self.sweep_deleted_topics().await
                 {

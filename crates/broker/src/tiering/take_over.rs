@@ -8,7 +8,6 @@ use super::Tiering;
 use super::rebuild::Rebuild;
 use super::sweep::{logs_without_metadata, missing_segments};
 use crate::partitions::Partitions;
-use controller::ClusterLevel;
 use controller::tiering::TieringError;
 use ensemble::CoordinatorError;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -109,8 +108,6 @@ impl Tiering {
         partitions: &Partitions,
         options: TakeOver,
     ) -> Result<TakeOverReport, TieringError> {
-        let level = self.controller.view().level.require(ClusterLevel::TIMELINES, "Take-overs of a bucket");
-        level.map_err(TieringError::NotOwner)?;
         self.require_writable()?;
         if !self.store.is_configured() {
             return Err(TieringError::NotOwner("remote.log.storage.url is not set on this node".to_owned()));

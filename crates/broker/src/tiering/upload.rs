@@ -12,7 +12,6 @@ use crate::partition::Partition;
 use crate::partitions::{Partitions, millis};
 use crate::runner::{Lag, PartitionTask, Step};
 use base::Mutex;
-use controller::ClusterLevel;
 use controller::tiering::{LeaderFence, TieringError};
 use futures_util::future::BoxFuture;
 use log::{Batch, Log};
@@ -106,9 +105,6 @@ impl Tiering {
         partition: &Partition,
         tier: &Tier,
     ) -> Result<Option<u64>, TieringError> {
-        if partition.view().level < ClusterLevel::TIERED_STORAGE {
-            return Ok(None);
-        }
         self.restore_producers(partition, tier).await?;
         if !partition.is_leader() {
             return self.backfill(partitions, partition, tier).await;
@@ -155,7 +151,7 @@ impl Tiering {
             *known.insert(same.unwrap_or((fence.leader_epoch, state.state_zxid)))
         };
         let ownership = self.permit().await?;
-        if view.level >= ClusterLevel::TIMELINES && !ownership.covers(zxid) {
+        if !ownership.covers(zxid) {
             return Err(TieringError::Outdated);
         }
         Ok(SegmentId {

@@ -6,8 +6,6 @@ use kafka_wire::messages::list_partition_reassignments::balancer_query;
 use kafka_wire::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
 use kafka_wire::{Bytes, ErrorCode, Str};
 
-const UNSUPPORTED: &str = "this command requires Zoolog 0.2.0 or later on the server";
-
 /// A request to the balancer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BalancerAction {
@@ -75,7 +73,7 @@ impl BrokerClient<'_> {
         response
             .is_action_applied
             .then_some(())
-            .ok_or_else(|| Error::incompatible(&self.address, UNSUPPORTED))
+            .ok_or_else(|| Error::incompatible(&self.address, crate::REQUIRES_ZOOLOG))
     }
 
     /// A report as JSON. Only the controller responds, except to [`BalancerQuery::SafeToStop`].
@@ -90,7 +88,7 @@ impl BrokerClient<'_> {
         check_node(response.error_code, response.error_message.as_ref(), node_id)?;
         Some(response.report_json)
             .filter(|json| !json.is_empty())
-            .ok_or_else(|| Error::incompatible(&self.address, UNSUPPORTED))
+            .ok_or_else(|| Error::incompatible(&self.address, crate::REQUIRES_ZOOLOG))
     }
 }
 

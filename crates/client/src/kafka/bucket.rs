@@ -29,8 +29,7 @@ impl Kafka {
             let address = self.controller().await?;
             let response = self.call(&address, &request).await?;
             check(response.error_code, response.error_message.as_ref(), "the cluster")?;
-            let unsupported =
-                || Error::incompatible(&address, "this command requires Zoolog 0.3.0 or later on the server");
+            let unsupported = || Error::incompatible(&address, crate::REQUIRES_ZOOLOG);
             Some(response.report_json).filter(|json| !json.is_empty()).ok_or_else(unsupported)
         })
         .await

@@ -39,9 +39,7 @@ impl BrokerClient<'_> {
     fn link_report<T: DeserializeOwned>(&self, json: &[u8]) -> Result<T, Error> {
         let reason = match serde_json::from_slice(json) {
             Ok(report) => return Ok(report),
-            Err(_) if json.is_empty() => {
-                "cluster links require Zoolog 0.3.0 or later on the server".to_owned()
-            }
+            Err(_) if json.is_empty() => crate::REQUIRES_ZOOLOG.to_owned(),
             Err(error) => format!("the server's report is invalid: {error}"),
         };
         Err(Error::incompatible(&self.address, reason))

@@ -20,8 +20,7 @@ const SURVEY_TIMEOUT_MIN: Duration = Duration::from_secs(4);
 
 impl Kafka {
     /// The survey of the best-informed node, which then also receives this client's requests for metadata. A node without a quorum
-    /// may be on the minority side of a network partition, so the other nodes are queried too. Apache Kafka and Zoolog before 0.3.0
-    /// have no survey.
+    /// may be on the minority side of a network partition, so the other nodes are queried too. Apache Kafka has no survey.
     pub async fn survey(&self) -> Result<Option<Survey>, Error> {
         let client = self
             .with_own_connections(SURVEY_CLIENT_ID)
@@ -75,7 +74,7 @@ impl Kafka {
         let is_foreign = !response.cluster_id.is_empty()
             && cluster.id.as_deref().is_some_and(|id| id != &*response.cluster_id);
         let is_shared = cluster.brokers.iter().any(|it| it.id != broker.id && it.address == broker.address);
-        // Apache Kafka and Zoolog before 0.4.0 do not report their node ID.
+        // Apache Kafka does not report its node ID.
         let responder = match response.node_id {
             _ if is_foreign => Some(Responder::OtherCluster),
             id if id >= 0 && id != broker.id => Some(Responder::Node(id)),

@@ -24,7 +24,7 @@ pub struct NodeLevel {
 }
 
 impl Kafka {
-    /// The levels according to the first broker that reports them. Apache Kafka and Zoolog 0.1.0 report none, and neither does a broker
+    /// The levels according to the first broker that reports them. Apache Kafka reports none, and neither does a broker
     /// to a client without DESCRIBE on the cluster.
     pub async fn levels(&self, cluster: &Cluster) -> Option<Levels> {
         let request = DescribeClusterRequest { include_levels: true, ..Default::default() };

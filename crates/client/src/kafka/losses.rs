@@ -30,11 +30,6 @@ impl BrokerClient<'_> {
     }
 
     fn loss_report(&self, json: &[u8]) -> Result<LossReport, Error> {
-        serde_json::from_slice(json).map_err(|_| {
-            Error::incompatible(
-                &self.address,
-                "this command requires a server that is newer than Zoolog 0.3.0",
-            )
-        })
+        serde_json::from_slice(json).map_err(|_| Error::incompatible(&self.address, crate::REQUIRES_ZOOLOG))
     }
 }

@@ -96,7 +96,7 @@ impl Kafka {
     }
 
     /// Unregisters a stopped broker that will not return. If partitions outside `accepted_losses` could lose records, it stays
-    /// registered, and their names (`TOPIC-INDEX`) are returned. A node of version 0.3.0 does not check that.
+    /// registered, and their names (`TOPIC-INDEX`) are returned. Apache Kafka does not check that.
     pub async fn unregister(&self, id: i32, accepted_losses: &[String]) -> Result<Vec<String>, Error> {
         let accepted_losses = accepted_losses.iter().map(Into::into).collect();
         let request = UnregisterBrokerRequest { broker_id: id, check_losses: true, accepted_losses };

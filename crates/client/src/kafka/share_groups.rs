@@ -82,18 +82,6 @@ impl Kafka {
         self.describe_share_offsets(&describe_request(group, None), group).await
     }
 
-    /// A share group's progress in those of the partitions in which it has a start offset. The group need not list them or exist.
-    pub async fn share_offsets_in(
-        &self,
-        group: &str,
-        partitions: BTreeMap<String, Vec<i32>>,
-    ) -> Result<BTreeMap<(String, i32), ShareOffset>, Error> {
-        let mut offsets =
-            self.describe_share_offsets(&describe_request(group, Some(partitions)), group).await?;
-        offsets.retain(|_, it| it.start.is_some());
-        Ok(offsets)
-    }
-
     async fn describe_share_offsets(
         &self,
         request: &DescribeShareGroupOffsetsRequest,

@@ -172,7 +172,7 @@ impl Kafka {
     }
 
     /// Asks the partition's leader to abort a transaction if it hangs. Returns false if the leader has done nothing, because it cannot
-    /// make that check: it runs Apache Kafka, or Zoolog 0.3.0 or earlier.
+    /// make that check: it runs Apache Kafka.
     pub async fn abort_if_hanging(&self, open: &OpenTransaction) -> Result<bool, Error> {
         let OpenTransaction { topic, partition, producer } = open;
         let cluster = self.cluster_with(&[topic]).await?;

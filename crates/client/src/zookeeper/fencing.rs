@@ -38,7 +38,7 @@ pub fn report_request(nonce: u64) -> ReportRequest {
     request
 }
 
-/// Whether these first bytes of a connection are a request. Nodes of 0.3.0 send none.
+/// Whether these first bytes of a connection are a request.
 pub fn is_report_request(bytes: &ReportRequest) -> bool {
     bytes.starts_with(REQUEST_PREFIX)
 }
@@ -84,11 +84,6 @@ impl Key {
 
     pub fn of_data(data: &[u8]) -> Key {
         Key(Sha256::digest(data).into())
-    }
-
-    /// The key of a promotion that the command of 0.3.0 has started, which writes none. It consists of the promotion znode's stat.
-    pub fn of_stat(owner: i64, czxid: i64, ctime_ms: i64) -> Key {
-        Key::of_data([owner, czxid, ctime_ms].map(i64::to_be_bytes).as_flattened())
     }
 
     fn mac(&self, context: &[u8], text: &str) -> Hmac<Sha256> {
@@ -239,7 +234,7 @@ impl FenceReport {
         key.has_signed(request, line)
     }
 
-    /// The line in the format of 0.3.0, which allows no further fields.
+    /// The line for a connection without a request, or from a server whose log has no key. It counts for no promotion.
     pub fn unsigned(&self) -> String {
         format!("Fenced: server={} zxid={:#x}\n", self.server_id, self.last_zxid)
     }
@@ -276,7 +271,7 @@ mod tests {
         for changed in [line.replace("server=3", "server=2"), line.replace("2a ", "20 "), report.unsigned()] {
             assert!(!FenceReport::is_authentic(&changed, &key, &request), "{changed}");
         }
-        assert_eq!(report.unsigned(), "Fenced: server=3 zxid=0x10000002a\n", "nodes of 0.3.0 read this line");
+        assert_eq!(report.unsigned(), "Fenced: server=3 zxid=0x10000002a\n");
         assert_eq!(FenceReport::parse("Fenced: server=3 zxid=0x1000"), None, "a truncated zxid is too low");
     }
 

@@ -14,7 +14,6 @@ impl ZooKeeper {
     pub async fn history(&mut self, request: &HistoryRequest) -> Result<HistoryResponse, Error> {
         let path = &*request.path;
         let accident = request.accident.clone().map(|it| Accident { path: self.server_path(&it.path), ..it });
-        let names_accident = accident.is_some();
         let request = Request::History(Box::new(HistoryRequest {
             path: self.server_path(path),
             accident,
@@ -32,16 +31,7 @@ impl ZooKeeper {
                 }
                 Ok(Ok(_)) => return Err(self.invalid_response()),
                 Ok(Err(Error::ZooKeeper { code: ErrorCode::Unimplemented, .. })) => {
-                    return Err(Error::incompatible(
-                        &self.framed.to,
-                        "znode history requires Zoolog 0.2.0 or later",
-                    ));
-                }
-                Ok(Err(Error::ZooKeeper { code: ErrorCode::MarshallingError, .. })) if names_accident => {
-                    return Err(Error::incompatible(
-                        &self.framed.to,
-                        "undo --last requires Zoolog 0.3.0 or later",
-                    ));
+                    return Err(Error::incompatible(&self.framed.to, crate::REQUIRES_ZOOLOG));
                 }
                 Ok(Err(error)) => return Err(error),
                 Err(_) if Instant::now() > deadline => {

@@ -87,8 +87,8 @@ pub struct RelayReport {
     pub servers: Vec<Address>,
     /// Their TLS client ports.
     pub secure_servers: Vec<Address>,
-    /// `None` from a node of 0.3.0.
-    pub prerequisites: Option<Prerequisites>,
+    /// What the command checks before a promotion.
+    pub prerequisites: Prerequisites,
 }
 
 /// The facts about a node from which the command decides whether a promotion can finish.
@@ -158,7 +158,7 @@ impl RelayReport {
             shortest_session_ms: field(line, "shortest_session_ms")?.parse().ok()?,
             servers: list(line, "servers", parse_address)?,
             secure_servers: list(line, "secure_servers", parse_address)?,
-            prerequisites: Prerequisites::parse(line),
+            prerequisites: Prerequisites::parse(line)?,
         })
     }
 }
@@ -175,7 +175,7 @@ impl fmt::Display for RelayReport {
             joined(&self.servers),
             joined(&self.secure_servers)
         )?;
-        self.prerequisites.iter().try_for_each(|prerequisites| write!(f, " {prerequisites}"))
+        write!(f, " {}", self.prerequisites)
     }
 }
 
@@ -197,16 +197,16 @@ mod tests {
             shortest_session_ms: 6_000,
             servers: ["a:2181", "[::1]:2181"].into_iter().filter_map(parse_address).collect(),
             secure_servers: Vec::new(),
-            prerequisites: None,
+            prerequisites: Prerequisites::default(),
         };
         assert_eq!(RelayReport::find(&format!("{report}\n")).as_ref(), Some(&report));
-        report.prerequisites = Some(Prerequisites {
+        report.prerequisites = Prerequisites {
             instance: u64::MAX,
             old_voters: OldVoters::parse("2/1,2,3"),
             open_ports: Vec::new(),
             closed_ports: report.servers.clone(),
             voter_ports: [(1, 2888), (3, 2889)].into(),
-        });
+        };
         assert_eq!(RelayReport::find(&format!("Mode: relay\n{report}\n")), Some(report));
         assert_eq!(RelayReport::find("Mode: leader\n"), None);
     }

@@ -85,7 +85,7 @@ mod tests {
         assert_eq!(server, ApacheServer { release, mode: Mode::Follower, zxid: 0x1_0000_001a });
         assert!(release > Some(Release::OLDEST) && Release::parse("3.4.5-cdh5--1") < Some(Release::OLDEST));
         assert_eq!(parse("custom", "leader").unwrap().release, None);
-        assert_eq!(parse("3.9.5-zoolog-0.3.0", "leader"), None);
+        assert_eq!(parse("3.9.5-zoolog-1.0.0", "leader"), None);
         assert_eq!(parse("3.9.5-abc", "read-only"), None);
         assert_eq!(ApacheServer::parse("This ZooKeeper instance is not currently serving requests\n"), None);
     }

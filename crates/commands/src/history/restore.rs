@@ -6,7 +6,6 @@ use crate::target::Context;
 use crate::terminal::Confirmation;
 use crate::time;
 use crate::znodes::{keep_alive, parse_path};
-use base::{Clock as _, SystemClock};
 use jute::history::{
     Accident, AccidentKind, EPHEMERAL, EntryKind, HistoryRequest, HistoryResponse, Operation, Point,
 };
@@ -157,13 +156,7 @@ impl Mode {
 
 /// Prints what the request has been resolved to.
 fn print_point(request: &HistoryRequest, preview: &HistoryResponse, out: &mut Output) -> Result<(), Failure> {
-    let Some(summary) = &preview.summary else {
-        // Version 0.2.0 takes a time in the future for the present.
-        if let Point::Time(ms) = request.from {
-            time::check_past(ms, SystemClock::new().wall_ms()).map_err(Failure::Failed)?;
-        }
-        return Ok(());
-    };
+    let Some(summary) = &preview.summary else { return Ok(()) };
     let age = time::format_age(summary.now_ms.saturating_sub(summary.time_ms));
     let client = match summary.session {
         0 => "no session".to_owned(),
@@ -181,7 +174,7 @@ fn print_point(request: &HistoryRequest, preview: &HistoryResponse, out: &mut Ou
     if out.is_json {
         return Ok(());
     }
-    // Scripts read the table of the forms that 0.2.0 has.
+    // A pipe gets only the table, unless the server has chosen the change.
     if out.is_terminal || request.accident.is_some() {
         out.done(&line, &Value::Null)?;
         out.flush()?;

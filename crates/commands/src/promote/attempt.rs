@@ -147,9 +147,9 @@ impl<'a> Session<'a> {
 
     /// `zoolog fence` has no credentials, so any client can write announcements. No client can read the key that signs them.
     async fn write_key(&mut self, reports: &[RelayReport]) -> Result<Key, Error> {
-        let instances = reports.iter().filter_map(|it| Some(it.prerequisites.as_ref()?.instance));
+        let instances = reports.iter().map(|it| it.prerequisites.instance);
         let secret = Key::data(SystemRandom.bytes16(), instances);
-        let nodes = node_list(&self.announcement_nodes(reports));
+        let nodes = node_list(&self.servers.nodes);
         for (path, data, acl) in
             [(ANNOUNCEMENTS_ZNODE, &*nodes, "world:anyone:rw"), (KEY_ZNODE, &*secret, "world:anyone:")]
         {
@@ -161,20 +161,13 @@ impl<'a> Session<'a> {
         Ok(Key::of_data(secret.as_bytes()))
     }
 
-    /// The nodes that pass on announcements. One of 0.3.0 would relay them to an old server.
-    fn announcement_nodes(&self, reports: &[RelayReport]) -> Vec<Address> {
-        let nodes =
-            self.servers.nodes.iter().zip(reports).filter(|(_, report)| report.prerequisites.is_some());
-        nodes.map(|(node, _)| node.clone()).collect()
-    }
-
     async fn until_announced(
         &mut self,
         reports: &[RelayReport],
         key: &Key,
         check: FenceCheck,
     ) -> Result<(), Failure> {
-        let (begun, nodes) = (Instant::now(), self.announcement_nodes(reports));
+        let (begun, nodes) = (Instant::now(), self.servers.nodes.clone());
         loop {
             let waited = begun.elapsed();
             let (data, _) = self.session.get(ANNOUNCEMENTS_ZNODE).await.map_err(cannot_start)?;

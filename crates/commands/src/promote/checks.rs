@@ -8,9 +8,6 @@ use client::zookeeper::srvr::Release;
 use net::Address;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Nodes of 0.3.0 learn the old voters only from `/zookeeper/config`, which this release introduced.
-const FIRST_WITH_CONFIG: Release = Release(3, 5, 0);
-
 /// The reports of the nodes, if all voters are among them and can be promoted.
 pub(super) fn require_relaying(
     nodes: &[Address],
@@ -44,18 +41,11 @@ pub(super) fn require_relaying(
     }
 }
 
-pub(super) fn require_supported_release(
-    reports: &[RelayReport],
-    release: Option<Release>,
-) -> Result<(), String> {
-    match (release, reports.iter().find(|it| it.prerequisites.is_none())) {
-        (Some(release), _) if release < Release::OLDEST => Err(format!(
+pub(super) fn require_supported_release(release: Option<Release>) -> Result<(), String> {
+    match release {
+        Some(release) if release < Release::OLDEST => Err(format!(
             "an old server runs Apache ZooKeeper {release}; upgrade it to {} or later",
             Release::OLDEST
-        )),
-        (Some(release), Some(node)) if release < FIRST_WITH_CONFIG => Err(format!(
-            "node {} runs a version that cannot take over from Apache ZooKeeper {release}; upgrade it",
-            node.node_id
         )),
         _ => Ok(()),
     }
@@ -63,8 +53,7 @@ pub(super) fn require_supported_release(
 
 /// Checks that the new voters could elect a leader. They open their quorum ports only after the old servers have stopped.
 pub(super) fn require_connected_voters(reports: &[RelayReport]) -> Result<(), String> {
-    let nodes =
-        || reports.iter().filter_map(|it| Some((it.node_id, &it.prerequisites.as_ref()?.voter_ports)));
+    let nodes = || reports.iter().map(|it| (it.node_id, &it.prerequisites.voter_ports));
     for (voter, own_port) in nodes().filter_map(|(id, ports)| Some((id, ports.get(&id)?))) {
         let is_right = |port: &u16| [*port, ANY_PORT].contains(own_port);
         if let Some((node, _)) = nodes().find(|(_, ports)| !ports.get(&voter).is_some_and(is_right)) {
@@ -83,10 +72,10 @@ pub(super) fn require_enough_fences(
     reports: &[RelayReport],
     announcements: &[Announcement],
 ) -> Result<Vec<i32>, String> {
-    let nodes = || reports.iter().filter_map(|it| Some((it.node_id, it.prerequisites.as_ref()?)));
+    let nodes = || reports.iter().map(|it| (it.node_id, &it.prerequisites));
     let in_trees = nodes().filter_map(|(_, node)| node.old_voters.as_ref());
     let sets: BTreeSet<&OldVoters> = in_trees.chain(announcements.iter().map(|it| &it.voters)).collect();
-    let advice = "Start it on each old host with the server's zoo.cfg; it must be version 0.4.0 or later. If it is running, see its log. \
+    let advice = "Start it on each old host with the server's zoo.cfg. If it is running, see its log. \
                   If the stop command starts it, add --force";
     if announcements.is_empty() {
         return Err(format!("`zoolog fence` has not responded on any old host. {advice}"));
@@ -144,8 +133,9 @@ mod tests {
     use super::*;
     use net::parse_address;
 
-    fn node(node_id: i32, prerequisites: Option<Prerequisites>) -> RelayReport {
-        let line = "Relay: node=0 voters=1,2 state=relaying attempt=0 connections=0 shortest_session_ms=0 servers= secure_servers=";
+    fn node(node_id: i32, prerequisites: Prerequisites) -> RelayReport {
+        let line = "Relay: node=0 voters=1,2 state=relaying attempt=0 connections=0 shortest_session_ms=0 servers= secure_servers= \
+                    instance=0 old_voters= open_ports= closed_ports= voter_ports=";
         RelayReport { node_id, prerequisites, ..RelayReport::find(line).unwrap() }
     }
 
@@ -162,7 +152,7 @@ mod tests {
             address: Address { host: format!("zk{server_id}"), port: 2888 },
             voters: OldVoters::new([1, 2, 3].into(), true),
         };
-        require_enough_fences(&[node(1, Some(prerequisites))], &ids.iter().map(announce).collect::<Vec<_>>())
+        require_enough_fences(&[node(1, prerequisites)], &ids.iter().map(announce).collect::<Vec<_>>())
     }
 
     #[test]
@@ -190,17 +180,11 @@ mod tests {
     #[test]
     fn the_new_voters_must_agree_on_their_quorum_ports() {
         let check = |ports_of_second: &[(i32, u16)]| {
-            let with = |ports: &[(i32, u16)]| {
-                Some(Prerequisites {
-                    voter_ports: ports.iter().copied().collect(),
-                    ..Prerequisites::default()
-                })
+            let with = |ports: &[(i32, u16)]| Prerequisites {
+                voter_ports: ports.iter().copied().collect(),
+                ..Prerequisites::default()
             };
-            require_connected_voters(&[
-                node(1, with(&[(1, 10), (2, 20)])),
-                node(2, with(ports_of_second)),
-                node(3, None),
-            ])
+            require_connected_voters(&[node(1, with(&[(1, 10), (2, 20)])), node(2, with(ports_of_second))])
         };
         assert_eq!(check(&[(1, 10), (2, 20)]), Ok(()));
         assert_eq!(check(&[(1, 10), (2, ANY_PORT)]), Ok(()), "node 2 is behind a port mapping");
@@ -213,10 +197,7 @@ mod tests {
 
     #[test]
     fn a_release_that_the_nodes_cannot_take_over_from_is_refused() {
-        let (earlier, current) = ([node(1, None)], [node(1, Some(Prerequisites::default()))]);
-        assert!(require_supported_release(&current, Some(Release(3, 4, 5))).is_err());
-        assert!(require_supported_release(&current, Some(Release(3, 4, 6))).is_ok());
-        assert!(require_supported_release(&earlier, Some(Release(3, 4, 14))).is_err());
-        assert!(require_supported_release(&earlier, Some(Release(3, 5, 10))).is_ok());
+        assert!(require_supported_release(Some(Release(3, 4, 5))).is_err());
+        assert!(require_supported_release(Some(Release(3, 4, 6))).is_ok());
     }
 }

@@ -67,7 +67,7 @@ impl Promote {
         if servers.old.servers.is_empty() {
             return Err(Failure::Usage("the nodes relay no TLS port; omit the TLS options".to_owned()));
         }
-        checks::require_supported_release(&reports, servers.oldest_release().await)
+        checks::require_supported_release(servers.oldest_release().await)
             .map_err(|reason| refusal(&reason))?;
         servers.require_no_direct_clients(0).await.map_err(|reason| refusal(&reason))?;
 
@@ -84,9 +84,8 @@ impl Promote {
         let fence_check = match &self.stop_command {
             _ if self.force => FenceCheck::Skip,
             Some(command) if stop_command::starts_fence(command) => FenceCheck::Skip,
-            // Nodes of 0.3.0 accept its `zoolog fence`, which does not announce itself.
-            Some(_) if reports.iter().any(|it| it.prerequisites.is_some()) => FenceCheck::Require,
-            _ => FenceCheck::Warn,
+            Some(_) => FenceCheck::Require,
+            None => FenceCheck::Warn,
         };
         let mut attempt = session.begin(&reports, fence_check).await?;
         let mut stopping = None;

@@ -14,7 +14,6 @@ pub use report::{BalanceReport, Progress};
 
 use crate::admin::AdminError;
 use crate::controller::Controller;
-use crate::level::ClusterLevel;
 use crate::placement::{
     self, BrokerUsage, DiskUsage, Goal, NodeState, PlacementView, Plan, PlanInput, Usage,
 };
@@ -97,7 +96,6 @@ struct Trigger {
     placement: Arc<PlacementView>,
     brokers: (i32, usize),
     controller: (Option<i32>, i32),
-    level: ClusterLevel,
     settings: settings::BalancerSettings,
 }
 
@@ -107,7 +105,6 @@ impl Trigger {
             placement: view.placement.clone(),
             brokers: (view.registrations, view.brokers.len()),
             controller: (view.controller, view.controller_epoch),
-            level: view.level,
             settings: view.broker_config.balancer.clone(),
         }
     }
@@ -190,7 +187,7 @@ impl Balancer {
     }
 
     fn is_controller(&self, view: &ClusterView) -> bool {
-        view.controller == Some(self.controller.node_id()) && view.level >= ClusterLevel::BALANCER
+        view.controller == Some(self.controller.node_id())
     }
 
     fn now_ms(&self) -> u64 {
@@ -260,8 +257,7 @@ impl Balancer {
 
     async fn measure(&self, with_sizes: bool) -> BTreeMap<i32, BrokerUsage> {
         let (view, mut probes) = (self.controller.view(), JoinSet::new());
-        // Older brokers do not authorize the request by ClusterAction.
-        for &id in view.brokers.keys().filter(|_| view.level >= ClusterLevel::BALANCER) {
+        for &id in view.brokers.keys() {
             let probe = (self.probe)(id, with_sizes);
             probes.spawn(base::boxed(async move { Some((id, probe.await?)) }));
         }

@@ -80,7 +80,7 @@ impl TopicCheck {
     }
 }
 
-/// A request between nodes. Below cluster level 5, a node may reject it as invalid.
+/// A request between nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum GroupsRequest {

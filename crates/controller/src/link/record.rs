@@ -107,24 +107,24 @@ pub struct LinkRecord {
     pub delete_delay_ms: u64,
     /// The source's bootstrap servers: `HOST:PORT`, separated by commas.
     pub source: String,
-    /// The source's last known brokers, which serve as further bootstrap servers. From cluster level 5 on.
+    /// The source's last known brokers, which serve as further bootstrap servers.
     #[serde(default)]
     pub source_brokers: Vec<String>,
     /// The copy has everything that the source had at this time, in milliseconds since the Unix epoch. It is stored at intervals,
     /// from cluster level 5 on.
     #[serde(default)]
     pub complete_ms: Option<i64>,
-    /// The last stored time at which no selected topic was missing, held or in its first copy. From cluster level 5 on.
+    /// The last stored time at which no selected topic was missing, held or in its first copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub complete_copy: Option<CompleteCopy>,
-    /// The last stored check of the topics that are not held. From cluster level 5 on.
+    /// The last stored check of the topics that are not held.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic_check: Option<TopicCheck>,
-    /// Topics that the link still has to create or to extend. From cluster level 5 on. The status has the controller's current list.
+    /// Topics that the link still has to create or to extend. The status has the controller's current list.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub missing_topics: MissingTopics,
     /// For the topics of both clusters that a fail-back has left out: the offset below which each partition has the same records in
-    /// both. The source's group offsets are valid here only up to it. From cluster level 5 on.
+    /// both. The source's group offsets are valid here only up to it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub common_ends: BTreeMap<String, Vec<i64>>,
     /// The source's cluster ID. A cluster with another ID at the same address is not the source.
@@ -155,7 +155,7 @@ pub struct LinkRecord {
     pub writes_back: bool,
     /// How often the link was demoted. Each time, the coordinators' topics are copied again.
     pub demotions: u32,
-    /// When it was last demoted, in milliseconds since the Unix epoch. A controller of 0.3.0 neither writes nor keeps the field.
+    /// When it was last demoted, in milliseconds since the Unix epoch. A record of 0.3.0 lacks the field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub demoted_ms: Option<i64>,
     /// The state to which an unfinished promotion returns.
@@ -278,19 +278,18 @@ pub struct LinkedTopic {
     /// Whether groups may still have offsets from before a fail-back that the source lacks. It is set only if offsets are polled.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_stale_offsets: bool,
-    /// Whether either cluster may have compacted the topic, although this cluster's `cleanup.policy` does not show that. Zoolog 0.3.0
-    /// ignores it.
+    /// Whether either cluster may have compacted the topic, although this cluster's `cleanup.policy` does not show that.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_compacted: bool,
     /// Whether the copy keeps more records than the source, because a shorter retention or another `cleanup.policy` waits for the
-    /// delete delay. From cluster level 5 on.
+    /// delete delay.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub has_delayed_retention: bool,
     /// Each partition at the source when an operator last released the topic. It outlasts the release, so that every leader
     /// applies the approved deletions. Empty if a fail-back, a demotion or Zoolog 0.3.0 released the topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub released_logs: Vec<ReleasedLog>,
-    /// By partition, what the last release has kept although the leader epochs diverge. It requires cluster level 5.
+    /// By partition, what the last release has kept although the leader epochs diverge.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub equal_prefixes: BTreeMap<i32, EqualPrefix>,
     /// The end offset of each partition at the last promotion or demotion.

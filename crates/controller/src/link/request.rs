@@ -155,11 +155,11 @@ pub enum NodeRequest {
         is_dry_run: bool,
         /// The highest lag of a partition.
         lag_ms: i64,
-        /// A first copy or a held topic can lack the records since this time, whatever the lag is. Nodes of 0.3.0 ignore it.
+        /// A first copy or a held topic can lack the records since this time, whatever the lag is.
         #[serde(default)]
         incomplete_since_ms: Option<i64>,
     },
-    /// Tests whether the node reaches the source with these settings. The response is `null`. From cluster level 5 on.
+    /// Tests whether the node reaches the source with these settings. The response is `null`.
     Connect {
         /// The bootstrap servers.
         servers: String,
@@ -169,7 +169,6 @@ pub enum NodeRequest {
     /// Aborts open transactions and raises producer epochs at the source. The response is `null`.
     PrepareDemotion,
     /// Fences the transactional producers from the time when this cluster ordered the writes. The response is a list of warnings.
-    /// From cluster level 5 on.
     FenceEarlierProducers,
     /// The response has the topic ID, the index and the written-back offset of each compacted partition that the node leads.
     WrittenBack,

@@ -57,12 +57,12 @@ pub struct NodeStatus {
     pub partitions: Vec<PartitionStatus>,
     /// The copy of the znodes, if this node makes it.
     pub tree: Option<TreeStatus>,
-    /// The time since the last complete poll of the source's metadata began, if this node polls it. A node of 0.3.0 does not report it.
+    /// The time since the last complete poll of the source's metadata began, if this node polls it.
     /// After a promotion, the rounds of the write-back count as polls.
     pub metadata_age_ms: Option<i64>,
     /// Whether it has completed such a poll since it became the controller. Until then, `metadata_age_ms` is an estimate.
     pub has_polled_metadata: bool,
-    /// [`LinkStatus::exact_metadata_lag_ms`], if this node is the controller and knows it. A node of 0.3.0 does not report it.
+    /// [`LinkStatus::exact_metadata_lag_ms`], if this node is the controller and knows it.
     pub exact_metadata_lag_ms: Option<i64>,
     /// The topics that were missing or held when this node last read the source's metadata as the controller.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,7 +71,7 @@ pub struct NodeStatus {
     pub direct_clients: Vec<DirectClient>,
     /// The shortest time for which it has looked for direct writes in a partition that had earlier records.
     pub watched_ms: Option<u64>,
-    /// The time since its last complete scan for direct writes began. A node of 0.3.0 does not report it.
+    /// The time since its last complete scan for direct writes began.
     pub scan_age_ms: u64,
     /// The Java hash codes of the member IDs for which this node has recently forwarded a request.
     pub forwarded_members: Vec<i32>,
@@ -106,7 +106,7 @@ pub struct PartitionStatus {
     pub lag_records: Option<i64>,
     /// The time since nothing was known to be missing. It grows while the source is unreachable.
     pub lag_ms: i64,
-    /// `lag_ms` without the threshold below which that is 0. A node of 0.3.0 does not report it.
+    /// `lag_ms` without the threshold below which that is 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub exact_lag_ms: Option<i64>,
     /// Whether the leader has never seen the copy complete, so that it can lack records from before `lag_ms`.

@@ -119,7 +119,7 @@ impl ClusterView {
 
     /// The leader epoch of the latest failover of this cluster or of a cluster that it has copied, or 0 if there was none.
     pub fn failover_epoch(&self) -> i32 {
-        // A controller of 0.3.0 stores its failover only in the link.
+        // A failover can be stored only in the link.
         self.stored_failover_epoch.max(self.link.as_ref().map_or(0, |link| link.failover_epoch()))
     }
 }

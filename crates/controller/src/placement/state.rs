@@ -1,6 +1,5 @@
 //! The part of the view that concerns placement: what operators have requested, and how much each broker holds.
 use crate::layout;
-use crate::level::ClusterLevel;
 use crate::view::{ClusterView, TopicView};
 use ensemble::{Coordinator, CoordinatorError, ZNODES_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
@@ -124,10 +123,9 @@ impl PlacementView {
 }
 
 impl ClusterView {
-    /// The state of a node. States have no effect while an older node could be the controller.
+    /// The state of a node.
     pub fn node_state(&self, id: i32) -> NodeState {
-        let state = self.placement.states.get(&id).filter(|_| self.level >= ClusterLevel::BALANCER);
-        state.copied().unwrap_or_default()
+        self.placement.states.get(&id).copied().unwrap_or_default()
     }
 
     /// Whether a node should lead nothing that another node can lead.

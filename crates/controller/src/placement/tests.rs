@@ -340,8 +340,6 @@ fn a_node_in_maintenance_leads_only_what_no_other_can() {
     assert_eq!(next(&cluster.view, 0, &[0, 1]), Some((1, vec![0, 1])));
     assert_eq!(next(&cluster.view, 1, &[0, 1]), None);
     assert_eq!(next(&cluster.view, 0, &[0]), None);
-    let upgrading = ClusterView { level: crate::ClusterLevel::TRANSACTIONS, ..cluster.view.clone() };
-    assert_eq!(next(&upgrading, 0, &[0, 1]), None);
     cluster.view.brokers.remove(&1);
     assert_eq!(next(&cluster.view, 1, &[0, 1]), Some((0, vec![0])));
 }

@@ -191,7 +191,7 @@ impl Controller {
         let has_marks = !matches!(store.newest_mark().await, Ok(None) | Err(RemoteError::Unavailable(_)));
         let owner = match previous {
             Some(owner) if has_marks && known.owner_id.as_ref() == Some(&owner.owner_id) => owner,
-            // Version 0.2.0 does not read marks, so only a new owner ID stops it.
+            // Without marks, only a new owner ID stops the previous owner.
             previous => {
                 let owner = Owner {
                     cluster_id: self.view().cluster_id.to_string(),

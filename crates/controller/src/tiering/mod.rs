@@ -24,7 +24,6 @@ pub use view::{RemoteLog, RemoteView};
 use crate::admin::AdminError;
 use crate::config::{ConfigError, ConfigMap, TopicConfig};
 use crate::layout::LayoutError;
-use crate::level::ClusterLevel;
 use crate::view::{ClusterView, OFFSETS_TOPIC, SHARE_STATE_TOPIC, is_internal_topic};
 use ensemble::CoordinatorError;
 
@@ -67,7 +66,7 @@ pub(crate) fn disables(view: &ClusterView, before: &ConfigMap, after: &ConfigMap
     is_enabled(before) && !is_enabled(after)
 }
 
-/// Rejects `remote.storage.enable` for internal topics and during a rolling upgrade.
+/// Rejects `remote.storage.enable` for internal topics.
 pub(crate) fn check_topic(view: &ClusterView, name: &str, overrides: &ConfigMap) -> Result<(), ConfigError> {
     if !overrides.contains_key("remote.storage.enable")
         || !TopicConfig::effective(&view.broker_config, overrides).0.remote_storage_enable
@@ -80,5 +79,5 @@ pub(crate) fn check_topic(view: &ClusterView, name: &str, overrides: &ConfigMap)
             "the internal topic {name} cannot have remote.storage.enable"
         )));
     }
-    view.level.require(ClusterLevel::TIERED_STORAGE, "Tiered topics").map_err(ConfigError::Conflict)
+    Ok(())
 }

@@ -79,8 +79,8 @@ impl RemoteLog {
         self.segments.last().map_or(0, |last| self.replaced_history.unwrap_or(last.id.history()))
     }
 
-    /// The offsets below the uploaded end that are neither deleted nor in a segment, oldest first. Version 0.2.0 could
-    /// commit such a gap, and so does a restore or take-over that accepts missing objects.
+    /// The offsets below the uploaded end that are neither deleted nor in a segment, oldest first. A restore or take-over
+    /// that accepts missing objects commits such a gap.
     pub fn gaps(&self) -> impl Iterator<Item = Range<i64>> {
         let (start, end) = self.state.offsets.map_or((0, 0), |offsets| (offsets.start, offsets.end));
         let starts = [start].into_iter().chain(self.segments.iter().map(|it| it.id.end_offset));

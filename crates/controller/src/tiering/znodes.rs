@@ -111,7 +111,7 @@ impl PartitionZnode {
     }
 }
 
-/// The whole payload of a partition's znode. A write of only the [`PartitionZnode`], as by version 0.3.0, removes the other fields.
+/// The whole payload of a partition's znode. A write of only the [`PartitionZnode`] removes the other fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct PartitionPayload {
     #[serde(flatten)]

@@ -14,7 +14,6 @@ use crate::layout::{
     self, ClusterId, ControllerRegistration, LayoutError, PreferredElectionRequest, ReassignmentRequest,
     is_foreign,
 };
-use crate::level::{ClusterLevel, LevelRecord};
 use crate::link::LinkItem;
 use crate::quotas;
 use crate::reconcile::Scope;
@@ -45,9 +44,6 @@ const ROOTS: [&str; 10] = [
 pub(crate) struct ViewBuilder {
     node_id: i32,
     static_config: BrokerConfig,
-    supported_level: ClusterLevel,
-    /// The content of `/feature`. The view has these levels limited by the cluster level.
-    features: Features,
     coordinator: Arc<dyn Coordinator>,
     events: Vec<UnboundedReceiver<WatchEvent>>,
     view: ClusterView,
@@ -62,7 +58,6 @@ impl ViewBuilder {
     pub(crate) async fn start(
         node_id: i32,
         static_config: BrokerConfig,
-        supported_level: ClusterLevel,
         coordinator: Arc<dyn Coordinator>,
     ) -> Result<ViewBuilder, CoordinatorError> {
         let mut events = Vec::with_capacity(ROOTS.len());
@@ -88,18 +83,7 @@ impl ViewBuilder {
             Dirty::Link(LinkItem::Record),
         ]);
         let changed = Scope::All;
-        let features = Features::default();
-        let mut follower = ViewBuilder {
-            node_id,
-            static_config,
-            supported_level,
-            features,
-            coordinator,
-            events,
-            view,
-            dirty,
-            changed,
-        };
+        let mut follower = ViewBuilder { node_id, static_config, coordinator, events, view, dirty, changed };
         follower.refresh_registrations().await?;
         for (parent, of) in [
             ("/config/brokers", Dirty::BrokerConfig as fn(String) -> Dirty),
@@ -204,7 +188,6 @@ impl ViewBuilder {
         while let Some(item) = self.dirty.first().cloned() {
             self.note(&item);
             self.refresh_item(&item).await?;
-            self.update_level(&item);
             if let Dirty::Topic(name) = &item {
                 // A topic is read with its states.
                 let states = Dirty::State(name.clone(), i32::MIN)..=Dirty::State(name.clone(), i32::MAX);
@@ -314,16 +297,8 @@ impl ViewBuilder {
             }
             Dirty::Link(item) => item.refresh(&*self.coordinator, &mut self.view.link).await?,
             Dirty::Features => self.refresh_features().await?,
-            Dirty::ClusterLevel => {
-                let found = self.coordinator.get(layout::CLUSTER_LEVEL).await?;
-                let members = Arc::make_mut(&mut self.view.members);
-                members.znode_version = found.as_ref().map(|(_, stat)| stat.version);
-                members.record = found.and_then(|(data, _)| {
-                    let record =
-                        layout::decode::<LevelRecord>("cluster level", layout::CLUSTER_LEVEL, &data?);
-                    record.inspect_err(report).ok()
-                });
-            }
+            // The znode is only a copy, which changes in the same transaction as the level.
+            Dirty::ClusterLevel => self.view.level = self.coordinator.cluster_level(),
             Dirty::ClusterId => {
                 if let Some(id) = self.read::<ClusterId>("cluster id", layout::CLUSTER_ID).await? {
                     self.view.stored_failover_epoch = id.0.failover_epoch.unwrap_or(0);
@@ -339,20 +314,6 @@ impl ViewBuilder {
             Some(stat) => self.view.request_stats.insert(path.into(), stat),
             None => self.view.request_stats.remove(path),
         };
-    }
-
-    /// Computes the cluster level again if `item` can affect it.
-    fn update_level(&mut self, item: &Dirty) {
-        match item {
-            Dirty::Broker(_) | Dirty::ClusterLevel | Dirty::Features | Dirty::Placement => {}
-            Dirty::Topic(name) if crate::view::is_internal_topic(name) => {}
-            _ => return,
-        }
-        let level = self.view.usable_level(self.supported_level);
-        if level != self.view.level {
-            (self.view.level, self.changed) = (level, Scope::All);
-        }
-        self.view.features = self.features.limited_to(level);
     }
 
     /// Adds a change to the scope of changed topics.
@@ -378,6 +339,7 @@ impl ViewBuilder {
             | Dirty::Controller
             | Dirty::Placement
             | Dirty::Link(LinkItem::Record)
+            | Dirty::ClusterLevel
             | Dirty::ControllerEpoch => {
                 self.changed = Scope::All;
             }
@@ -389,7 +351,6 @@ impl ViewBuilder {
             | Dirty::Token(_)
             | Dirty::ClientMetrics(_)
             | Dirty::ClusterId
-            | Dirty::ClusterLevel
             | Dirty::Features
             | Dirty::PreferredElection
             | Dirty::Remote(RemoteItem::Topic(_))
@@ -399,11 +360,11 @@ impl ViewBuilder {
 
     async fn refresh_features(&mut self) -> Result<(), CoordinatorError> {
         match self.read::<FeatureLevels>("feature level data", layout::FEATURES).await? {
-            Some((levels, stat)) => self.features = levels.features(stat.mzxid.0),
+            Some((levels, stat)) => self.view.features = levels.features(stat.mzxid.0),
             None => {
                 let data = self.coordinator.get(layout::FEATURES).await?.and_then(|(data, _)| data);
                 if data.is_none_or(|data| data.is_empty()) {
-                    self.features = Features::default();
+                    self.view.features = Features::default();
                 }
             }
         }

@@ -26,7 +26,8 @@ impl ViewBuilder {
                 self.view.brokers.remove(&id);
             }
             Some((registration, stat)) => {
-                Arc::make_mut(&mut self.view.members).set_reported(id, MemberLevel::reported(&registration));
+                Arc::make_mut(&mut self.view.members)
+                    .extend(MemberLevel::reported(&registration).map(|it| (id, it)));
                 let broker = broker_view(id, stat.czxid.0, registration);
                 self.view.brokers.insert(id, Arc::new(broker));
             }

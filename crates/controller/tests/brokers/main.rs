@@ -133,7 +133,7 @@ fn options(pairs: &[(&str, &str)]) -> ControllerOptions {
         config,
         cluster_id: None,
         clean_shutdown_epoch: None,
-        supported_level: ClusterLevel::LATEST,
+        supported_level: ClusterLevel::CURRENT,
     }
 }
 
@@ -504,8 +504,8 @@ impl Coordinator for FaultyCoordinator {
     fn session(&self) -> tree::SessionId {
         self.client.session()
     }
-    fn voters_below(&self, level: ClusterLevel) -> Vec<i32> {
-        self.client.voters_below(level)
+    fn cluster_level(&self) -> ClusterLevel {
+        self.client.cluster_level()
     }
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (tree::Zxid, Vec<Written>)> {
         let is_state = |write: &Write| matches!(write, Write::Set { path, .. } if path.ends_with("/state"));

@@ -42,7 +42,6 @@ impl Broker {
 /// Broker 0 watches; 1 and 2 had `t` and are gone. Returns their last broker epochs.
 async fn after_an_outage(cluster: &Cluster) -> (Broker, [Option<i64>; 2]) {
     let [watcher, first, second] = cluster.brokers().await;
-    watcher.until(|view| view.level == controller::ClusterLevel::LATEST).await;
     watcher.create("t", &[1, 2]).await;
     watcher.until_partition("t", |partition| partition.isr == [1, 2]).await;
     let second = second.end().await;
@@ -135,7 +134,6 @@ async fn elect_before_the_reports(first: &Broker, second: &Broker) {
 async fn an_unclean_election_on_request_waits_for_the_reports_of_new_replicas() {
     let cluster = Cluster::start().await;
     let [first, second, former] = cluster.brokers().await;
-    first.until(|view| view.level == controller::ClusterLevel::LATEST).await;
     first.create("t", &[2]).await;
     first.until_partition("t", |partition| partition.leader == 2).await;
     former.die().await;

@@ -91,20 +91,16 @@ fn last_copied_epoch(leader_epoch: i32, floor: i32) -> i32 {
 }
 
 impl Copies {
-    fn pipelines(&self, is_polled: bool, options: FailoverOptions) -> Pipelines<'_> {
+    fn pipelines(&self, options: FailoverOptions) -> Pipelines<'_> {
         match &self.outputs {
             Some(outputs) => Pipelines::Copied(outputs),
             // A copy without markers proves nothing, because it can end before a producer's first transaction.
-            None if is_polled => Pipelines::PolledSince(options.complete_until_ms),
-            None => Pipelines::UncomparedSince(options.complete_until_ms),
+            None => Pipelines::PolledSince(options.complete_until_ms),
         }
     }
 
     pub(crate) fn start_offset(&self, topic: &str, partition: i32) -> i64 {
-        self.evidence
-            .as_ref()
-            .and_then(|it| it.start_offsets.get(topic)?.get(&partition).copied())
-            .unwrap_or(0)
+        self.evidence.start_offsets.get(topic).and_then(|starts| starts.get(&partition).copied()).unwrap_or(0)
     }
 }
 
@@ -121,9 +117,10 @@ impl Groups {
         let view = self.partitions.view();
         let is_polled = view.link.as_ref().is_some_and(|link| !link.copies_coordinators);
         let (read, evidence) = (partition.clone(), copies.clone());
-        let history = self.world.workers.blocking(move || {
-            read_history(&read, evidence.pipelines(is_polled, options), options.complete_until_ms)
-        });
+        let history = self
+            .world
+            .workers
+            .blocking(move || read_history(&read, evidence.pipelines(options), options.complete_until_ms));
         let (conclusions, shares) = history.await.map_err(|error| error.to_string())??;
         let names = conclusions.iter().map(|Conclusion { key, .. }| (key.1.clone(), key.2)).collect();
         let ends = self.copied_ends(&view, names, options).await?;

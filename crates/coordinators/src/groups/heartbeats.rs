@@ -8,7 +8,7 @@ use super::records::GroupRecord;
 use super::streams::{self, StreamsGroup, StreamsReply};
 use crate::effects::Effects;
 use crate::machine::{Context, Machine};
-use controller::{ClusterLevel, ClusterView};
+use controller::ClusterView;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, StreamsGroupHeartbeatRequest,
@@ -26,8 +26,7 @@ impl Groups {
         may_describe: impl Fn(&str) -> bool,
     ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
         let view = self.partitions.view();
-        let exists = |kind: &Kind| matches!(kind, Kind::Consumer(_));
-        self.check_heartbeat("consumer", view.features.group_version, &view, &request.group_id, exists)?;
+        check_offered("consumer", view.features.group_version, &view)?;
         if request.member_id.is_empty() && request.member_epoch == JOINING {
             request.member_id =
                 log::id::format_id(uuid::Uuid::from_bytes(self.world.random.bytes16())).into();
@@ -55,8 +54,7 @@ impl Groups {
         client: Client<'_>,
     ) -> Result<StreamsReply, Refusal> {
         let view = self.partitions.view();
-        let exists = |kind: &Kind| matches!(kind, Kind::Streams(_));
-        self.check_heartbeat("streams", view.features.streams_version, &view, &request.group_id, exists)?;
+        check_offered("streams", view.features.streams_version, &view)?;
         streams::validate(request)?;
         let group_id = Arc::from(&*request.group_id);
         let result = self.shards.execute(&group_id, |entry, context, effects| {
@@ -97,27 +95,6 @@ impl Groups {
         })
     }
 
-    /// Checks that a member may use a protocol. Below cluster level 2 no group gets one of these protocols, and its members retry until
-    /// the upgrade is finished. A group that has it already keeps it: level 1 may be only an assumption about a node that is down.
-    fn check_heartbeat(
-        &self,
-        protocol: &str,
-        feature_level: i16,
-        view: &ClusterView,
-        group_id: &str,
-        exists: impl FnOnce(&Kind) -> bool,
-    ) -> Result<(), Refusal> {
-        let Err(reason) = view.level.require(ClusterLevel::TRANSACTIONS, "Consumer and streams groups")
-        else {
-            return check_offered(protocol, feature_level, view);
-        };
-        check_offered(protocol, 1, view)?;
-        match self.look_at(group_id, |entry, _| Ok(exists(&entry.kind)))? {
-            true => Ok(()),
-            false => Err(Refusal::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, reason)),
-        }
-    }
-
     fn look_at<T>(
         &self,
         group_id: &str,
@@ -134,9 +111,6 @@ impl Groups {
 fn check_offered(protocol: &str, feature_level: i16, view: &ClusterView) -> Result<(), Refusal> {
     let why = match view.broker_config.groups.rebalance_protocols.iter().any(|offered| offered == protocol) {
         true if feature_level >= 1 => return Ok(()),
-        true if view.level < ClusterLevel::TRANSACTIONS => {
-            "it needs cluster level 2; finish the rolling upgrade"
-        }
         true => "its feature is at level 0; raise it with kafka-features.sh",
         false => "it is not listed in group.coordinator.rebalance.protocols",
     };

@@ -1,8 +1,7 @@
 //! Derives from the commits in a copy of `__consumer_offsets` the offsets from which groups lose nothing. No I/O.
 //!
 //! The current offset is not enough: it can belong to another topic of the same name, or to a transaction whose output was not
-//! copied. The link's [`TopicCheck`] identifies the topic. Without one, as below cluster level 5, the time of
-//! the hold is used.
+//! copied. The link's [`TopicCheck`] identifies the topic. Without one, the time of the hold is used.
 //!
 //! Invariant: once the results are appended to the log, the same evidence yields no further change.
 use super::records::{GroupRecord, OffsetValue};
@@ -25,8 +24,6 @@ pub(super) enum Pipelines<'a> {
     Copied(&'a Outputs),
     /// Polled commits do not show their transactions. Those from this time on may be ahead of their output.
     PolledSince(i64),
-    /// Below cluster level 5, the markers of other partitions are unknown. Transactions from this time on may lack output.
-    UncomparedSince(i64),
 }
 
 /// An offset from which a group loses nothing.
@@ -169,14 +166,10 @@ impl<'a> History<'a> {
         let verdict = match self.pipelines {
             Pipelines::Copied(outputs) => outputs.verdict(producer_id, marker),
             // A polled log has markers only from when this cluster accepted writes. A fail-back may have set their output aside.
-            Pipelines::PolledSince(since) | Pipelines::UncomparedSince(since)
-                if sequence.is_none_or(|it| it.time_ms >= since) =>
-            {
+            Pipelines::PolledSince(since) if sequence.is_none_or(|it| it.time_ms >= since) => {
                 Verdict::Unknown
             }
-            Pipelines::Ignored | Pipelines::PolledSince(_) | Pipelines::UncomparedSince(_) => {
-                Verdict::Complete
-            }
+            Pipelines::Ignored | Pipelines::PolledSince(_) => Verdict::Complete,
         };
         for (key, (value, position)) in staged {
             self.commit(key, value, position, verdict);
@@ -545,7 +538,7 @@ mod tests {
         for (since_ms, is_last_copied, expected) in
             [(0, true, Some(-1)), (150, true, Some(10)), (400, true, None), (400, false, Some(20))]
         {
-            let mut history = History::new(&link, 0, 0, Pipelines::UncomparedSince(since_ms));
+            let mut history = History::new(&link, 0, 0, Pipelines::PolledSince(since_ms));
             for number in 1..=3 {
                 history.record(record(Some(10 * i64::from(number)), 0), number.into(), 0, Some(7));
                 history.marker(7, true, (number < 3 || is_last_copied).then(|| marker(number, false)));

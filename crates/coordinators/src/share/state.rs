@@ -9,7 +9,6 @@ use super::records::{ShareKey, Snapshot, StateChange, StateRecord};
 use crate::effects::Effects;
 use crate::internal_topics::NewTopic;
 use crate::machine::{Context, Event, Machine, Now, RecordPosition, StateTopic};
-use controller::ClusterLevel;
 use controller::config::BrokerConfig;
 use kafka_wire::ErrorCode;
 use log::{Codec, Compression};
@@ -28,7 +27,7 @@ pub(crate) const ANY_EPOCH: i32 = -1;
 /// The leader epoch of a state that no leader has read yet.
 pub(crate) const UNREAD: i32 = -1;
 
-/// The offsets epoch of a state without a start offset, or whose last change was made below [`ClusterLevel::SHARE_OFFSETS_EPOCH`].
+/// The offsets epoch of a state without a start offset, or of one that was stored without this epoch.
 pub(crate) const NO_EPOCH: i32 = -1;
 
 /// An operation on the state.
@@ -174,7 +173,6 @@ impl ShareState {
         let (topic, index) = key.partition;
         let exists = context.view.topic_by_id(topic).is_some_and(|topic| topic.partition(index).is_some());
         let mut record = |change| effects.records.push(StateRecord { key: key.clone(), change });
-        let has_offsets_epoch = context.view.level >= ClusterLevel::SHARE_OFFSETS_EPOCH;
         match (order, &self.0) {
             (StateOperation::Delete, None) => {}
             (StateOperation::Delete, Some(_)) => record(StateChange::Removal),
@@ -191,7 +189,7 @@ impl ShareState {
                     snapshot_epoch: before.map_or(0, |before| before.snapshot_epoch.wrapping_add(1)),
                     state_epoch: before.map_or(0, |before| before.state_epoch).max(state_epoch),
                     leader_epoch: before.map_or(UNREAD, |before| before.leader_epoch),
-                    offsets_epoch: if has_offsets_epoch { offsets_epoch } else { NO_EPOCH },
+                    offsets_epoch,
                     progress: Progress::of(start, []).ok_or(ErrorCode::INVALID_REQUEST)?,
                 };
                 record(StateChange::Snapshot(snapshot, context.now.wall));
@@ -218,8 +216,8 @@ impl ShareState {
                 if is_unread || ![ANY_EPOCH, kept.now.state_epoch].contains(state_epoch) {
                     return Err(ErrorCode::FENCED_STATE_EPOCH);
                 }
-                // A late write must not lower the epoch, and the progress of an older version may be beyond the end of it.
-                let offsets_epoch = if has_offsets_epoch && *offsets_epoch != NO_EPOCH {
+                // A late write must not lower the epoch, and progress without an epoch may be beyond the end of it.
+                let offsets_epoch = if *offsets_epoch != NO_EPOCH {
                     kept.now.offsets_epoch.max(*offsets_epoch)
                 } else {
                     NO_EPOCH

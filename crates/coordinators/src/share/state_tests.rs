@@ -5,7 +5,6 @@ use super::spans::Span;
 use super::state::{ANY_EPOCH, NO_EPOCH, ShareState, StateOperation, StateResult};
 use crate::effects::Effects;
 use crate::machine::{Context, Encoded, Machine, Now, Record, RecordPosition};
-use controller::ClusterLevel;
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
 use controller::view::{ClusterView, PartitionView, TopicView};
 use kafka_wire::ErrorCode;
@@ -139,19 +138,12 @@ fn the_offsets_epoch_follows_writes_and_resets_but_not_reads() {
         change: Progress::at(9),
     };
     let mut bench = Bench::new();
-    bench.view.level = ClusterLevel::LINKS;
     let reset = StateOperation::Initialize { state_epoch: 1, start: 7, offsets_epoch: 2 };
-    for operation in [&reset, &StateOperation::Read { leader_epoch: 4 }, &write_in(6)] {
-        bench.apply_operation(operation).unwrap();
-        assert_eq!(bench.read().unwrap().offsets_epoch, NO_EPOCH, "{operation:?}");
-    }
-    let mut bench = Bench::new();
-    bench.view.level = ClusterLevel::SHARE_OFFSETS_EPOCH;
     for (operation, expected) in [
         (reset, 2),
         (StateOperation::Read { leader_epoch: 4 }, 2),
         (write_in(6), 6),
-        // A late write, and one from an older version.
+        // A late write, and one without an epoch.
         (write_in(5), 6),
         (write_in(NO_EPOCH), NO_EPOCH),
         (write_in(7), 7),

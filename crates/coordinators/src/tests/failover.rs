@@ -6,7 +6,7 @@ use crate::transactions::TRANSACTIONS_TOPIC;
 use crate::transactions::api::{InTransaction, Joining, TransactionState};
 use crate::{Created, InternalTopics, NewTopic};
 use broker::tests::cluster::{Shared, TestCluster};
-use controller::{ClusterLevel, Lease};
+use controller::Lease;
 use kafka_wire::ErrorCode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -113,7 +113,6 @@ async fn without_a_lease_a_broker_is_not_a_coordinator() {
 #[tokio::test(start_paused = true)]
 async fn a_coordinator_that_loads_without_a_lease_completes_a_decided_transaction() {
     let cluster = TestCluster::start(2, &[]).await;
-    cluster.shared.change(|view| view.level = ClusterLevel::LATEST);
     cluster.shared.create(TRANSACTIONS_TOPIC, 1, &[1, 2], &[]);
     // These coordinators have no connections to other brokers, so only broker 2 can write the marker.
     cluster.create(&[2], &[]).await;

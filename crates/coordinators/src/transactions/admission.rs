@@ -59,7 +59,6 @@ impl Transactions {
         batches.iter().filter_map(|batch| self.candidate(batch)).all(
             |Candidate { partition, producer, .. }| {
                 *first.get_or_insert(producer) == producer
-                    && self.are_enabled()
                     && partition.log().is_in_transaction(producer.id, producer.epoch)
                     && !self.hanging.awaits_uploaded_outcome(&partition, producer.id)
             },
@@ -83,9 +82,6 @@ impl Transactions {
     /// partition, and the retriable `COORDINATOR_NOT_AVAILABLE` and `CONCURRENT_TRANSACTIONS`.
     pub(super) async fn admit(&self, within: &InTransaction, candidates: &[Candidate]) -> Vec<Admission> {
         let Some(producer) = candidates.first().map(|first| first.producer) else { return Vec::new() };
-        if !self.are_enabled() {
-            return vec![Err(ErrorCode::COORDINATOR_NOT_AVAILABLE); candidates.len()];
-        }
         let guard = |one: &Candidate| match one.producer == producer {
             true => one.partition.verification(producer.id, producer.epoch, one.first_sequence, within.is_v2),
             false => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),

@@ -19,7 +19,6 @@ use crate::shards::Shards;
 use base::World;
 use broker::Partitions;
 use broker::{Marker, Partition};
-use controller::ClusterLevel;
 use ensemble::ZNODES_TOPIC;
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
@@ -221,12 +220,6 @@ impl Transactions {
         Ok(listed)
     }
 
-    /// Whether the cluster level allows transactions. A node of level 1 shows aborted records to `read_committed` consumers. If the level
-    /// falls, open transactions still time out and get their markers.
-    pub(super) fn are_enabled(&self) -> bool {
-        self.partitions.view().level >= ClusterLevel::TRANSACTIONS
-    }
-
     /// Runs an operation on a transactional id, retrying while it is blocked.
     async fn decide<T>(
         &self,
@@ -239,9 +232,6 @@ impl Transactions {
         ) -> Result<T, RequestBlocked>,
     ) -> Result<T, ErrorCode> {
         check_id(id)?;
-        if !self.are_enabled() {
-            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
-        }
         let time_limit_ms =
             self.partitions.view().broker_config.transactions.add_partitions_retry_backoff_max_ms;
         let deadline = Instant::now() + Duration::from_millis(time_limit_ms.unsigned_abs().into());

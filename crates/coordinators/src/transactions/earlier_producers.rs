@@ -23,8 +23,8 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 const CONCURRENCY: usize = 64;
 const UNFENCED_WARNING: &str = "some transactional producers from before this cluster became a standby are not fenced, because their \
      coordinator is unavailable; make sure that they are stopped";
-const UNKNOWN_DEMOTION_WARNING: &str = "transactional producers from before the demotion are not fenced, because Zoolog 0.3.0 \
-     did not store its time; make sure that they are stopped";
+const UNKNOWN_DEMOTION_WARNING: &str = "transactional producers from before the demotion are not fenced, because the link \
+     has not stored its time; make sure that they are stopped";
 
 /// The transactional IDs that were last used until this time are fenced. Later ones belong to applications that run on the standby.
 fn used_until_ms(link: &LinkRecord) -> Option<i64> {

@@ -14,7 +14,6 @@ use broker::Partitions;
 use broker::Source;
 use broker::TopicKey;
 use broker::{Appended, Marker, Partition};
-use controller::ClusterLevel;
 use futures_util::future::join_all;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::WriteTxnMarkersRequest;
@@ -58,8 +57,7 @@ impl Markers {
             coordinator_epoch,
             commits,
             is_v2,
-            decision_time_ms: (!is_v2 && self.partitions.view().level >= ClusterLevel::ELIGIBLE_LEADERS)
-                .then_some(time_ms),
+            decision_time_ms: (!is_v2).then_some(time_ms),
         };
         let named = topics.iter().flat_map(|(topic, all)| all.iter().map(|index| (topic.clone(), *index)));
         let mut left: Vec<PartitionName> = named.collect();

@@ -74,7 +74,7 @@ pub struct Chunk {
     pub fenced_by: Option<Promotion>,
     /// What the source had copied when it was last promoted.
     pub origin: Option<Origin>,
-    /// The jump of the source's zxids that was furthest ahead of the clock. Version 0.3.0 sends none.
+    /// The jump of the source's zxids that was furthest ahead of the clock, if there was one.
     pub furthest_jump: Option<DatedZxid>,
 }
 

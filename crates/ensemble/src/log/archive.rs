@@ -1,7 +1,7 @@
 //! The archive: segments and snapshots of `__znodes` that only history requests need.
 //!
 //! A file is archived by a rename to `*.history`, which needs no space. Startup, replication and consumers
-//! ignore such files, and so do earlier releases. The names carry all metadata, so there is no index to recover.
+//! ignore such files. The names carry all metadata, so there is no index to recover.
 //!
 //! Invariant: only segments that reach the start of the log without a gap count as history.
 //! Tested in `crates/node/tests/it/history`.

@@ -1,7 +1,6 @@
 //! Forwards a reconfig request from any node to the leader.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
-use crate::level::ClusterLevel;
 use crate::members::Members;
 use crate::members::apply_reconfig::{ANY_CONFIG, ReconfigError, change};
 use bytes::Bytes;
@@ -40,20 +39,12 @@ impl Ensemble {
         version: i64,
         next_version: i64,
     ) -> Result<(), ReconfigError> {
-        // A starting broker has not read the level yet, which is no reason for a warning.
-        if self.cluster_level() < ClusterLevel::TRANSACTIONS {
-            return Err(ReconfigError::Refused(ErrorCode::Unimplemented));
-        }
         let new_members = Some(format!("{members}version={next_version:x}").as_str().into());
         let request = ReconfigRequest { new_members, config_id: version, ..ReconfigRequest::default() };
         self.commit_reconfig(&[AuthId::superuser()], &request).await
     }
 
     async fn commit_reconfig(&self, auth: &[AuthId], request: &ReconfigRequest) -> Result<(), ReconfigError> {
-        if let Err(reason) = self.cluster_level().require(ClusterLevel::TRANSACTIONS, "Reconfigs") {
-            tracing::warn!("reconfig rejected. {reason}");
-            return Err(ReconfigError::Refused(ErrorCode::Unimplemented));
-        }
         let core = &self.core;
         let zxid = match core.order.leading() {
             Some(epoch) => change(core, epoch, auth, request).await?,
@@ -115,8 +106,7 @@ async fn forward_to_leader(
         Some(decision) => {
             Err(ErrorCode::from_code(decision.error).map_or(ReconfigError::Unknown, ReconfigError::Refused))
         }
-        // A leader that runs an older version ignores requests that it does not know.
-        None => Err(ReconfigError::Refused(ErrorCode::Unimplemented)),
+        None => Err(ReconfigError::Unknown),
     }
 }
 

@@ -12,9 +12,6 @@ use std::time::Duration;
 /// The pause before the request is repeated.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// The least by which `zoolog recover` of version 0.2.0, which begins no timeline, puts the epoch ahead of a member's.
-const LEGACY_EPOCH_JUMP: i32 = 500_000;
-
 /// `last_epoch` is the last epoch in the node's log at startup.
 pub(crate) async fn rejoin_after_recovery(core: Arc<Core>, last_epoch: i32) {
     let id = core.config.node_id;
@@ -25,10 +22,7 @@ pub(crate) async fn rejoin_after_recovery(core: Arc<Core>, last_epoch: i32) {
     let ensemble = Ensemble::over(core.clone());
     loop {
         let MemberList { mut members, version, .. } = MemberList::current(&core).await;
-        let missed_recovery = match ensemble.timeline() {
-            Some(timeline) => timeline.epoch > last_epoch,
-            None => core.replica.standing().epoch.saturating_sub(last_epoch) > LEGACY_EPOCH_JUMP,
-        };
+        let missed_recovery = ensemble.timeline().is_some_and(|timeline| timeline.epoch > last_epoch);
         match members.0.get_mut(&id) {
             Some(own) if missed_recovery && own.role == Role::Observer => own.role = Role::Participant,
             _ => return,

@@ -115,8 +115,7 @@ impl Ensemble {
     pub async fn until_membership_applied(&self) {
         // The sender lives in `core`, so waiting cannot fail.
         let _ = self.core.changing.is_pending.subscribe().wait_for(|is_pending| !is_pending).await;
-        // A leader of level 1 gives the znode no version.
-        if self.core.config.membership.is_none() || self.cluster_level() < crate::ClusterLevel::TRANSACTIONS {
+        if self.core.config.membership.is_none() {
             return;
         }
         let applied = async {

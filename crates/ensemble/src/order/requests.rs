@@ -102,7 +102,7 @@ const CLOSE_SESSION: i8 = 3;
 const SYNC: i8 = 4;
 const ATTACH: i8 = 5;
 const RENEW_SESSION: i8 = 6;
-/// From cluster level 4 on. It has no session, and that field carries the zxid to jump past.
+/// It has no session, and that field carries the zxid to jump past.
 const WRITE_LINK: i8 = 7;
 
 const CREATE: i8 = 0;
@@ -213,10 +213,6 @@ fn encode_leader_request(leader_request: &LeaderRequest, texts: &mut BytesMut) -
 }
 
 /// Encodes a request with extensions as a single check, followed by its real operations.
-///
-/// A queued request can reach a leader below level 3 after an election. Such a leader rejects a whole Envelope that
-/// has an unknown operation, which would block all forwarding. In this form it decodes only the check, and fails
-/// that one request with `Unimplemented`.
 fn wrap_extensions(wire: &mut ForwardedWrite) {
     let mode = std::mem::replace(&mut wire.kind, WRITE_OP).into();
     wire.ops.insert(0, ForwardedOp { kind: CHECK, mode, ..Default::default() });
@@ -315,7 +311,6 @@ fn encode_op(op: &Op, texts: &mut BytesMut) -> ForwardedOp {
         Op::Check { version, .. } => ForwardedOp { kind: CHECK, version: *version, ..wire },
         Op::Put { data, .. } => ForwardedOp { kind: PUT, data: data.clone(), ..wire },
         Op::Remove { .. } => ForwardedOp { kind: REMOVE, ..wire },
-        // Leaders before 0.3.0 ignore the ACL version.
         Op::RaiseCounters { version, cversion, aversion, .. } => ForwardedOp {
             kind: RAISE_COUNTERS,
             version: *version,

@@ -1,7 +1,7 @@
 //! Compares a follower's log with the leader's, beyond the epochs and offsets that the quorum compares.
 //!
 //! A follower adds its [`LogIdentity`] to each fetch until the leader has accepted one, and again after a failed request. Other fetches
-//! cost nothing. Version 0.2.0 ignores the tagged fields.
+//! cost nothing.
 //!
 //! Invariants: a fetch of a diverging log never counts as an acknowledgement. A follower abandons its log only on a response that the
 //! quorum has accepted as the current leader's. Tested in `crates/ensemble/tests/suite/timelines.rs`.

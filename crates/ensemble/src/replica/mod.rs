@@ -30,7 +30,7 @@ pub(crate) use install::verify_snapshot;
 pub(crate) use routes::Call;
 pub use routes::{OtherVoter, Reachability};
 pub(crate) use serving::QuorumRequest;
-pub(crate) use wire::{ErrorResponder, LISTENER};
+pub(crate) use wire::{ErrorResponder, LISTENER, request_level, response_level};
 
 use crate::config::{ClusterConfig, EnsembleConfig};
 use crate::log::{SnapshotReceiver, ZnodeLog};
@@ -48,7 +48,7 @@ use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::AtomicU64;
 use tokio::sync::{oneshot, watch};
 
 /// One node's replica in the quorum.
@@ -71,8 +71,8 @@ pub(crate) struct Replica {
     timer: watch::Sender<u64>,
     /// Until when the problem of a second ensemble lasts, in monotonic milliseconds.
     second_ensemble_until_ms: AtomicU64,
-    /// Whether the configuration and the ensemble level allow pipelined fetches.
-    may_pipeline: AtomicBool,
+    /// The level that this node reports in its requests.
+    supported_level: crate::ClusterLevel,
     consensus: Mutex<Consensus>,
 }
 
@@ -170,7 +170,7 @@ impl Replica {
             measures,
             timer: watch::Sender::new(Millis::NEVER.0),
             second_ensemble_until_ms: AtomicU64::new(0),
-            may_pipeline: AtomicBool::new(false),
+            supported_level: config.supported_level,
             consensus: Mutex::new(consensus),
         })
     }

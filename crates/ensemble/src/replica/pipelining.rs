@@ -7,7 +7,6 @@ use log::Batch;
 use net::RoundTrip;
 use quorum::message::Pipelined;
 use quorum::{Event, FetchWindow};
-use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::oneshot;
 
 const _: () = assert!(net::FETCH_WINDOW_MAX == quorum::MAX_FETCH_WINDOW);
@@ -77,11 +76,6 @@ impl ResponseOrder {
 }
 
 impl Replica {
-    /// Sets whether the ensemble level allows pipelined fetches.
-    pub(crate) fn allow_pipelining(&self, is_allowed: bool) {
-        self.may_pipeline.store(is_allowed && self.cluster.pipelines_fetches, Relaxed);
-    }
-
     /// Whether the leader is so distant that this node pipelines its fetches.
     pub(crate) fn has_distant_leader(&self) -> bool {
         self.consensus.lock().quorum.fetch_window().size > SERIAL_WINDOW
@@ -102,7 +96,7 @@ impl QuorumDriver<'_> {
         let bytes = batches.iter().map(Batch::size).sum();
         let round_trip = &mut pipelining.round_trip;
         round_trip.record(sample.sent_us, sample.received_us, sample.at_leader.held_us, bytes);
-        let window = match self.replica.may_pipeline.load(Relaxed) {
+        let window = match self.replica.cluster.pipelines_fetches {
             true => {
                 FetchWindow { size: round_trip.window().max(size_min), interval_ms: round_trip.interval_ms() }
             }

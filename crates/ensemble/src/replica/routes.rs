@@ -209,7 +209,19 @@ pub(crate) struct Ended {
     correlation: u64,
     response: Result<Result<Taken, ErrorCode>, CallError>,
     sample: Option<Sample>,
+    /// The level that the peer has reported, if this kind of response has one.
+    level: Option<i16>,
     _order: Option<ResponseOrder>,
+}
+
+impl Ended {
+    /// Replaces the response with an error unless `admits` accepts the peer's node ID and level.
+    pub(crate) fn refuse_unless(&mut self, admits: impl FnOnce(Option<i32>, i16) -> bool) {
+        let node = if let Peer::Node(id) = self.to { Some(id) } else { None };
+        if matches!(self.response, Ok(Ok(_))) && self.level.is_some_and(|level| !admits(node, level)) {
+            self.response = Ok(Err(ErrorCode::UNSUPPORTED_VERSION));
+        }
+    }
 }
 
 impl Call {
@@ -221,7 +233,8 @@ impl Call {
         applied: impl FnOnce() -> watch::Receiver<i64>,
     ) -> Ended {
         let Call { to, at, correlation, calling, sent_us, mut order } = self;
-        let response = calling.await;
+        let mut response = calling.await;
+        let level = response.as_mut().ok().and_then(wire::response_level).copied();
         let sample = match &response {
             Ok(kafka_wire::Response::Fetch(fetch)) => Some(Sample {
                 sent_us,
@@ -245,7 +258,7 @@ impl Call {
             let progress = FetchProgress { end, entries, high_watermark: fetch.high_watermark };
             replica.throttle(progress, applied).await;
         }
-        Ended { to, at, correlation, response, sample, _order: order }
+        Ended { to, at, correlation, response, sample, level, _order: order }
     }
 }
 
@@ -274,6 +287,9 @@ impl Replica {
         let pipelined = if let Request::Fetch(fetch) = &request { fetch.pipelined } else { None };
         let (version, mut request) =
             wire::request(self.cluster_id.read().as_deref(), config.advertised.as_ref(), request);
+        if let Some(level) = wire::request_level(&mut request) {
+            *level = self.supported_level.0;
+        }
         let order = pipelined.map(|pipelined| consensus.pipelining.attach(&mut request, pipelined));
         // The identity describes the log end, which may be beyond the offset of a pipelined fetch.
         if needs_comparison && order.is_none() {
@@ -511,6 +527,7 @@ mod tests {
             correlation: u64::MAX,
             response: Err(silence),
             sample: None,
+            level: None,
             _order: None,
         };
         turn.on_call_ended(ended).unwrap();

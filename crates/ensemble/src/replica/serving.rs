@@ -31,6 +31,18 @@ impl QuorumRequest {
         matches!(self.request, message::Request::Fetch(_))
     }
 
+    /// The node that has sent the request, if it takes part in an election or in replication.
+    pub(crate) fn sender(&self) -> Option<i32> {
+        match &self.request {
+            message::Request::Vote(it) => Some(it.candidate.id),
+            message::Request::BeginQuorumEpoch(it) => Some(it.leader_id),
+            message::Request::EndQuorumEpoch(it) => Some(it.leader_id),
+            message::Request::Fetch(it) => Some(it.replica.id),
+            message::Request::FetchSnapshot(it) => Some(it.replica.id),
+            _ => None,
+        }
+    }
+
     /// The maximum size of the response in bytes.
     pub(crate) fn room(&self) -> u32 {
         match &self.request {

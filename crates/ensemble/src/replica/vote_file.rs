@@ -1,7 +1,7 @@
 //! The `quorum-state` file, the only durable state that is not a record batch. It has Kafka's format (`QuorumStateData` version
 //! 1, JSON).
 //!
-//! The additional field `copy` repeats the values, so that a flipped bit cannot make a node vote twice. Older versions ignore it.
+//! The additional field `copy` repeats the values, so that a flipped bit cannot make a node vote twice.
 use base::Disk;
 use quorum::{ReplicaId, VoteState};
 use serde_json::{Value, json};

@@ -31,7 +31,6 @@ pub use subscriber::{
 pub use watches::{WatchKind, WatcherId, WatcherType, Watches, WatchesSummary};
 pub(crate) use writing::Writing;
 
-use crate::level::ClusterLevel;
 use crate::log::{AclHorizon, LastAcls};
 use base::{Clock, Mutex, RwLock};
 use local::LocalSessions;
@@ -109,8 +108,6 @@ pub(crate) struct State {
     clock: Arc<dyn Clock>,
     options: tree::Options,
     pub(crate) uses_local_sessions: bool,
-    /// The level of the brokers, on a node that has one.
-    pub(crate) cluster_level: Mutex<ClusterLevel>,
     /// Its holder must not wait for the tree.
     pub(crate) last_acls: Mutex<LastAcls>,
     shared: RwLock<Shared>,
@@ -156,7 +153,6 @@ impl State {
             clock,
             options: rules.options,
             uses_local_sessions: rules.uses_local_sessions,
-            cluster_level: Mutex::new(ClusterLevel::LATEST),
             last_acls: Mutex::default(),
             shared: RwLock::new(shared),
             watches: Mutex::new(Watches::default()),

@@ -89,7 +89,7 @@ impl<'a> Writing<'a> {
         self.shared.tree.adopt_offset(record, end);
     }
 
-    /// Records for how many non-public znodes the last transaction logged the ACL. A leader of version 0.1.0 logs none.
+    /// Records for how many non-public znodes the last transaction logged the ACL. See [`crate::log::AclHorizon`].
     pub(crate) fn note_acls_logged(&mut self, logged: usize) {
         if self.shared.applied.secret.without_acl > logged {
             self.shared.secrecy.told_from = self.shared.applied_end;

@@ -4,7 +4,6 @@
 //! flight. An envelope without a response is resent; the leader uses the request numbers to detect duplicates and gaps.
 //! Tested in `crates/ensemble/tests/suite/cluster.rs`.
 use crate::core::Core;
-use crate::level::ClusterLevel;
 use crate::order::{LeaderDecision, Outgoing, decode_decision};
 use crate::tasks::lease;
 use crate::tasks::reports::Reports;
@@ -93,7 +92,6 @@ pub(crate) async fn run(core: Arc<Core>) {
             () = core.wakes.until_forward() => {}
             () = tokio::time::sleep_until(pause_until), if is_paused => {}
             _ = heartbeat.tick() => {
-                core.replica.allow_pipelining(core.ensemble_level() >= ClusterLevel::PIPELINED_FETCHES);
                 is_distant = core.replica.has_distant_leader();
                 reports.make_due();
                 // The leader could otherwise mistake the node that has the ID for the duplicate, and stop it.
@@ -210,9 +208,6 @@ fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64)
 
 /// Handles the response to an envelope. Returns false if there is none.
 fn settle(core: &Arc<Core>, flight: &InFlightEnvelope, reply: Option<ForwardedResults>) -> bool {
-    if let Some(response) = &reply {
-        core.levels.report_leader(response.supported_level);
-    }
     let decisions: Option<Vec<LeaderDecision>> =
         reply.and_then(|reply| reply.decisions.iter().map(decode_decision).collect());
     let Some(decisions) = decisions else {

@@ -63,15 +63,13 @@ pub(crate) fn start(core: &Arc<Core>) -> io::Result<(Vec<Worker>, Vec<JoinHandle
         base::spawn(housekeeping::limit_page_cache(core.clone())),
         base::spawn(retention::run(core.clone())),
         base::spawn(members::run(core.clone())),
+        base::spawn(crate::level::record_levels(core.clone())),
     ];
     if !core.replica.is_standalone() {
         tasks.push(base::spawn(forwarder::run(core.clone())));
         tasks.push(base::spawn(lease::run(core.clone())));
         tasks.push(base::spawn(probes::run(core.clone())));
         tasks.push(base::spawn(housekeeping::note_committed(core.clone())));
-        if core.config.supported_level >= crate::ClusterLevel::KEEPER_EXTENSIONS {
-            tasks.push(base::spawn(crate::member_levels::record_levels(core.clone())));
-        }
         let last_epoch = quorum::LogView::end(&core.log).epoch;
         tasks.push(base::spawn(crate::members::rejoin_after_recovery(core.clone(), last_epoch)));
     }

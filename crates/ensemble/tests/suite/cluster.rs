@@ -205,6 +205,7 @@ async fn forwarded_requests_after_a_gap_wait_for_the_missing_ones() {
     let forward = async |first_seq, after_seq| {
         let sync = ForwardedWrite { kind: 4, ..Default::default() };
         let requests = ForwardedWrites {
+            supported_level: ensemble::ClusterLevel::CURRENT.0,
             node_id,
             incarnation,
             leader_epoch,

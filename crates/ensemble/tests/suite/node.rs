@@ -468,7 +468,12 @@ async fn votes_without_data(begins_empty: bool) -> bool {
         ..Default::default()
     };
     let topic = VoteRequestTopicData { topic_name: "__cluster_metadata".into(), partitions: vec![requested] };
-    let request = VoteRequest { voter_id: 1, topics: vec![topic], ..Default::default() };
+    let request = VoteRequest {
+        voter_id: 1,
+        topics: vec![topic],
+        supported_level: ensemble::ClusterLevel::CURRENT.0,
+        ..Default::default()
+    };
     let Response::Vote(response) = node.ensemble().serve_peer(request.into(), 2).await else {
         panic!("a vote")
     };

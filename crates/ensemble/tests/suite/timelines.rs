@@ -106,7 +106,12 @@ async fn announce_to_disk(
     let topic =
         BeginQuorumEpochRequestTopicData { topic_name: "__znodes".into(), partitions: vec![partition] };
     let voter_id = node.config().node_id;
-    let begin = BeginQuorumEpochRequest { voter_id, topics: vec![topic], ..Default::default() };
+    let begin = BeginQuorumEpochRequest {
+        voter_id,
+        topics: vec![topic],
+        supported_level: ensemble::ClusterLevel::CURRENT.0,
+        ..Default::default()
+    };
     let response = node.serve_peer(kafka_wire::Request::BeginQuorumEpoch(begin), 1).await;
     let kafka_wire::Response::BeginQuorumEpoch(response) = response else { panic!("{response:?}") };
     let partition = &response.topics[0].partitions[0];

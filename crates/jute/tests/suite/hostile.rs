@@ -63,7 +63,7 @@ fn no_record_decodes_from_less_than_all_its_bytes() {
         assert!(decode_bounded(decode, op, &bytes));
         let lengths: Vec<usize> =
             (0..bytes.len()).filter(|length| decode_bounded(decode, op, &bytes.slice(..*length))).collect();
-        // Without its optional last field, a history message is that of version 0.2.0.
+        // A history message is also valid without its optional last field.
         assert!(
             lengths.len() <= usize::from(op == OpCode::History.code()),
             "operation {op} cut to {lengths:?} bytes"

@@ -1,4 +1,5 @@
 //! BeginQuorumEpoch, key 53: the tables of its request and its response.
+//! The tagged field `supported_level` is Zoolog's own: the sender's highest cluster level.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str, Uuid};
@@ -9,6 +10,7 @@ messages! {
         voter_id: i32 [1+] = -1, ignorable;
         topics: Vec<BeginQuorumEpochRequestTopicData> [0+];
         leader_endpoints: Vec<LeaderEndpoint> [1+], ignorable;
+        supported_level: i16 [1+] tag 10090 [1+], ignorable;
     }
 
     LeaderEndpoint {
@@ -33,6 +35,7 @@ messages! {
         error_code: ErrorCode [0+];
         topics: Vec<BeginQuorumEpochResponseTopicData> [0+];
         node_endpoints: Vec<NodeEndpoint> [1+] tag 0 [1+];
+        supported_level: i16 [1+] tag 10090 [1+], ignorable;
     }
 
     NodeEndpoint {

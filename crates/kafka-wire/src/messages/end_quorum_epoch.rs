@@ -1,4 +1,5 @@
 //! EndQuorumEpoch, key 54: the tables of its request and its response.
+//! The tagged field `supported_level` is Zoolog's own: the sender's highest cluster level.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str, Uuid};
@@ -8,6 +9,7 @@ messages! {
         cluster_id: Option<Str> [0+] null[0+];
         topics: Vec<EndQuorumEpochRequestTopicData> [0+];
         leader_endpoints: Vec<LeaderEndpoint> [1+], ignorable;
+        supported_level: i16 [1+] tag 10090 [1+], ignorable;
     }
 
     LeaderEndpoint {
@@ -38,6 +40,7 @@ messages! {
         error_code: ErrorCode [0+];
         topics: Vec<EndQuorumEpochResponseTopicData> [0+];
         node_endpoints: Vec<NodeEndpoint> [1+] tag 0 [1+];
+        supported_level: i16 [1+] tag 10090 [1+], ignorable;
     }
 
     NodeEndpoint {

@@ -21,6 +21,7 @@ messages! {
         last_znode_batch_crc: i64 [18+] tag 10011 [18+] = -1, ignorable;
         log_samples: Vec<PartitionSamples> [17+] tag 10020 [17+], ignorable;
         pipelined: PipelinedFetch [17+] tag 10070 [17+], ignorable;
+        supported_level: i16 [18+] tag 10090 [18+], ignorable;
     }
 
     PipelinedFetch {
@@ -87,6 +88,7 @@ messages! {
         timing: FetchTiming [17+] tag 10070 [17+], ignorable;
         read_positions: Vec<ReadPosition> [17+] tag 10071 [17+], ignorable;
         ends_pipeline: bool [17+] tag 10072 [17+], ignorable;
+        supported_level: i16 [18+] tag 10090 [18+], ignorable;
     }
 
     FetchTiming {

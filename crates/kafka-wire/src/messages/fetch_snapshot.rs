@@ -1,4 +1,5 @@
 //! FetchSnapshot, key 59: the tables of its request and its response.
+//! The tagged field `supported_level` is Zoolog's own: the sender's highest cluster level.
 
 use crate::table::messages;
 use crate::{ErrorCode, Records, Str, Uuid};
@@ -9,6 +10,7 @@ messages! {
         replica_id: i32 [0+] = -1;
         max_bytes: i32 [0+] = i32::MAX;
         topics: Vec<FetchSnapshotRequestTopicSnapshot> [0+];
+        supported_level: i16 [0+] tag 10090 [0+], ignorable;
     }
 
     FetchSnapshotRequestTopicSnapshot {
@@ -34,6 +36,7 @@ messages! {
         error_code: ErrorCode [0+];
         topics: Vec<FetchSnapshotResponseTopicSnapshot> [0+];
         node_endpoints: Vec<NodeEndpoint> [1+] tag 0 [1+];
+        supported_level: i16 [0+] tag 10090 [0+], ignorable;
     }
 
     NodeEndpoint {

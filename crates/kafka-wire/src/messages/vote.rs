@@ -1,6 +1,7 @@
 //! Vote, key 52: the tables of its request and its response. Kafka lacks `allows_majority_bootstrap`, with which a voter without data
 //! agrees that a majority may bootstrap a new cluster. It also lacks `converted_ensemble`, which identifies the Apache ZooKeeper ensemble
 //! that the voter was converted from, or is 0.
+//! The tagged field `supported_level` is Zoolog's own: the sender's highest cluster level.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str, Uuid};
@@ -10,6 +11,7 @@ messages! {
         cluster_id: Option<Str> [0+] null[0+];
         voter_id: i32 [1+] = -1, ignorable;
         topics: Vec<VoteRequestTopicData> [0+];
+        supported_level: i16 [0+] tag 10090 [0+], ignorable;
     }
 
     VoteRequestTopicData {
@@ -32,6 +34,7 @@ messages! {
         error_code: ErrorCode [0+];
         topics: Vec<VoteResponseTopicData> [0+];
         node_endpoints: Vec<NodeEndpoint> [1+] tag 0 [1+];
+        supported_level: i16 [0+] tag 10090 [0+], ignorable;
     }
 
     NodeEndpoint {

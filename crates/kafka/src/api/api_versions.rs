@@ -38,7 +38,7 @@ pub(crate) fn respond(
         min_version: level,
         max_version: level,
     }]);
-    let levels = levels.chain(features.filter(|features| features.epoch >= 0).map(|_| METADATA_VERSION));
+    let levels = levels.chain(features.map(|_| METADATA_VERSION));
     let finalized = levels.map(|(name, level)| FinalizedFeatureKey {
         name: Str::from_static(name),
         max_version_level: level,

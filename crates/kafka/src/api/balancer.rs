@@ -6,8 +6,8 @@ use super::create_topics::time_limit_ms;
 use crate::errors::Failure;
 use crate::stop_check::check_stop;
 use bytes::Bytes;
+use controller::layout;
 use controller::placement::NodeState;
-use controller::{ClusterLevel, layout};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::alter_partition_reassignments::balancer_action;
 use kafka_wire::messages::list_partition_reassignments::balancer_query;
@@ -17,7 +17,6 @@ pub(super) async fn apply(
     call: &Call<'_>,
     request: &AlterPartitionReassignmentsRequest,
 ) -> Result<(), Failure> {
-    check_level(call)?;
     if !request.topics.is_empty() {
         return Err(invalid("A balancer action cannot be combined with reassignments.".to_owned()));
     }
@@ -43,12 +42,9 @@ pub(super) async fn query(
 ) -> Result<Bytes, Failure> {
     let frontend = call.frontend;
     match request.balancer_query {
-        query @ (balancer_query::STATUS | balancer_query::DRY_RUN) => {
-            check_level(call)?;
-            Ok(layout::encode(
-                &frontend.node.controller.balance_report(query == balancer_query::DRY_RUN).await?,
-            ))
-        }
+        query @ (balancer_query::STATUS | balancer_query::DRY_RUN) => Ok(layout::encode(
+            &frontend.node.controller.balance_report(query == balancer_query::DRY_RUN).await?,
+        )),
         balancer_query::SAFE_TO_STOP => {
             let check = check_stop(
                 &frontend.ensemble,
@@ -61,11 +57,6 @@ pub(super) async fn query(
         }
         other => Err(invalid(format!("Unknown balancer query {other}."))),
     }
-}
-
-fn check_level(call: &Call<'_>) -> Result<(), Failure> {
-    let allowed = call.view().level.require(ClusterLevel::BALANCER, "Drains, maintenance and balancing");
-    allowed.map_err(|reason| Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason))
 }
 
 fn invalid(reason: String) -> Failure {

@@ -3,11 +3,8 @@ use super::Call;
 use super::acls::{NO_AUTHORIZER, binding, fields};
 use super::alter_configs::TIMEOUT_MS;
 use crate::errors::Failure;
-use controller::{ClusterLevel, layout};
-use kafka_wire::ErrorCode;
 use kafka_wire::messages::create_acls::AclCreationResult;
 use kafka_wire::messages::{CreateAclsRequest, CreateAclsResponse};
-use security::authorizer::AclBinding;
 
 pub(super) async fn handle(call: &Call<'_>, request: CreateAclsRequest) -> CreateAclsResponse {
     if !call.permissions().are_limited() {
@@ -20,8 +17,7 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateAclsRequest) -> Creat
 }
 
 async fn create(call: &Call<'_>, request: &CreateAclsRequest) -> CreateAclsResponse {
-    let wanted: Vec<_> =
-        request.creations.iter().map(|it| binding(it).and_then(|it| check_level(call, it))).collect();
+    let wanted: Vec<_> = request.creations.iter().map(binding).collect();
     let good = wanted.iter().flatten().cloned().collect();
     let mut created = call.frontend.node.controller.create_acls(good, TIMEOUT_MS).await.into_iter();
     let results = wanted.into_iter().map(|wanted| {
@@ -32,18 +28,6 @@ async fn create(call: &Call<'_>, request: &CreateAclsRequest) -> CreateAclsRespo
         result(outcome.err())
     });
     CreateAclsResponse { results: results.collect(), ..Default::default() }
-}
-
-/// Refuses an ACL that some members would ignore.
-fn check_level(call: &Call<'_>, binding: AclBinding) -> Result<AclBinding, Failure> {
-    if layout::is_acl_name_encoded(&binding.pattern) {
-        let allowed = call
-            .view()
-            .level
-            .require(ClusterLevel::ELIGIBLE_LEADERS, "ACLs for names that are not valid znode names");
-        allowed.map_err(|reason| Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason))?;
-    }
-    Ok(binding)
 }
 
 pub(super) fn refused(_: &Call<'_>, request: CreateAclsRequest, failure: Failure) -> CreateAclsResponse {

@@ -1,6 +1,6 @@
 //! CreateDelegationToken: issues a token to an authenticated user, with which others can act on that user's behalf (KIP-48,
 //! KIP-373).
-use super::{Call, levels};
+use super::Call;
 use crate::errors::code;
 use crate::tokens::{TokenSettings, settings_for};
 use controller::tokens::DelegationToken;
@@ -27,7 +27,6 @@ async fn create(
     request: &CreateDelegationTokenRequest,
 ) -> Result<CreateDelegationTokenResponse, ErrorCode> {
     let TokenSettings { secret, renewal_ms, lifetime_ms } = settings_for(call)?;
-    levels::check(call).map_err(|failure| failure.code)?;
     let requester = call.peer.subject.principal().clone();
     let named = [&request.owner_principal_type, &request.owner_principal_name]
         .map(|text| text.as_deref().unwrap_or_default());

@@ -2,7 +2,6 @@
 use super::nodes::{self, NodeAddress};
 use super::{Call, keep_first};
 use crate::errors::Failure;
-use controller::ClusterLevel;
 use kafka_wire::messages::find_coordinator::Coordinator;
 use kafka_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_wire::{ErrorCode, Str};
@@ -42,22 +41,16 @@ pub(super) async fn handle(call: &Call<'_>, mut request: FindCoordinatorRequest)
 
 async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, Failure> {
     let (permissions, coordinators) = (call.permissions(), &call.frontend.node.coordinators);
-    let require_level = |features| {
-        let allowed = call.view().level.require(ClusterLevel::TRANSACTIONS, features);
-        allowed.map_err(|reason| Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, reason))
-    };
     let id = match key_type {
         GROUP if permissions.on_group(AclOperation::Describe, key) => {
             call.destination().find_group(key).await?
         }
         GROUP => return Err(Failure::from(ErrorCode::GROUP_AUTHORIZATION_FAILED)),
         TRANSACTION if permissions.on_transactional_id(AclOperation::Describe, key) => {
-            require_level("Transactions")?;
             call.destination().find_transaction(key).await.map_err(|failure| for_client(call, failure))?
         }
         TRANSACTION => return Err(Failure::from(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)),
         SHARE if permissions.on_cluster(AclOperation::ClusterAction) => {
-            require_level("Share groups")?;
             coordinators.shares().find(key).await?
         }
         SHARE => return Err(Failure::from(ErrorCode::CLUSTER_AUTHORIZATION_FAILED)),

@@ -5,8 +5,8 @@
 use super::Call;
 use crate::errors::Failure;
 use bytes::Bytes;
+use controller::layout;
 use controller::link::{LinkRequest, LinkStatus, ZnodePaths};
-use controller::{ClusterLevel, layout};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
 use security::authorizer::AclOperation;
@@ -82,6 +82,5 @@ fn authorize_source(call: &Call<'_>) -> Result<(), Failure> {
         let reason = "On a secured cluster, only a user in super.users can start, check or update a link.";
         return Err(Failure::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, reason.to_owned()));
     }
-    let allowed = call.view().level.require(ClusterLevel::LINKS, "Cluster links");
-    allowed.map_err(|reason| Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason))
+    Ok(())
 }

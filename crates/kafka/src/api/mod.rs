@@ -54,7 +54,6 @@ mod incremental_alter_configs;
 mod init_producer_id;
 mod join_group;
 mod leave_group;
-mod levels;
 mod link;
 pub(crate) mod linked;
 mod linked_tree;
@@ -294,9 +293,6 @@ macro_rules! served {
     (@check $operation:ident, $name:ident, $module:ident, $call:ident, $request:ident) => {
         if !$call.permissions().on_cluster(AclOperation::$operation) {
             let failure = Failure::from(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-            return HandlerResult::Response(Response::$name($module::refused(&$call, $request, failure)));
-        }
-        if let Err(failure) = levels::check(&$call) {
             return HandlerResult::Response(Response::$name($module::refused(&$call, $request, failure)));
         }
     };

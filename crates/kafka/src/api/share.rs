@@ -2,10 +2,10 @@
 use super::{Call, nodes};
 use crate::errors::Failure;
 use broker::TopicKey;
-use controller::{ClusterLevel, ClusterView};
+use controller::ClusterView;
 use coordinators::delivery::SharedRecords;
 use coordinators::share::PartitionId;
-use kafka_wire::{ApiKey, ErrorCode, Str, Uuid};
+use kafka_wire::{ErrorCode, Str, Uuid};
 use security::authorizer::AclOperation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,14 +19,6 @@ pub(super) fn group(call: &Call<'_>, operation: AclOperation, id: &str) -> Resul
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
     let view = call.view();
-    if let Err(reason) = view.level.require(ClusterLevel::TRANSACTIONS, "Share groups") {
-        // A consumer retries until the upgrade is finished; a tool reports the reason.
-        let code = match call.api {
-            ApiKey::ShareGroupHeartbeat => ErrorCode::COORDINATOR_NOT_AVAILABLE,
-            _ => ErrorCode::UNSUPPORTED_VERSION,
-        };
-        return Err(Failure::new(code, reason));
-    }
     if view.features.share_version < 1 {
         let reason = "Share groups are disabled; enable them with kafka-features.sh upgrade --feature share.version=1.";
         return Err(Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason));

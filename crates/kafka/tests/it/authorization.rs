@@ -626,21 +626,9 @@ async fn acls_protect_names_that_are_not_valid_znode_names() {
             kafka_wire::messages::DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
         TestUser::new(node, "ann").errors(5, request.into()).await != [NO_GROUP]
     };
-    let mut bound = testkit::node::Bound::new(AUTHORIZER).await;
-    bound.settings.supported_level = controller::ClusterLevel::TRANSACTIONS;
-    let node = bound.open().await.serve().await;
+    let node = testkit::node::Bound::new(AUTHORIZER).await.open().await.serve().await;
     let names = ["shop/billing", ".", "..", "\u{1f600}", "a\nb", "x%2Fy"];
     let mut creations = names.map(|name| allow("ann", (Describe, Group), name)).to_vec();
-    let request = CreateAclsRequest { creations: creations[4..].to_vec() };
-    let errors = TestUser::new(&node, "admin").errors(3, request.into()).await;
-    assert_eq!(
-        errors,
-        [ErrorCode::UNSUPPORTED_VERSION, ErrorCode::NONE],
-        "older nodes would ignore the first"
-    );
-
-    let node = node.restart(AUTHORIZER).await;
-    testkit::wait_until(|| node.broker.applied().borrow().level == controller::ClusterLevel::LATEST).await;
     creations.push(AclCreation {
         resource_pattern_type: PatternType::Prefixed.code(),
         ..allow("ann", (Describe, Group), "team/")

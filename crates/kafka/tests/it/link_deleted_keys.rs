@@ -1,7 +1,6 @@
 //! The check for missed tombstones on a node that leads two affected partitions, of which one cannot commit records.
 use crate::cluster::Cluster;
 use crate::forwarding::{SMALL, alter, options};
-use controller::ClusterLevel;
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::link::LinkRequest;
 use kafka_wire::ErrorCode;
@@ -76,7 +75,6 @@ async fn missed_tombstones() -> (Node, Cluster, i32, TopicPartition) {
     source.coordinators.groups().find("").await.expect("a coordinator");
     source.coordinators.transactions().find("").await.expect("a coordinator");
     let standby = Cluster::with(&[SMALL, &[("default.replication.factor", "3")]].concat()).await;
-    standby.all_see(|node| node.controller.view().level >= ClusterLevel::VERIFIED_LINKS).await;
     command(&standby, LinkRequest::Start(options(&source))).await;
     let has_leader = |node: &Node, topic: &str| {
         node.controller.view().topic(topic).is_some_and(|it| it.partitions.iter().all(|it| it.leader >= 0))

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use client::Access;
 use client::kafka::Kafka;
 use controller::admin::{ConfigChanges, ConfigResource, NewTopic};
+use controller::layout;
 use controller::link::{FailoverReport, LinkRequest, LinkStatus, PromoteOptions, StartOptions};
-use controller::{ClusterLevel, layout};
 use ensemble::link::{Promotion, StoredState, TreeRequest};
 use ensemble::{Coordinator, Identities, Write};
 use kafka_wire::{ApiKey, ErrorCode};
@@ -334,7 +334,6 @@ async fn only_a_topic_that_a_failback_creates_records_its_start() {
 async fn a_delayed_request_of_an_earlier_promotion_neither_sets_nor_removes_the_fence() {
     let source = Node::start().await;
     let (ensemble, auth) = (source.node.ensemble(), Identities::default());
-    wait_until(|| ensemble.cluster_level() >= ClusterLevel::LINKS).await;
     let promotion = |generation| Promotion { cluster_id: "standby".to_owned(), generation };
     for (request, is_accepted, expected) in [
         (TreeRequest::Unfence(promotion(1)), true, (1, false)),

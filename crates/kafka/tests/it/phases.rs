@@ -110,6 +110,7 @@ pub(crate) async fn quorum_fetch(client: &mut Client, max_wait_ms: i32) -> Fetch
     };
     FetchRequest {
         max_wait_ms,
+        supported_level: controller::ClusterLevel::CURRENT.0,
         replica_state: ReplicaState { replica_id: 77, replica_epoch: -1 },
         topics: vec![FetchTopic {
             topic_id: Uuid::from_u128(1),
@@ -125,11 +126,11 @@ async fn a_delayed_quorum_fetch_blocks_no_other_connection() {
     let node = Node::start().await;
     let mut replica = node.client().await;
     let fetch = quorum_fetch(&mut replica, 30_000).await;
-    let id = replica.send(17, &fetch.into()).await;
+    let id = replica.send(18, &fetch.into()).await;
     let mut client = node.client().await;
     // The write that completes the fetch uses another connection.
     client.create_topic("t", 1).await;
-    let (got, response) = replica.receive(ApiKey::Fetch, 17).await;
+    let (got, response) = replica.receive(ApiKey::Fetch, 18).await;
     let Response::Fetch(response) = response else { panic!("{response:?}") };
     // The ensemble returns its own log under the reserved ID, which no topic has.
     assert_eq!((got, response.responses[0].topic_id), (id, Uuid::from_u128(1)));
@@ -242,7 +243,7 @@ async fn a_connection_with_a_pending_request_is_not_idle() {
     let node = Node::with(&settings).await;
     let mut replica = node.client().await;
     let fetch = quorum_fetch(&mut replica, 300).await;
-    let id = replica.send(17, &fetch.into()).await;
-    assert_eq!(replica.receive(ApiKey::Fetch, 17).await.0, id);
+    let id = replica.send(18, &fetch.into()).await;
+    assert_eq!(replica.receive(ApiKey::Fetch, 18).await.0, id);
     node.stop().await;
 }

@@ -14,8 +14,7 @@
 //! A node compares one partition at a time, which bounds the memory. A check holds no lock while it waits for its partition to catch up.
 //!
 //! Invariants: the tree lists a partition before its copy passes an unchecked gap, and until no ISR member has a deleted key. No removal is
-//! pending when diverging records are set aside, because the source may then have its keys again. Removals need cluster level 5: an
-//! older leader would not cancel them, and an older controller would delete them in a finalization.
+//! pending when diverging records are set aside, because the source may then have its keys again.
 //! Tested in `compat/links/test_deleted_keys.py`, `crates/kafka/tests/it/link_deleted_keys.rs` and
 //! `testing/sim/regressions/fail-back-lacks-keys-that-a-failover-kept.steps`.
 use super::DataLink;
@@ -28,10 +27,10 @@ use crate::follower::{CompactionSettings, REQUEST_TIMEOUT, compaction_settings, 
 use crate::verify::{LocalLog, MissingKeys, Pace, RecordCheck};
 use broker::Partition;
 use client::kafka::{Isolation, Kafka, OffsetSpec};
+use controller::Controller;
 use controller::admin::AdminError;
 use controller::link::{KeyRemoval, LinkView};
 use controller::view::OFFSETS_TOPIC;
-use controller::{ClusterLevel, Controller};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,8 +42,6 @@ use std::time::Duration;
 const UNCHECKED: &str = "unchecked-gaps";
 pub(crate) const UNCHECKED_WARNING: &str = "after a fail-back or a lag above delete.retention.ms, these copies may have keys that the \
      source has deleted, or lack keys of the source; their lag is unknown until the link has compared them and removed deleted keys";
-const UPGRADE_WARNING: &str = "these copies have keys that the source has deleted, which Zoolog 0.3.0 cannot remove; upgrade all nodes \
-     before a promotion";
 const UNEXPLAINED_WARNING: &str = "these copies have keys that the source has either deleted while it compacted the topic, or lost; \
      `zoolog link release TOPIC` sets a copy aside and copies it again, and a failover keeps the keys";
 /// How often a copy with such keys is compared again. Retention or new records of the keys can end the difference.
@@ -101,11 +98,10 @@ fn transient(error: impl ToString) -> Problem {
 
 /// The warning that applies to a partition.
 fn warning_of(progress: &Progress) -> Option<&'static str> {
-    progress.unchecked_gap_ms.map(|_| match (progress.awaits_upgrade, progress.unexplained_keys_ms) {
-        (true, _) => UPGRADE_WARNING,
-        (false, Some(_)) => UNEXPLAINED_WARNING,
-        (false, None) if progress.absent_keys.is_some() => ABSENT_WARNING,
-        (false, None) => UNCHECKED_WARNING,
+    progress.unchecked_gap_ms.map(|_| match progress.unexplained_keys_ms {
+        Some(_) => UNEXPLAINED_WARNING,
+        None if progress.absent_keys.is_some() => ABSENT_WARNING,
+        None => UNCHECKED_WARNING,
     })
 }
 
@@ -123,10 +119,7 @@ pub(super) fn warnings(link: &LinkView, replicas: &[Arc<Replica>]) -> Vec<String
         let names = takeover::examples(affected.map(|it| &it.partition));
         (link.state.is_mirror() && !names.is_empty()).then(|| format!("{text}: {names}"))
     };
-    [UNCHECKED_WARNING, UPGRADE_WARNING, UNEXPLAINED_WARNING, ABSENT_WARNING]
-        .into_iter()
-        .filter_map(warning)
-        .collect()
+    [UNCHECKED_WARNING, UNEXPLAINED_WARNING, ABSENT_WARNING].into_iter().filter_map(warning).collect()
 }
 
 /// The partitions with an unchecked gap, by topic. It reads the tree, because a leader that has not reached the source does not know
@@ -386,12 +379,7 @@ impl DataLink {
 
     async fn check_keys(&self, assigned: &Assigned, gap_ms: i64, locks: &CheckLocks) -> Result<(), Problem> {
         let partition = &assigned.partition;
-        let may_remove = || self.view().level >= ClusterLevel::VERIFIED_LINKS;
-        if may_remove() {
-            assigned.progress.lock().awaits_upgrade = false;
-        }
-        let awaits_upgrade = assigned.progress.lock().awaits_upgrade;
-        if awaits_upgrade || self.has_recent_difference(assigned) || !self.may_check(assigned) {
+        if self.has_recent_difference(assigned) || !self.may_check(assigned) {
             return Ok(());
         }
         let source = self.source.kafka().with_timeout(READ_TIMEOUT);
@@ -448,10 +436,6 @@ impl DataLink {
         }
         assigned.progress.lock().unexplained_keys_ms = None;
         assigned.progress.lock().absent_keys = None;
-        if !keys.is_empty() && !may_remove() {
-            assigned.progress.lock().awaits_upgrade = true;
-            return Ok(());
-        }
         if !keys.is_empty() {
             let keys = waiting_keys.add(keys);
             drop(waiting_keys);

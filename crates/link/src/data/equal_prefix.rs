@@ -12,7 +12,6 @@ use super::throttle::{CONCURRENT_READS, burst_bytes};
 use crate::follower::{Connection, Evidence, may_be_written_back};
 use crate::verify::have_equal_records;
 use broker::{Cursor, CursorError, RequiredRole};
-use controller::ClusterLevel;
 use controller::link::{EqualPrefix, LinkView};
 use controller::view::is_coordinator_topic;
 use futures_util::future::join_all;
@@ -30,12 +29,9 @@ pub(super) struct Divergence<'a> {
 }
 
 impl DataLink {
-    /// Whether diverging records are compared by their content. Below cluster level 5, a leader could run a version that would stop
-    /// the partition because of the kept records.
+    /// Whether diverging records are compared by their content.
     pub(super) fn may_have_equal_records(&self, assigned: &Assigned, link: &LinkView) -> bool {
-        link.is_failback
-            && !is_coordinator_topic(assigned.partition.topic())
-            && self.view().level >= ClusterLevel::VERIFIED_LINKS
+        link.is_failback && !is_coordinator_topic(assigned.partition.topic())
     }
 
     /// Compares the next records of each copy. Returns the copies that must be examined again before any record is set aside.

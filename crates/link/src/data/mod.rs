@@ -145,11 +145,6 @@ impl DataLink {
         let (mut done, mut predicted) = (self.failover.lock().await, FailoverReport::default());
         let report = if is_dry_run { &mut predicted } else { &mut *done };
         report.fenced_producers = 0;
-        if evidence.is_none() {
-            report.warnings.push(
-                "below cluster level 5, offsets are not compared with the output of transactions".to_owned(),
-            );
-        }
         let options = FailoverOptions { is_dry_run, complete_until_ms, compared_since_ms };
         let outcome = self.coordinators.fail_over(&self.broker, options, evidence, report).await;
         merge_reports(report, FailoverReport::default());

@@ -201,8 +201,6 @@ pub(super) struct Progress {
     pub(super) unchecked_gap_ms: Option<i64>,
     /// Whether that check, or the one before a gap, has found an open transaction whose marker the source may have compacted.
     pub(super) lacks_marker: bool,
-    /// Whether that check has found deleted keys, and the cluster level does not permit their removal yet.
-    pub(super) awaits_upgrade: bool,
     /// When that check last ended with keys that the source may have either deleted or lost, unless a later one has found none.
     pub(super) unexplained_keys_ms: Option<i64>,
     /// Set if that check last ended with values that only the source has.

@@ -11,11 +11,11 @@ use crate::local_groups::{self, GroupOffsets};
 use crate::sync::{poll_missing_topics, selects_name};
 use crate::transition::require;
 use crate::{LinkRuntime, data, missing_topics, status};
+use controller::ClusterView;
 use controller::link::{
     FailoverReport, LinkState, LinkView, MissingTopics, NodeRequest, OffsetReason, PartitionStatus,
 };
 use controller::view::is_internal_topic;
-use controller::{ClusterLevel, ClusterView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -33,7 +33,6 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const SHORTENED_WARNING: &str = "this report is shortened; see the controller's log";
 const OLDER_RECORDS_WARNING: &str = "records from before the lag may be missing too, because the link has no evidence that all topics were completely copied until then";
-const UNLISTED_WARNING: &str = "this report can omit topics that the link has failed to create or that were released, because the controller has changed and cannot list the source's topics";
 
 /// A number that changes with every partition leader election.
 pub(crate) fn leader_epoch_sum(view: &ClusterView) -> i64 {
@@ -105,7 +104,7 @@ impl LinkRuntime {
     }
 
     pub(super) async fn missing_data(&self, link: &LinkView) -> FailoverReport {
-        // A new controller has only the stored list until its first round, and below cluster level 5 none.
+        // A new controller has only the stored list until its first round.
         let is_listed = self.driver_status.lock().missing_topics.is_some();
         let polled = if is_listed { None } else { Box::pin(self.poll_missing_topics(link)).await };
         let is_confirmed = |it: &PartitionStatus| it.lag_records == Some(0) && it.lag_ms < data::CONFIRMED_MS;
@@ -131,9 +130,6 @@ impl LinkRuntime {
         status.lag_ms = lag_ms.max(status.metadata_age_ms).max(data::CONFIRMED_MS);
         let view = self.context.controller.view();
         let current = view.link.as_deref().unwrap_or(link);
-        if !is_listed && polled.is_none() && view.level < ClusterLevel::VERIFIED_LINKS {
-            status.warnings.push(UNLISTED_WARNING.to_owned());
-        }
         let mut missing = missing_topics::remaining(&view, current, polled.unwrap_or_default());
         missing.append(&mut status.link.missing_topics);
         // A missing topic can have records of any age.

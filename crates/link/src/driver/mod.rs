@@ -3,8 +3,8 @@
 //! `run` performs the actions that [`crate::transition`] decides. They are in `promote`, `demote` and `failover`, and in these files:
 //! `verification` compares the clusters, `cut` their offsets, `fence` stops the source's clients, `transaction_checks` prepares it
 //! for the write-back, and `hand_back` and `share_write_back` return the groups to it. `start` creates the record, and `update`
-//! changes its settings. `topic_check` relates committed offsets to topic IDs, and `share_groups` prepares a fail-back below
-//! cluster level 5. `share_listing` adds the polled start offsets to the share groups after a switch.
+//! changes its settings. `topic_check` relates committed offsets to topic IDs.
+//! `share_listing` adds the polled start offsets to the share groups after a switch.
 //!
 //! Invariants: the driver can be cancelled at any point. Only a transition changes the state, the fallback state or the fence.
 mod cut;
@@ -15,7 +15,6 @@ mod fence;
 mod hand_back;
 mod promote;
 mod run;
-mod share_groups;
 mod share_listing;
 mod share_write_back;
 mod start;
@@ -190,6 +189,7 @@ impl Driver {
                 // The other commands must also work while an interrupted step cannot reach the source.
                 if matches!(event, Event::Forward | Event::Promote | Event::Demote) {
                     link = self.recover(link).await?;
+                    self.require_supported_source(&link).await?;
                 }
                 if event == Event::Finalize && !options.accept_data_loss {
                     super::key_removals::require_completed(&self.context, &link).await?;

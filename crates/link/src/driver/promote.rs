@@ -4,7 +4,6 @@ use super::cut::{POLL_INTERVAL, name_of};
 use super::{Driver, Result, SYNC_INTERVAL, listed};
 use crate::{missing_topics, status};
 use client::kafka::{Kafka, check};
-use controller::ClusterLevel;
 use controller::link::{DirectClient, LinkStatus, LinkView, NodeRequest};
 use controller::view::{TRANSACTIONS_TOPIC, is_internal_topic};
 use kafka_wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
@@ -132,8 +131,7 @@ impl Driver {
     /// Returns warnings about the producers that remain valid.
     pub(super) async fn fence_earlier_producers(&self, link: &LinkView) -> Result<BTreeSet<String>> {
         let was_source = link.is_failback || link.demotions > 0;
-        let is_supported = self.context.controller.view().level >= ClusterLevel::VERIFIED_LINKS;
-        if link.copies_coordinators || !was_source || !is_supported {
+        if link.copies_coordinators || !was_source {
             return Ok(BTreeSet::new());
         }
         let warnings =

@@ -224,7 +224,7 @@ impl Driver {
             Action::ReleaseTree => tree.release(None).await?,
             Action::FailOverTree => tree.release(Some(link.leader_epoch_floor)).await?,
             Action::DeleteLink => {
-                // A controller of 0.3.0 may have performed the failover.
+                // The failover may be stored only in the link.
                 self.context.controller.store_failover_epoch(link.failover_epoch()).await?;
                 self.context.controller.delete_link(&link).await?
             }

@@ -7,7 +7,6 @@
 use super::Driver;
 use super::verification::with_retries;
 use crate::LinkContext;
-use controller::ClusterLevel;
 use controller::link::{
     GroupsRequest, LinkState, LinkView, NodeRequest, SharePartitions, StartedShareStates,
 };
@@ -43,7 +42,6 @@ impl Driver {
         let view = self.context.controller.view();
         matches!(link.state, LinkState::Promoted | LinkState::FailedOver)
             && self.share_listing_generation != Some(link.generation)
-            && view.level >= ClusterLevel::VERIFIED_LINKS
             && view.topic(SHARE_STATE_TOPIC).is_some()
     }
 }

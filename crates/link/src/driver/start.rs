@@ -9,7 +9,6 @@ use crate::transition::Event;
 use crate::verify::Step;
 use crate::{LinkRuntime, advice};
 use client::kafka::{Cluster, Isolation, Kafka, OffsetSpec, PORT_DEFAULT};
-use controller::ClusterLevel;
 use controller::link::{
     EPOCH_GAP, Finding, LinkRecord, LinkState, LinkView, PromoteOptions, Severity, StartOptions,
 };
@@ -53,16 +52,13 @@ impl LinkRuntime {
             is_failback: options.failback,
             ..LinkRecord::default()
         };
-        crate::local_groups::check(&self.context, &record)?;
+        record.group_pattern()?;
         let pool = self.context.source(&record);
         let source = pool.kafka().with_timeout(SOURCE_TIMEOUT);
         let cluster =
             source.cluster().await.map_err(|error| format!("cannot connect to the source: {error}"))?;
         record.source_cluster_id = cluster.id.clone().unwrap_or_default();
-        if self.context.controller.view().level >= ClusterLevel::VERIFIED_LINKS {
-            (record.source_brokers, record.complete_ms) =
-                (update::addresses(&cluster), Some(record.started_ms));
-        }
+        (record.source_brokers, record.complete_ms) = (update::addresses(&cluster), Some(record.started_ms));
         let own_id = self.context.controller.view().cluster_id.clone();
         if *record.source_cluster_id == *own_id {
             return Err(format!(
@@ -196,7 +192,7 @@ async fn highest_epoch(source: &Kafka, floor: i32) -> Result<i32> {
     }
 }
 
-/// The source's [failover epoch](controller::ClusterView::failover_epoch). Apache Kafka and Zoolog 0.3.0 report none, which counts as 0.
+/// The source's [failover epoch](controller::ClusterView::failover_epoch). Apache Kafka reports none, which counts as 0.
 async fn failover_epoch(source: &Kafka) -> Result<i32> {
     let request = DescribeClusterRequest { include_levels: true, ..Default::default() };
     let response = optional(source.with_retries(|| source.call_any(&request)).await)?;
@@ -224,6 +220,15 @@ async fn check_source_link(source: &Kafka, own_id: &str) -> Result<LinkRecord> {
 }
 
 impl Driver {
+    /// Refuses a source that is too old for forwarding or a switch. The command itself reports one that does not respond.
+    pub(super) async fn require_supported_source(&self, link: &LinkView) -> Result<()> {
+        let source = self.context.source(link).kafka().with_timeout(SOURCE_TIMEOUT);
+        match tokio::time::timeout(SOURCE_TIMEOUT, crate::check::required_upgrade(&source)).await {
+            Ok(Ok(Some(reason))) => Err(reason.into()),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns warnings for the response.
     pub(super) async fn start(
         &mut self,
@@ -259,12 +264,6 @@ impl Driver {
                 warnings.extend(self.compare_unselected(&source, &planned, &cluster, &mut record).await);
             }
             warnings.extend(self.own_topics(&planned, &cluster, |_| true));
-            if planned.copies_coordinators
-                && self.context.controller.view().level < ClusterLevel::VERIFIED_LINKS
-            {
-                let rewind = self.rewind_share_groups(&source, &planned, &cluster, options.accept_data_loss);
-                warnings.extend(Box::pin(rewind).await?);
-            }
         }
         if let Some(link) = existing {
             self.command(&mut Run::new(link, PromoteOptions::default()), Event::Finalize).await?;
@@ -323,7 +322,7 @@ impl Driver {
             {
                 copies.push(&*topic.name);
                 bytes += topic.name.len() + OFFSET_BYTES_MAX * topic.partitions.len();
-                if view.level >= ClusterLevel::VERIFIED_LINKS && bytes <= COMMON_ENDS_BYTES_MAX {
+                if bytes <= COMMON_ENDS_BYTES_MAX {
                     compared.push(topic);
                 }
             }

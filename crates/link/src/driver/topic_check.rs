@@ -7,7 +7,6 @@ use super::{Driver, Result};
 use crate::sync::unchanged_topics;
 use base::Workers;
 use client::kafka::{Fetched, Isolation, Kafka, OffsetSpec, Reader, Span};
-use controller::ClusterLevel;
 use controller::link::{LinkView, LinkedTopic, TopicCheck};
 use controller::view::OFFSETS_TOPIC;
 use kafka_wire::messages::ApiVersionsRequest;
@@ -77,7 +76,7 @@ impl Driver {
         let mut entries = Vec::new();
         for (name, entry) in link.topics.iter().filter(|(name, _)| gone.contains(&***name)) {
             base::mark!("link.topic_held_by_failover");
-            // A link that has just reached this cluster level has no earlier check, so no commit is confirmed.
+            // Without an earlier check, no commit is confirmed.
             let (hold, topic_check) = (hold.clone(), Some(link.topic_check.clone().unwrap_or_default()));
             entries.push((
                 name.clone(),
@@ -95,7 +94,7 @@ impl Driver {
         limit: Duration,
     ) -> Option<(TopicCheck, BTreeSet<String>)> {
         let view = self.context.controller.view();
-        if !link.copies_coordinators || view.level < ClusterLevel::VERIFIED_LINKS {
+        if !link.copies_coordinators {
             return None;
         }
         let is_copied = link.links(OFFSETS_TOPIC) && !link.holds(OFFSETS_TOPIC);

@@ -5,9 +5,7 @@
 //! Tested in `compat/links/test_way_back.py`.
 use super::fence::until_all_brokers;
 use super::{Driver, DriverError, Result};
-use crate::check::{
-    VERIFICATION_KEY, may_have_transactions, optional, required_upgrade, transaction_obstacle,
-};
+use crate::check::{VERIFICATION_KEY, may_have_transactions, optional, transaction_obstacle};
 use client::Error;
 use client::kafka::{Kafka, Resource, Setting, Source};
 use controller::admin::{ConfigChanges, ConfigResource};
@@ -38,9 +36,6 @@ impl Driver {
             return Ok(link);
         }
         let source = self.source(&link);
-        if let Some(reason) = required_upgrade(&source).await? {
-            return self.require_no_transactions(&link, reason).await;
-        }
         let link = match transaction_obstacle(&source).await? {
             Some(reason) => self.require_no_transactions(&link, reason).await?,
             None => link,
@@ -93,7 +88,7 @@ impl Driver {
             )
         } else if CHECK_KEYS.into_iter().all(|key| is_disabled(overrides, key)) {
             format!(
-                "these cluster-wide settings remain false; reset them if a promotion by Zoolog 0.3.0 has set them: {}",
+                "these cluster-wide settings remain false; reset them if an earlier promotion has set them: {}",
                 CHECK_KEYS.join(", ")
             )
         } else {
@@ -201,7 +196,7 @@ async fn apply(source: &Kafka, values: &Values) -> Result<()> {
         let settings = source.at(broker.address).settings(Resource::Broker(broker.id), false).await?;
         let is_overridden =
             |key: &str| settings.iter().any(|it| it.key == key && it.source == Source::Broker);
-        // Zoolog 0.3.0 stores the previous values, but does not describe them.
+        // Only the checks affect the write-back.
         let mut checks = values.iter().filter(|(key, _)| !key.starts_with(PREVIOUS_PREFIX));
         Ok(checks.all(|(key, value)| is_overridden(key) || cluster_value(&settings, key) == *value))
     })

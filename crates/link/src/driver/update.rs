@@ -7,7 +7,6 @@ use super::{Driver, Result, SOURCE_TIMEOUT, listed};
 use crate::transition::{Refusal, require};
 use crate::{check, data, missing_topics, status, sync};
 use client::kafka::{Cluster, PORT_DEFAULT};
-use controller::ClusterLevel;
 use controller::link::LinkState::{Demoting, Draining, Following, Forwarding, Promoted, Starting, Switching};
 use controller::link::{
     CompleteCopy, LinkRecord, LinkView, NodeRequest, PartitionStatus, Severity, UpdateOptions,
@@ -31,9 +30,8 @@ impl Driver {
         link: Arc<LinkView>,
         options: &UpdateOptions,
     ) -> Result<Vec<String>> {
-        self.context.controller.view().level.require(ClusterLevel::VERIFIED_LINKS, "Updates of a link")?;
         let record = updated(&link, options)?;
-        crate::local_groups::check(&self.context, &record)?;
+        record.group_pattern()?;
         let mut planned = LinkView { pattern: record.topic_pattern()?, record, ..LinkView::clone(&link) };
         let changes_topics = planned.topic_filter != link.topic_filter;
         let changes_connection = options.source.is_some() || options.command_config.is_some();
@@ -119,8 +117,7 @@ impl Driver {
     /// Stores the topics that are still missing after a round, so that another controller can report them without the source.
     pub(super) async fn store_missing_topics(&self, link: &LinkView) -> Result<Arc<LinkView>> {
         let (link, view) = (self.current(link)?, self.context.controller.view());
-        let listed = self.runtime.driver_status.lock().missing_topics.clone();
-        let Some(listed) = listed.filter(|_| view.level >= ClusterLevel::VERIFIED_LINKS) else {
+        let Some(listed) = self.runtime.driver_status.lock().missing_topics.clone() else {
             return Ok(link);
         };
         let topics = missing_topics::to_store(&missing_topics::remaining(&view, &link, listed));
@@ -142,9 +139,6 @@ impl Driver {
         link: &Arc<LinkView>,
         has_all_topics: bool,
     ) -> Result<Arc<LinkView>> {
-        if self.context.controller.view().level < ClusterLevel::VERIFIED_LINKS {
-            return Ok(link.clone());
-        }
         let mut brokers = addresses(&self.source(link).cluster_with(&[]).await?);
         // A broker that is only missing may be restarting.
         if brokers.iter().all(|it| link.source_brokers.contains(it)) {

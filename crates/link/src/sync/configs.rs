@@ -2,7 +2,7 @@
 //!
 //! Invariants: a copy keeps its records at least as long as its source, whatever the defaults of the two clusters. On a standby, a
 //! change that would remove records takes effect only after a delay, because it may be an accident. The part of a change that keeps
-//! more records is never delayed. From cluster level 5 on, the topic's entry records a delay before the copy's settings change.
+//! more records is never delayed. The topic's entry records a delay before the copy's settings change.
 //! Tested in `compat/links/test_following.py`, `compat/links/test_rights.py` and `crates/kafka/tests/it/link_metadata.rs`.
 use super::replicas::{LOWER_MIN_ISR, lowest_factor};
 use super::translation::{RETENTION_KEYS, SIZE_KEY, keep};
@@ -13,7 +13,6 @@ use crate::error_code::check;
 use crate::follower::{ConfigEntry, ConfigOrigin, source_configs};
 pub(super) use crate::follower::{OF_TOPIC, TOPICS_PER_REQUEST};
 use client::kafka::Kafka;
-use controller::ClusterLevel;
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig, validate_topic_config};
 use controller::link::{LinkState, LinkView, LinkedTopic};
@@ -27,7 +26,7 @@ const DELAY_WARNING: &str = "a shorter retention or a new cleanup.policy takes e
      release TOPIC`. If you fail over before then, set the retention and policy of these topics, because they keep more records than \
      at the source, possibly without a limit";
 
-/// Names the topics whose entries record a delay. Below cluster level 5, a round returns this warning instead.
+/// Names the topics whose entries record a delay.
 pub(crate) fn delay_warning(link: &LinkView) -> Option<String> {
     let delayed = link.topics.iter().filter(|(_, it)| link.state.is_mirror() && it.has_delayed_retention);
     let names = takeover::examples(delayed.map(|(name, _)| name));
@@ -264,11 +263,7 @@ impl TopicConfigs {
         }
         if is_delayed {
             wanted = during_delay(&broker, &topic.overrides, wanted);
-            if controller.view().level >= ClusterLevel::VERIFIED_LINKS {
-                Box::pin(round.record_delay(topic, true)).await?;
-            } else {
-                warnings.push(DELAY_WARNING.to_owned());
-            }
+            Box::pin(round.record_delay(topic, true)).await?;
         }
         if wanted != *topic.overrides {
             round.replace_config(ConfigResource::Topic(topic.name.to_string()), &wanted).await?;

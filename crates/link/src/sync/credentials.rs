@@ -6,7 +6,6 @@
 //! Invariant: no credential is changed at the source.
 use super::{Report, Result, Round, SyncError};
 use crate::check::{LinkLogin, any_broker, optional};
-use controller::ClusterLevel;
 use std::collections::{BTreeMap, BTreeSet};
 use takeover::examples;
 
@@ -21,7 +20,7 @@ type Fingerprints = BTreeMap<(String, String), String>;
 struct Outdated<'a> {
     deleted: BTreeSet<&'a str>,
     changed: BTreeSet<&'a str>,
-    /// They were created here after the promotion, or it was below cluster level 5.
+    /// They were created here after the promotion, or the promotion has recorded no credentials.
     unrecorded: BTreeSet<&'a str>,
 }
 
@@ -65,9 +64,6 @@ impl Round<'_> {
 
     pub(super) async fn record_credentials(&self) -> Result<()> {
         let controller = &self.context.controller;
-        if controller.view().level < ClusterLevel::VERIFIED_LINKS {
-            return Ok(());
-        }
         let replaced = controller.record_copied(self.link, CREDENTIALS, &self.local_credentials()).await?;
         Ok(controller.forget_copied(self.link, CREDENTIALS, &replaced).await?)
     }

@@ -9,10 +9,8 @@
 //! Tested in `compat/links/test_following.py` and `crates/kafka/tests/it/linked_offsets.rs`.
 use super::share_deletions::GroupPartitions;
 use super::{Report, Result, Round, SyncError, broker_address, concurrently};
-use crate::groups::all_partitions;
 use client::Error;
 use client::kafka::{BrokerClient, Committed, Kafka};
-use controller::ClusterLevel;
 use controller::link::{LinkView, LinkedTopic};
 use controller::view::OFFSETS_TOPIC;
 use kafka_wire::ErrorCode;
@@ -108,11 +106,6 @@ impl Round<'_> {
             return Err(SyncError::Refused(format!("a partition of {OFFSETS_TOPIC} has no leader")));
         }
         let mut groups = self.context.local.groups().await?;
-        if view.level < ClusterLevel::VERIFIED_LINKS {
-            for group in groups.iter().filter(|group| group.kind == SHARE) {
-                self.rewind_share_group(&group.name, &names).await?;
-            }
-        }
         groups.retain(|group| group.kind != SHARE && !self.link.is_local_group(&group.name));
         let reads: Vec<_> = groups.iter().map(|group| self.stale_offsets(&group.name, &names)).collect();
         let stale = concurrently(reads).await.into_iter().collect::<Result<Vec<_>>>()?;
@@ -130,38 +123,6 @@ impl Round<'_> {
             entries.push((name.clone(), Some(entry)));
         }
         Ok(self.context.controller.update_linked_topics(self.link, &entries).await?)
-    }
-
-    /// Returns a share group to the beginning of those partitions of the topics in which it has no start offset at the source.
-    /// Below cluster level 5, nothing lowers its start offsets when records are set aside.
-    async fn rewind_share_group(&self, group: &str, topics: &BTreeSet<String>) -> Result<()> {
-        let view = self.context.controller.view();
-        // After an earlier switch, the group may not list all of its partitions.
-        let partitions = all_partitions(topics.iter().filter_map(|name| Some(&**view.topic(name)?)));
-        let mut offsets = self.context.local.share_offsets_in(group, partitions).await?;
-        if offsets.is_empty() {
-            return Ok(());
-        }
-        match self.source.share_offsets(group).await.or_else(empty_if_missing) {
-            Ok(theirs) => offsets.retain(|key, _| theirs.get(key).is_none_or(|it| it.start.is_none())),
-            Err(error) if error.is_retriable() => return Err(error.into()),
-            // Polling cannot read them either.
-            Err(_) => {}
-        }
-        let mut starts = BTreeMap::new();
-        for (topic, partition) in offsets.into_keys() {
-            base::mark!("link.stale_share_offset_rewound");
-            tracing::warn!(
-                group,
-                topic = topic.as_str(),
-                partition,
-                "the fail-back rewinds a share group to the beginning, because the source has no start offset for it"
-            );
-            starts.extend(view.topic(&topic).map(|it| ((it.id, partition), 0_i64)));
-        }
-        let id = group.into();
-        let outcome = self.context.coordinators.groups().copy_share_offsets(&id, starts).await;
-        outcome.map_err(|error| SyncError::Refused(format!("share group {group}: {error}")))
     }
 
     /// A group's offsets in those partitions of the topics in which it has none at the source.

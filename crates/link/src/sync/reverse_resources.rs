@@ -17,7 +17,7 @@ use security::quota::Entity;
 use std::collections::BTreeSet;
 use takeover::kafka::OF_GROUP;
 
-const UNRECORDED_FENCE: &str = "Zoolog 0.3.0 did not record whether the source had these ACLs before the promotion, and a demotion \
+const UNRECORDED_FENCE: &str = "the link has not recorded whether the source had these ACLs before the promotion, and a demotion \
                                 removes them there. To keep one, create it on this cluster first";
 
 impl Round<'_> {

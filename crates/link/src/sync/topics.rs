@@ -9,7 +9,6 @@ use crate::error_code::check;
 use crate::missing_topics::{is_missing, to_store};
 use base::Mutex;
 use client::kafka::{Isolation, OffsetSpec};
-use controller::ClusterLevel;
 use controller::admin::NewTopic;
 use controller::config::ConfigMap;
 use controller::link::{
@@ -237,7 +236,8 @@ impl Round<'_> {
             Some(_) => {
                 let found = self.find(name).await?;
                 if let Some(topic) = &found {
-                    updated_link = self.list_released_topic(name, topic.partitions.len(), status).await?;
+                    updated_link =
+                        Some(self.list_released_topic(name, topic.partitions.len(), status).await?);
                 }
                 found.map(|topic| entry_for(local, Some(entry), &topic)).filter(|entry| entry.hold.is_none())
             }
@@ -249,13 +249,13 @@ impl Round<'_> {
         Ok(controller.update_linked_topics(link, &[(name.into(), entry)]).await?)
     }
 
-    /// Lists a held topic as missing in `status`, and from cluster level 5 on in the link's record. Returns the link if that has changed.
+    /// Lists a held topic as missing in `status`, and in the link's record. Returns the changed link.
     async fn list_released_topic(
         &self,
         name: &str,
         source_partitions: usize,
         status: &Mutex<NodeStatus>,
-    ) -> Result<Option<Arc<LinkView>>> {
+    ) -> Result<Arc<LinkView>> {
         let (controller, missing) =
             (&self.context.controller, MissingTopic { source_partitions, error: None });
         // The list lacks the topic if the last round began the hold, or if this controller has not run a round yet.
@@ -264,13 +264,10 @@ impl Round<'_> {
             .missing_topics
             .get_or_insert_with(|| self.link.missing_topics.clone())
             .insert(name.to_owned(), missing.clone());
-        if controller.view().level < ClusterLevel::VERIFIED_LINKS {
-            return Ok(None);
-        }
         let mut record = self.link.record.clone();
         record.missing_topics.insert(name.to_owned(), missing);
         record.missing_topics = to_store(&record.missing_topics);
-        Ok(Some(controller.update_link(self.link, &record).await?))
+        Ok(controller.update_link(self.link, &record).await?)
     }
 
     /// Unlike the list of all topics, this distinguishes a deleted topic from a forbidden one.

@@ -288,7 +288,7 @@ mod tests {
             (unlimited, "", ("", "retention.ms=7"), true, "retention.ms=-1"),
             (unlimited, "retention.ms=7", ("", "retention.ms=7"), true, ""),
             ("", "", ("segment.bytes=2000000", ""), true, ""),
-            // A copy that 0.3.0 made lacks this override.
+            // A copy can lack this override.
             ("", "", ("", "min.insync.replicas=2"), true, ""),
             ("", "min.insync.replicas=3", ("", "min.insync.replicas=1"), true, "min.insync.replicas=2"),
             ("", "", ("max.message.bytes=0 unknown=1", ""), true, "max.message.bytes=0 unknown=1"),

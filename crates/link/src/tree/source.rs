@@ -64,7 +64,8 @@ impl<'a> Source<'a> {
     }
 
     pub(super) async fn call(&mut self, request: &TreeRequest) -> Result<Chunk, Rejection> {
-        let unknown = || Rejection::Unavailable("the source does not run Zoolog 0.3.0 or later".to_owned());
+        let unknown =
+            || Rejection::Unavailable("the source does not serve its znodes to cluster links".to_owned());
         self.try_call(request).await?.ok_or_else(unknown)
     }
 

@@ -25,18 +25,6 @@ pub(crate) struct CommonEnd {
     pub(crate) offset: i64,
     /// False if `offset` is only a lower bound, because a log is unreadable or no common record was found.
     pub(crate) is_known: bool,
-    /// The local high watermark, if it can be read.
-    pub(crate) local_end: Option<i64>,
-    /// The source's log start offset, if it is below the local one and no common record was found.
-    pub(crate) earlier_start: Option<i64>,
-}
-
-impl CommonEnd {
-    /// The result for a partition that is going to be copied. It then gets the source's earlier records, which can differ from
-    /// those that it has deleted.
-    pub(crate) fn for_copy(self) -> CommonEnd {
-        self.earlier_start.map_or(self, |offset| CommonEnd { offset, is_known: false, ..self })
-    }
 }
 
 /// A partition whose result is not known yet.
@@ -77,8 +65,7 @@ pub(crate) async fn common_ends(local: &Kafka, source: &Kafka, topics: &[&TopicV
         let Some(ours) = ours else { continue };
         if let Some(end) = entry(&mut ends, &target) {
             let is_known = ours.is_empty() || theirs.as_ref().is_some_and(|it| it.end <= ours.start);
-            let earlier_start = theirs.as_ref().map(|it| it.start).filter(|start| *start < ours.start);
-            *end = CommonEnd { offset: ours.start, is_known, local_end: Some(ours.end), earlier_start };
+            *end = CommonEnd { offset: ours.start, is_known };
         }
         let shared = theirs.map_or(0..0, |it| it.start.max(ours.start)..it.end.min(ours.end));
         if !shared.is_empty() {
@@ -154,7 +141,7 @@ async fn compare_epochs(
 fn raise(ends: &mut Ends, target: &Target, offset: i64) {
     if let Some(end) = entry(ends, target) {
         end.offset = offset.max(end.offset);
-        (end.is_known, end.earlier_start) = (true, None);
+        end.is_known = true;
     }
 }
 

@@ -17,7 +17,7 @@ mod rules;
 mod side;
 mod starts;
 
-pub(crate) use common_ends::{CommonEnd, Ends, common_ends};
+pub(crate) use common_ends::common_ends;
 pub(crate) use jobs::Verifications;
 pub use matching::MissingKeys;
 pub(crate) use records::have_equal_records;

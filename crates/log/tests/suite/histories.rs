@@ -4,7 +4,7 @@ use crate::damage::{flip, log_file};
 use base::{Problems, World};
 use log::{AppendOrigin, Batch, CleanupPolicy, Conflict, Log, Notice, ReadLimits, WriterSpan};
 
-/// Appends one batch for each value as the leader of `epoch`. Without a writer ID it acts like version 0.2.0.
+/// Appends one batch for each value as the leader of `epoch`. Without a writer ID it acts like Apache Kafka.
 fn lead(log: &Log, epoch: i32, writer_id: Option<i64>, values: &[&str]) {
     log.add_writers(writer_id.map(|writer_id| WriterSpan { start_offset: 0, epoch, writer_id }));
     for value in values {

@@ -126,7 +126,7 @@ fn a_checksum_of_other_batches_is_ignored() {
     let log = bench.open_replica(false, 0);
     replicate(&log, &[0, 16]);
     log.close().unwrap();
-    // Version 0.3.0 replaces a batch and leaves the file as it is.
+    // Apache Kafka replaces a batch and leaves the file as it is.
     let mut other = batch_at(NOW + 1, &["other"]);
     other.set_base_offset(8);
     other.set_leader_epoch(0);

@@ -141,10 +141,7 @@ async fn require_not_serving(client_port: &Address) -> Result<(), StartError> {
 /// The key of the latest promotion in the log.
 fn key_in(end: &LogEnd) -> Option<Key> {
     let promotion = end.znode(ZNODE)?;
-    Some(match end.znode(KEY_ZNODE).filter(|key| key.owner == promotion.owner) {
-        Some(key) => Key::of_data(&key.data),
-        None => Key::of_stat(promotion.owner, promotion.czxid.0, promotion.ctime_ms),
-    })
+    end.znode(KEY_ZNODE).filter(|key| key.owner == promotion.owner).map(|key| Key::of_data(&key.data))
 }
 
 async fn respond(mut stream: TcpStream, report: FenceReport, key: Option<Key>) {

@@ -113,7 +113,7 @@ async fn follow(
         shortest_session_ms: 0,
         servers: targets.plaintext.clone(),
         secure_servers: targets.secure.clone(),
-        prerequisites: None,
+        prerequisites: Prerequisites::default(),
     };
     let proxy = Proxy::start(port, config, world, targets.clone())?;
     let inter_node = settings.inter_node(&*world.random)?;
@@ -147,7 +147,7 @@ async fn follow(
                 (stage.relay_state(), source.attempt.as_ref().map_or(0, |attempt| attempt.id));
         }
         report.shortest_session_ms = source.shortest_session_ms.unwrap_or(0);
-        report.prerequisites = Some(prerequisites(settings, instance, &source, &found));
+        report.prerequisites = prerequisites(settings, instance, &source, &found);
         let status = stage.guidance(&source);
         proxy.set_srvr_response(srvr_response(&source, &report, stage.is_relaying()) + &status.lines());
         let is_due = |(state, last, at_ms): &(RelayState, String, u64)| {

@@ -14,7 +14,6 @@ use crate::{clone_check, directory_owner, disk_space, migration, node_query, rol
 use admin::Sources;
 use base::World;
 use client::kafka::SourceConnector;
-use controller::ClusterLevel;
 use ensemble::{ClusterConfig, Ensemble, RunningEnsemble};
 use net::Address;
 use std::io;
@@ -97,10 +96,6 @@ impl Node {
             &timelines,
             is_carried,
         );
-        if settings.is_broker {
-            // Until the controller has read the level.
-            ensemble.ensemble().set_cluster_level(ClusterLevel::BASE);
-        }
         let gate = kafka::PeerServices {
             world: world.clone(),
             ensemble: ensemble.ensemble().clone(),
@@ -145,7 +140,6 @@ impl Node {
             zookeeper,
             admin,
             controller: None,
-            levels: None,
             balancing: None,
             broker: None,
             coordinators: None,
@@ -208,6 +202,7 @@ fn complete_settings(
     settings.ensemble.cluster.cluster_id = dirs.identity.cluster_id().map(str::to_owned);
     advertise(&settings.for_peers, settings.ensemble.node_id, &mut settings.ensemble.cluster);
     settings.ensemble.supported_level = settings.supported_level;
+    settings.ensemble.brokers = Some(crate::kafka_chroot::brokers);
     settings.ensemble.timeline_changes = Some(takeover::timeline_changes);
     settings.ensemble.tree.protection = Some(crate::protected_znodes::is_protected);
     if let Some(config) = &mut settings.zookeeper {

@@ -219,7 +219,7 @@ pub(super) async fn seen_by_clients(
 /// Whether nodes could elect outdated files without these Apache servers, which will not serve again and so never report a zxid.
 fn needs_clients(servers: &[Server], voters: usize) -> bool {
     let apache = servers.iter().filter(|it| it.is_voter && it.is_apache()).count();
-    // A node that has enrolled may have seen them serve: 0.3.0 does not report that. With two voters, the majority is all of them.
+    // A node that has enrolled may have seen them serve. With two voters, the majority is all of them.
     voters > 2 && (1..=voters / 2).contains(&apache) && servers.iter().all(Server::is_apache)
 }
 

@@ -194,7 +194,6 @@ impl Surveyor {
                     };
                     State::Zoolog { is_serving: report.is_serving, is_migrating: report.is_migrating }
                 }
-                Reply::Unsupported => State::Zoolog { is_serving: false, is_migrating: false },
                 Reply::Refused | Reply::Silent => State::Down,
             },
         };

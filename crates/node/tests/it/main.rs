@@ -1,11 +1,11 @@
 //! Tests of complete nodes in one process, through their front ends.
 mod access;
 mod client_ports;
+mod cluster_level;
 mod cluster_time;
 mod console;
 mod console_logins;
 mod copied_directories;
-mod ensemble_level;
 mod foreign_brokers;
 mod history;
 mod http;

@@ -32,7 +32,6 @@ const FILE_NAME: &str = "default";
 pub(crate) struct Protobuf {
     /// The encoded `FileDescriptorProto` as written: type names are unresolved and options are uninterpreted.
     source: Vec<u8>,
-    has_edition: bool,
     /// Has only the options that affect the encoding.
     file: FileDescriptor,
 }
@@ -50,16 +49,12 @@ impl Protobuf {
             descriptor::from_base64(text).map(|it| descriptor_as_text(&it, dependencies)).transpose()?;
         let mut compiler = Compiler::new(dependencies)?;
         let source = compiler.parse(FILE_NAME, converted.as_deref().unwrap_or(text))?;
-        let (encoded, has_edition) = (source.encode_to_vec(), editions::number(&source).is_some());
-        Ok(Protobuf { source: encoded, has_edition, file: compiler.add(source)? })
+        let encoded = source.encode_to_vec();
+        Ok(Protobuf { source: encoded, file: compiler.add(source)? })
     }
 
     fn source(&self) -> FileDescriptorProto {
         FileDescriptorProto::decode(&self.source[..]).expect("`parse` has encoded it and bounded its nesting")
-    }
-
-    pub(crate) fn has_edition(&self) -> bool {
-        self.has_edition
     }
 
     pub(crate) fn text(&self, normalize: bool) -> String {

@@ -378,7 +378,7 @@ async fn only_a_node_can_record_a_migration() {
             ttl_ms: None,
         }))
     };
-    // Without path protection, as in version 0.2.0.
+    // Without path protection.
     let paths = [ensemble::MIGRATION_ZNODE, "/zookeeper/migration/open"];
     for path in paths {
         ensemble.write(None, &[], create(path, AclList::open())).await.unwrap();

@@ -10,7 +10,6 @@ use crate::connection::Connection;
 use crate::reply::Shape;
 use crate::request::{Action, Body, Read, Refused, Write, multi_op};
 use bytes::Bytes;
-use ensemble::ClusterLevel;
 use jute::keeper::KeeperOp;
 use jute::{DecodeError, ErrorCode, MultiOp, OpCode, Text};
 use std::sync::atomic::Ordering::Relaxed;
@@ -53,16 +52,12 @@ fn reject_long_multi(connection: &Connection, mut body: Bytes) -> Option<Read> {
     }))
 }
 
-fn is_supported(connection: &Connection) -> bool {
-    connection.frontend().ensemble.ensemble_level() >= ClusterLevel::KEEPER_EXTENSIONS
-}
-
 /// Decodes a getData request below [`PATH_PREFIX`]. A stored znode takes precedence over a virtual one.
 #[cold]
 pub(crate) fn discover(connection: &Connection, path: Text, watch: bool) -> Read {
     let data = match path.strip_prefix(PATH_PREFIX) {
-        Some("feature_flags") if is_supported(connection) => Bytes::from_static(&FEATURE_FLAGS),
-        Some("api_version") if is_supported(connection) => Bytes::from_static(API_VERSION),
+        Some("feature_flags") => Bytes::from_static(&FEATURE_FLAGS),
+        Some("api_version") => Bytes::from_static(API_VERSION),
         Some("max_request_size") if connection.uses_keeper.load(Relaxed) => {
             frame_limit(connection).to_string().into()
         }
@@ -89,16 +84,7 @@ pub(crate) fn action(connection: &Connection, op: OpCode, body: Bytes) -> Action
     {
         return Action::Read(rejection);
     }
-    match decode(op, body) {
-        // The level has fallen. ClickHouse retries after a connection loss, and reads the flags again first.
-        Ok(Action::Write(Write::Change(request, _)))
-            if request.has_extensions() && !is_supported(connection) =>
-        {
-            Action::Read(Read::Disconnect)
-        }
-        Ok(action) => action,
-        Err(error) => Action::Read(Refused::with(error)),
-    }
+    decode(op, body).unwrap_or_else(|error| Action::Read(Refused::with(error)))
 }
 
 fn malformed(error: DecodeError) -> ErrorCode {

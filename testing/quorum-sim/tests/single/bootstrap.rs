@@ -120,23 +120,6 @@ fn a_server_that_has_seen_its_cluster_never_bootstraps_another_one() {
 }
 
 #[test]
-fn a_node_with_a_new_disk_requests_its_vote_from_a_legacy_leader() {
-    // A leader with `by_request` ignores its followers' files, as the first release does.
-    let mut cluster = three(1, |_, config| config.by_request = true);
-    let leader = cluster.settle();
-    cluster.run_for(3_000);
-    let id = leader % 3 + 1;
-    *cluster.config_mut(id) = Config { follows_files: true, auto_join: true, ..listing(id, 3) };
-    cluster.wipe(id, NEW_DISK);
-    cluster.start(id);
-    cluster.step(id, Event::LegacyNodes(vec![id % 3 + 1]));
-    cluster.run_for(20_000);
-    assert!(!new_disk_votes(&cluster, id), "other leaders decide by themselves");
-    cluster.step(id, Event::LegacyNodes(vec![leader]));
-    cluster.run_until_holds(20_000, "the new disk votes", |cluster| new_disk_votes(cluster, id));
-}
-
-#[test]
 fn the_simulation_keeps_the_disk_of_the_only_configured_voter_before_any_log_has_a_voter_set() {
     let mut cluster = Cluster::new(1);
     cluster.add(quorum_sim::config(1, 1));

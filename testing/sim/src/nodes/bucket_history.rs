@@ -352,7 +352,7 @@ impl Run {
             medium: &medium,
             bucket: &bucket,
             has_broker: true,
-            level: ClusterLevel::LATEST,
+            level: ClusterLevel::CURRENT,
             begins_timeline,
             mutant: self.mutant,
             rng: self.rng.fork(),

@@ -55,7 +55,7 @@ pub enum Mutant {
     PartitionGivenTwice,
     /// A member of a streams group is given tasks that others run.
     TaskGivenTwice,
-    /// After all ISR members were down, the first one to return leads, as at level 2.
+    /// After all ISR members were down, the first one to return leads.
     ElectionWithoutEvidence,
     /// An isolated broker keeps serving requests from its view.
     LeaseNeverEnds,
@@ -67,7 +67,7 @@ pub enum Mutant {
     NoBallast,
     /// Corruption that no consumer reads is never found.
     NoScrub,
-    /// Features are enabled although a node does not support them.
+    /// The cluster level rises although a node does not support it.
     LevelIgnored,
     /// Partition I/O runs on the thread of the quorum and the ZooKeeper port.
     BrokerOnCoordinationThread,
@@ -89,7 +89,7 @@ pub enum Mutant {
     ForkUnnoticed,
     /// A restart forgets which entries of the znode log were committed.
     CommittedOffsetForgotten,
-    /// Every copy of a cluster counts as the bucket's owner, as at level 3.
+    /// Every copy of a cluster counts as the bucket's owner.
     OwnershipWithoutMarks,
     /// The sweep does not know of deleted topics, so their late uploads stay.
     NoTombstones,
@@ -286,12 +286,7 @@ impl Mutant {
 
     /// The level at which nodes run instead of the one that the simulator expects.
     pub(super) fn level(self) -> Option<ClusterLevel> {
-        match self {
-            Mutant::ElectionWithoutEvidence => Some(ClusterLevel::TRANSACTIONS),
-            Mutant::OwnershipWithoutMarks => Some(ClusterLevel::TIERED_STORAGE),
-            Mutant::LevelIgnored => Some(ClusterLevel::LATEST),
-            _ => None,
-        }
+        (self == Mutant::LevelIgnored).then_some(ClusterLevel::CURRENT)
     }
 
     /// Starts the bug's task that acts on a node's ensemble. Must be called inside the node's runtime.
@@ -336,6 +331,12 @@ impl Mutant {
                     tokio::time::sleep(PACE).await;
                 }
             }));
+        }
+        if self == Mutant::ElectionWithoutEvidence {
+            drop(tokio::spawn(elect_first_replicas(controller.clone(), node.ensemble().clone())));
+        }
+        if self == Mutant::OwnershipWithoutMarks {
+            drop(tokio::spawn(take_over_bucket(broker.clone())));
         }
         if self == Mutant::IsrBeforeCatchUp {
             drop(tokio::spawn(widen_in_sync_replicas(controller.clone())));
@@ -517,6 +518,50 @@ async fn end_sessions(node: i32, ensemble: Ensemble) {
         for id in due.flat_map(|(_, ids)| ids) {
             // This fails if the session is already closed.
             let _ended = ensemble.close_session(id).await;
+        }
+    }
+}
+
+/// Makes this broker the leader of each partition that has none and that lists it as eligible, whatever its log has.
+async fn elect_first_replicas(controller: Controller, ensemble: Ensemble) {
+    let (own, mut views) = (controller.node_id(), controller.subscribe());
+    loop {
+        let view = views.borrow_and_update().clone();
+        for topic in view.topics.values().filter(|topic| &*topic.name != ZNODES_TOPIC) {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                if partition.leader >= 0
+                    || !partition.isr.iter().chain(&partition.evidence.elr).any(|id| *id == own)
+                {
+                    continue;
+                }
+                let state = serde_json::json!({
+                    "version": 1, "controller_epoch": view.controller_epoch, "leader": own, "leader_epoch": partition.leader_epoch + 1, "isr": [own],
+                });
+                let path = controller::layout::state_path(&topic.name, index).as_str().into();
+                let op = tree::Op::SetData {
+                    path,
+                    data: Some(state.to_string().into()),
+                    version: partition.partition_epoch,
+                };
+                // This fails if the state has changed.
+                let _elected =
+                    ensemble.write(None, &[tree::AuthId::superuser()], tree::Request::Op(op)).await;
+            }
+        }
+        if views.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Takes the bucket over whenever this cluster is refused as its owner.
+async fn take_over_bucket(broker: std::sync::Arc<broker::Broker>) {
+    while let Some(tiering) = broker.tiering() {
+        tokio::time::sleep(PACE).await;
+        if matches!(tiering.permit().await, Err(controller::tiering::TieringError::NotOwner(_))) {
+            let options = broker::TakeOver { is_dry_run: false, allows_missing: true };
+            // A failure is retried in the next round.
+            let _report = Box::pin(tiering.take_over(broker.partitions(), options)).await;
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The parameters derived from a seed: the number of nodes and clients, their settings, and the kinds and frequency of faults.
 use super::network::NetworkConditions;
 use super::random::SeededRandom;
-use super::scenario::{Scenario, old_levels};
+use super::scenario::Scenario;
 use controller::ClusterLevel;
 
 /// The minimum and maximum duration of the fault phase.
@@ -197,7 +197,7 @@ impl Plan {
         let (clients, agents, faults) = (2, Some((1, 1)), Vec::new());
         Plan {
             scenario: Scenario::Mixed,
-            levels: vec![ClusterLevel::LATEST; nodes],
+            levels: vec![ClusterLevel::CURRENT; nodes],
             has_groups: true,
             think_ms: 0,
             nodes,
@@ -257,7 +257,7 @@ impl Plan {
         };
         Plan {
             scenario: Scenario::Mixed,
-            levels: if is_old { old_levels(rng, nodes) } else { vec![ClusterLevel::LATEST; nodes] },
+            levels: vec![if is_old { ClusterLevel::PREVIOUS } else { ClusterLevel::CURRENT }; nodes],
             has_groups: true,
             think_ms: 0,
             nodes,

@@ -16,7 +16,7 @@ pub enum Scenario {
     FullDisk,
     /// Bits flip in all kinds of files
     BitFlips,
-    /// Nodes start at older cluster levels and are upgraded one by one
+    /// Nodes start at the previous cluster level and are upgraded one by one
     Upgrade,
     /// Disks are slow, and partition files hang
     SlowDisks,
@@ -156,9 +156,9 @@ impl Scenario {
             ..Plan::of(rng, Some(nodes), Some(true))
         };
         plan.faulty = plan.fair.clone();
-        plan.levels = vec![ClusterLevel::LATEST; nodes];
+        plan.levels = vec![ClusterLevel::CURRENT; nodes];
         match self {
-            Scenario::Upgrade => plan.levels = old_levels(rng, nodes),
+            Scenario::Upgrade => plan.levels = vec![ClusterLevel::PREVIOUS; nodes],
             Scenario::SlowDisks => {
                 plan.clients = 3;
                 plan.settings.separates_broker = true;
@@ -186,9 +186,4 @@ impl Scenario {
 /// Every second group of 16 seeds uses tiered storage.
 pub(super) fn is_tiered_seed(seed: u64) -> bool {
     seed % 32 >= 16
-}
-
-/// The levels of a cluster that runs one of the older releases.
-pub(super) fn old_levels(rng: &mut SeededRandom, nodes: usize) -> Vec<ClusterLevel> {
-    vec![ClusterLevel(rng.between(1, ClusterLevel::LATEST.0 as u64 - 1) as i16); nodes]
 }

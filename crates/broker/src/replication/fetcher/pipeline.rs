@@ -6,7 +6,6 @@
 use super::{FetchLoop, Followed};
 use crate::ErrorCode;
 use crate::replication::session::{Replaced, SessionPartition};
-use controller::ClusterLevel;
 use controller::view::ClusterView;
 use kafka_wire::messages::FetchRequest;
 use kafka_wire::messages::fetch::{PartitionData, PipelinedFetch, ReadPosition};
@@ -52,7 +51,6 @@ impl FetchLoop {
             // Otherwise the leader completes each fetch at once.
             && request.max_wait_ms > 0
             && request.min_bytes > 0
-            && view.level >= ClusterLevel::PIPELINED_FETCHES
             && view.broker_config.replication.pipelines_fetches
             && self.session.has_only_advanced(replaced);
         debug_assert!(

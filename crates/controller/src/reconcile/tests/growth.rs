@@ -1,6 +1,5 @@
 //! Topics gain replicas as the cluster grows.
 use super::*;
-use crate::level::ClusterLevel;
 use crate::placement::{MoveReason, NodeState};
 use crate::view::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 
@@ -8,7 +7,7 @@ const FACTOR: (&str, &str) = ("offsets.topic.replication.factor", "3");
 
 fn configured(view: ClusterView, setting: (&str, &str)) -> ClusterView {
     let broker_config = Arc::new(BrokerConfig::from_file([setting]).expect("a valid setting").0);
-    ClusterView { broker_config, level: ClusterLevel::LATEST, ..view }
+    ClusterView { broker_config, ..view }
 }
 
 fn offsets(brokers: &[(i32, i64)], partitions: &[PartitionView]) -> ClusterView {

@@ -1,7 +1,6 @@
 //! Elections after all ISR members have been away, and the record that they rest on (KIP-966).
 use super::*;
 use crate::evidence::{Evidence, LogExtent, RecordedDeletion};
-use crate::level::ClusterLevel;
 use crate::warnings::warnings;
 
 const MIN_ISR_2: [(&str, &str); 1] = [("min.insync.replicas", "2")];
@@ -215,24 +214,15 @@ fn an_election_records_a_deletion_that_a_member_of_the_new_isr_has_missed() {
 
 #[test]
 fn replicas_that_leave_a_small_isr_become_eligible() {
-    let elr = |brokers: &[(i32, i64)], level: ClusterLevel| {
-        let view = ClusterView { level, ..view(brokers, &[("t", vec![led(0, &ALL, &ALL)])]) };
+    let elr = |brokers: &[(i32, i64)]| {
+        let view = view(brokers, &[("t", vec![led(0, &ALL, &ALL)])]);
         let evidence = next(&view).expect("a state").evidence;
         assert_eq!(evidence.former_isr.get(&2), Some(&WRITTEN));
         evidence.elr
     };
-    let latest = ClusterLevel::LATEST;
-    assert_eq!(elr(&THREE[..2], latest), [0; 0]);
-    assert_eq!(elr(&THREE[..1], latest), [1, 2], "0 may have died with them; it has to confirm the change");
-    assert_eq!(elr(&[(0, BEFORE), (1, BEFORE), (2, AFTER)], latest), [2], "all may have restarted");
-    assert_eq!(elr(&THREE[..1], ClusterLevel::TRANSACTIONS), [0; 0], "an older leader ignores the ELR");
-}
-
-#[test]
-fn a_member_of_an_older_version_is_elected_without_a_report() {
-    let view = restarted(&[0, 1], without_leader(&ALL, &[], &[]));
-    let state = next(&ClusterView { level: ClusterLevel::TRANSACTIONS, ..view }).expect("an election");
-    assert_eq!((state.leader, state.isr), (0, vec![0, 1]));
+    assert_eq!(elr(&THREE[..2]), [0; 0]);
+    assert_eq!(elr(&THREE[..1]), [1, 2], "0 may have died with them; it has to confirm the change");
+    assert_eq!(elr(&[(0, BEFORE), (1, BEFORE), (2, AFTER)]), [2], "all may have restarted");
 }
 
 #[test]

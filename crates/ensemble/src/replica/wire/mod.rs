@@ -5,7 +5,7 @@
 mod requests;
 mod responses;
 
-use kafka_wire::Str;
+use kafka_wire::{Request, Response, Str};
 use uuid::Uuid;
 
 pub(crate) use requests::{leader_named_in, parse_request, request};
@@ -19,6 +19,30 @@ pub(crate) const LOG_ID: Uuid = Uuid::from_u128(1);
 const PARTITION: i32 = 0;
 /// The first version of DescribeQuorum that includes directory IDs and listeners.
 const DESCRIBE_VERSION: i16 = 2;
+
+/// The field with the sender's cluster level. Requests that admin tools also send have none.
+pub(crate) fn request_level(request: &mut Request) -> Option<&mut i16> {
+    match request {
+        Request::Fetch(it) => Some(&mut it.supported_level),
+        Request::FetchSnapshot(it) => Some(&mut it.supported_level),
+        Request::Vote(it) => Some(&mut it.supported_level),
+        Request::BeginQuorumEpoch(it) => Some(&mut it.supported_level),
+        Request::EndQuorumEpoch(it) => Some(&mut it.supported_level),
+        _ => None,
+    }
+}
+
+/// The same field of a response.
+pub(crate) fn response_level(response: &mut Response) -> Option<&mut i16> {
+    match response {
+        Response::Fetch(it) => Some(&mut it.supported_level),
+        Response::FetchSnapshot(it) => Some(&mut it.supported_level),
+        Response::Vote(it) => Some(&mut it.supported_level),
+        Response::BeginQuorumEpoch(it) => Some(&mut it.supported_level),
+        Response::EndQuorumEpoch(it) => Some(&mut it.supported_level),
+        _ => None,
+    }
+}
 
 fn topic() -> Str {
     Str::from_static(crate::log::ZNODES_TOPIC)

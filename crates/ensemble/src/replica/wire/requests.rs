@@ -129,6 +129,7 @@ fn vote_request(cluster_id: Option<Str>, vote: &core::VoteRequest) -> Request {
         cluster_id,
         voter_id: vote.voter.id,
         topics: vec![VoteRequestTopicData { topic_name: topic(), partitions: vec![partition] }],
+        ..Default::default()
     })
 }
 
@@ -154,6 +155,7 @@ fn begin_request(
         voter_id: begin.voter.id,
         topics,
         leader_endpoints: own.map(endpoint).into_iter().collect(),
+        ..Default::default()
     })
 }
 
@@ -170,7 +172,7 @@ fn end_request(cluster_id: Option<Str>, end: core::EndQuorumEpochRequest) -> Req
         preferred_candidates: end.preferred_successors.into_iter().map(candidate).collect(),
     };
     let topics = vec![EndQuorumEpochRequestTopicData { topic_name: topic(), partitions: vec![partition] }];
-    Request::EndQuorumEpoch(EndQuorumEpochRequest { cluster_id, topics, leader_endpoints: Vec::new() })
+    Request::EndQuorumEpoch(EndQuorumEpochRequest { cluster_id, topics, ..Default::default() })
 }
 
 fn fetch_request(cluster_id: Option<Str>, fetch: &core::FetchRequest) -> Request {
@@ -211,6 +213,7 @@ fn fetch_snapshot_request(cluster_id: Option<Str>, fetch: &core::FetchSnapshotRe
         replica_id: fetch.replica.id,
         max_bytes: i32::try_from(fetch.max_bytes).unwrap_or(i32::MAX),
         topics: vec![FetchSnapshotRequestTopicSnapshot { name: topic(), partitions: vec![partition] }],
+        ..Default::default()
     })
 }
 

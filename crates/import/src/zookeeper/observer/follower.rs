@@ -339,10 +339,8 @@ impl Worker {
 /// The attempt that a promotion znode starts. Nodes that it does not list must not convert, or they would form a second ensemble.
 fn new_attempt(znodes: &Znodes, znode: &Znode, instance: u64) -> Attempt {
     let with_key = znodes.nodes.get(KEY_ZNODE).filter(|it| it.owner == znode.owner);
-    let key = match with_key.map(|it| it.data.as_deref().unwrap_or_default()) {
-        Some(data) => Key::lists(data, instance).then(|| Key::of_data(data)),
-        None => Some(Key::of_stat(znode.owner, znode.stat.czxid.0, znode.stat.ctime_ms)),
-    };
+    let data = with_key.and_then(|it| it.data.as_deref());
+    let key = data.filter(|data| Key::lists(data, instance)).map(Key::of_data);
     let obstacle = key.is_none().then(|| "the promotion does not list this node in --zk".to_owned());
     Attempt { id: znode.stat.czxid.0, request: Request::Pause, key, log_bytes: 0, obstacle }
 }

@@ -20,7 +20,6 @@ async fn a_deleteall_is_undone_on_a_follower_while_other_clients_write() {
     )
     .await;
     cluster.sort_by_key(|it| it.node.ensemble().status().mode == ensemble::Mode::Leader);
-    wait_until(|| cluster[0].node.ensemble().cluster_level() > ensemble::ClusterLevel::BASE).await;
     let connect = async |index: usize| Client::connect(cluster[index].zookeeper()).await;
     let (admin, deleter, other, writer) =
         (&mut connect(0).await, &mut connect(1).await, &mut connect(2).await, &mut connect(1).await);

@@ -39,7 +39,7 @@ impl Simulation {
     }
 
     pub(super) fn throttle_moves(&mut self, cluster: usize) -> Outcome {
-        if !self.has_balancer(cluster) {
+        if !self.has_balancer() {
             return skipped();
         }
         let error = self.set_balancer_settings(cluster, &[(THROTTLE_KEY, Some(THROTTLE.to_string()))])?;
@@ -63,7 +63,7 @@ impl Simulation {
 
     /// Sets `balancer.enable`. If it is switched off, the unfinished moves must be reverted.
     pub(super) fn balance_continuously(&mut self, cluster: usize, is_enabled: bool, waits: bool) -> Outcome {
-        if !self.has_balancer(cluster) {
+        if !self.has_balancer() {
             return skipped();
         }
         self.expect_moves(cluster, |_| is_enabled);
@@ -92,7 +92,7 @@ impl Simulation {
 
     /// Cancels the balancing run, if there is one.
     pub(super) fn cancel_balance(&mut self, cluster: usize) -> Outcome {
-        if !self.has_balancer(cluster) {
+        if !self.has_balancer() {
             return skipped();
         }
         if let Some(error) = self.alter_balancer(cluster, BalancerAction::CancelBalance)? {

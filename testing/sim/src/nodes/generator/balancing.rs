@@ -9,7 +9,7 @@ use super::steps::TopicName;
 use client::kafka::{BalancerAction, BalancerQuery};
 use controller::placement::{MoveReason, NodeState};
 use controller::view::{PartitionView, TopicView};
-use controller::{ClusterLevel, ClusterView, Controller};
+use controller::{ClusterView, Controller};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -107,8 +107,8 @@ impl Simulation {
         })
     }
 
-    pub(super) fn has_balancer(&self, cluster: usize) -> bool {
-        self.setup.nodes >= REPLICATION_FACTOR && self.level_of(cluster) >= ClusterLevel::BALANCER
+    pub(super) fn has_balancer(&self) -> bool {
+        self.setup.nodes >= REPLICATION_FACTOR
     }
 
     /// Records that the cluster may move replicas. `may_change` selects the assignments that the model then no longer knows.
@@ -220,7 +220,7 @@ impl Simulation {
     /// Drains a node, whatever the states of the other nodes are.
     pub(super) fn drain(&mut self, node: usize, waits: bool) -> Outcome {
         let cluster = node / self.setup.nodes;
-        if !self.has_balancer(cluster) {
+        if !self.has_balancer() {
             return skipped();
         }
         if let Some(error) = self.alter_balancer(cluster, BalancerAction::Drain(node as i32))? {
@@ -313,7 +313,7 @@ impl Simulation {
     /// Ends the maintenance or the drain of a node, which reverts the unfinished moves of the drain.
     pub(super) fn end_drain(&mut self, node: usize) -> Outcome {
         let cluster = node / self.setup.nodes;
-        if !self.has_balancer(cluster) {
+        if !self.has_balancer() {
             return skipped();
         }
         if let Some(error) = self.alter_balancer(cluster, BalancerAction::Resume(node as i32))? {
@@ -343,7 +343,7 @@ impl Simulation {
     }
 
     pub(super) fn balance(&mut self, cluster: usize, waits: bool) -> Outcome {
-        if !self.has_balancer(cluster) {
+        if !self.has_balancer() {
             return skipped();
         }
         if let Some(error) = self.alter_balancer(cluster, BalancerAction::Balance)? {

@@ -7,7 +7,6 @@ use super::model::{Check, Finding, History, Incarnation, Model, Topic};
 use super::observation::{Observation, ObservedTopic};
 use super::simulation::{Ended, Simulation};
 use super::steps::TopicName;
-use controller::ClusterLevel;
 use controller::link::LinkState;
 
 /// How long a standby may take to apply a deletion. This includes a short delete delay.
@@ -29,11 +28,9 @@ impl Simulation {
     ) -> Outcome {
         let before = self.model.borrow_mut().topic(topic.0).partitions.clone();
         let outcome = self.attempt(cluster, false, async |it| it.delete_records(topic, percent).await);
-        let is_recorded =
-            self.setup.level.is_none_or(|it| ClusterLevel(it) >= ClusterLevel::RECORDED_DELETIONS);
         let (is_calm, mut model) = (self.is_calm(self.active), self.model.borrow_mut());
         for (partition, before) in model.topic(topic.0).partitions.iter_mut().zip(before) {
-            if is_recorded && partition.start_min > before.start_min {
+            if partition.start_min > before.start_min {
                 partition.recorded_start = partition.start_min;
             } else if !is_calm {
                 // A replica that is down or has a full disk misses the new log start offset.

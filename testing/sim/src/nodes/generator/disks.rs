@@ -1,6 +1,6 @@
 //! The faults of disks.
 //!
-//! Invariant: one node of a cluster at a time loses data, and only if the others have it and the cluster level has the ELR.
+//! Invariant: one node of a cluster at a time loses data, and only if the others have it.
 use super::execute::{Outcome, done, skipped};
 use super::model::WriteId;
 use super::simulation::{Ended, Simulation};
@@ -9,7 +9,6 @@ use crate::nodes::bit_flips;
 use crate::nodes::damage;
 use crate::nodes::disk::Latency;
 use crate::nodes::node::DATA;
-use controller::ClusterLevel;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -23,7 +22,6 @@ const FLIPS_MAX: u64 = 3;
 impl Simulation {
     fn may_lose_data(&self, node: usize) -> bool {
         self.setup.nodes >= 3
-            && self.setup.level.is_none_or(|it| ClusterLevel(it) >= ClusterLevel::ELIGIBLE_LEADERS)
             && self.clusters[node / self.setup.nodes].degraded_node.is_none_or(|it| it == node)
     }
 

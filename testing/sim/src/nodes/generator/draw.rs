@@ -48,9 +48,7 @@ impl Generator {
         let mut rng = SeededRandom::new(!seed).fork();
         let needs_link = mutant.is_some_and(|it| it.scenario().steps().is_some());
         let two_clusters = rng.chance(700) || needs_link;
-        let lowest = if two_clusters { ClusterLevel::LINKS } else { ClusterLevel::BASE };
-        let level = rng.between(lowest.0 as u64, ClusterLevel::LATEST.0 as u64 - 1) as i16;
-        let level = rng.chance(if two_clusters { 150 } else { 250 }).then_some(level);
+        let level = rng.chance(if two_clusters { 150 } else { 250 }).then_some(ClusterLevel::PREVIOUS.0);
         // The fourth node is an observer.
         let nodes = *rng.pick(if two_clusters {
             &[1, 1, 1, 1, 1, 1, 1, 1, 1, 3]
@@ -62,8 +60,7 @@ impl Generator {
             nodes,
             two_clusters,
             level,
-            bucket: rng.chance(if two_clusters { 80 } else { 550 })
-                && level.is_none_or(|it| ClusterLevel(it) >= ClusterLevel::TIERED_STORAGE),
+            bucket: rng.chance(if two_clusters { 80 } else { 550 }),
             // Odd seeds have the defaults for both flushes and replicas.
             fsync: rng.chance(200) || seed % 2 == 1,
             default_replication: seed % 2 == 1,
@@ -247,7 +244,7 @@ impl Generator {
             ),
             (Usually(u64::from(has_locks)), Action::DeleteAndUndo { node, undo_at: rng.index(nodes) }),
             (Usually(3), Action::RegisterSchema { node }),
-            (Usually(u64::from(simulation.can_restore_znodes())), Action::SaveSnapshot { node }),
+            (Usually(u64::from(simulation.has_znodes())), Action::SaveSnapshot { node }),
             (Usually(2 * u64::from(simulation.snapshot.is_some())), Action::RestoreSnapshot { node }),
             (
                 Usually(3 * u64::from(model.restore_point.is_some())),
@@ -473,8 +470,7 @@ impl Generator {
     fn restores(&mut self, simulation: &Simulation) -> Vec<(Weight, Action)> {
         use Weight::{Always, Usually};
         let (rng, setup) = (&mut self.rng, &simulation.setup);
-        let [has_timelines, has_backup, has_bucket_backup, has_clone, is_standalone] = [
-            simulation.has_timelines(),
+        let [has_backup, has_bucket_backup, has_clone, is_standalone] = [
             simulation.backup.is_some(),
             simulation.bucket_backup.is_some(),
             simulation.clone.is_some(),
@@ -482,7 +478,7 @@ impl Generator {
         ]
         .map(u64::from);
         let has_bucket = u64::from(setup.bucket && simulation.can_go_back());
-        let backups = if setup.two_clusters { 1 } else { has_timelines * (10 - 8 * has_backup) };
+        let backups = if setup.two_clusters { 1 } else { 10 - 8 * has_backup };
         let on = *rng.pick(&[RecoveredNodes::One, RecoveredNodes::One, RecoveredNodes::All]);
         let recover = if rng.chance(400) { RecoveredNodes::None } else { on };
         let node = rng.index(setup.nodes);
@@ -504,10 +500,7 @@ impl Generator {
                 Always(20 * stray.iter().count() as u64),
                 Action::RestoreTopic { topic: stray.unwrap_or(self.topics[0]) },
             ),
-            (
-                Usually(has_timelines * u64::from(!setup.two_clusters || rng.chance(300))),
-                Action::Recover { on },
-            ),
+            (Usually(u64::from(!setup.two_clusters || rng.chance(300))), Action::Recover { on }),
             (
                 Usually(3 * has_bucket * is_standalone * (1 - has_clone)),
                 Action::StartClone { same_address: rng.chance(500) },
@@ -523,7 +516,7 @@ impl Generator {
             ),
             (Usually(3 * has_bucket), Action::LoseSegment { age: rng.index(3), only_meta: rng.chance(300) }),
             (
-                Always(4 * u64::from(simulation.hosts.all.iter().any(|it| it.level < ClusterLevel::LATEST))),
+                Always(4 * u64::from(simulation.hosts.all.iter().any(|it| it.level < ClusterLevel::CURRENT))),
                 Action::Upgrade { node },
             ),
             (

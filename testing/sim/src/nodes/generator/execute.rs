@@ -3,9 +3,8 @@ use super::client::{Client, Failure};
 use super::model::Check;
 use super::producers::TRANSACTION_TIMEOUT_MS;
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
-use super::steps::{Action, Group, Step, TopicName, TransactionEnd};
+use super::steps::{Action, Step, TopicName, TransactionEnd};
 use super::znodes::ZnodeWrite;
-use controller::ClusterLevel;
 use controller::link::LinkState;
 use kafka_wire::ErrorCode;
 
@@ -206,18 +205,14 @@ impl Simulation {
         };
         let model = self.model.clone();
         let usable = |name: TopicName| model.borrow().usable(name);
-        let (other, required_level) = match action {
-            Transact { and: other, .. } | RunPipeline { input: other, .. } => {
-                (other, ClusterLevel::TRANSACTIONS)
-            }
-            ConsumeShared { .. } | Consume { group: Group::Kip848, .. } => (name, ClusterLevel::TRANSACTIONS),
-            _ if name == TopicName::Tiered => (name, ClusterLevel::TIERED_STORAGE),
-            _ => (name, ClusterLevel::BASE),
+        let other = match action {
+            Transact { and: other, .. } | RunPipeline { input: other, .. } => other,
+            _ => name,
         };
         // The standby serves no share group, and has its own topics outside the link.
         let is_local = matches!(action, ConsumeShared { .. })
             || model.borrow().unlinked.is_some_and(|it| [name, other].contains(&it));
-        if self.level() < required_level || (cluster != self.active && is_local) {
+        if cluster != self.active && is_local {
             return skipped();
         }
         if cluster != self.active

@@ -29,8 +29,8 @@ impl Simulation {
             Action::Kill { .. } => self.hosts.kill(node),
             Action::Stop { .. } => self.stop_nodes(&[node], true)?,
             Action::Start { .. } if host.stays_down => self.start_nodes(&[node])?,
-            Action::Upgrade { .. } if host.level < ClusterLevel::LATEST => {
-                host.level = ClusterLevel::LATEST;
+            Action::Upgrade { .. } if host.level < ClusterLevel::CURRENT => {
+                host.level = ClusterLevel::CURRENT;
                 self.stop_nodes(&[node], true)?;
                 self.start_nodes(&[node])?;
             }

@@ -38,7 +38,7 @@ struct Import {
 
 impl Simulation {
     pub(super) fn can_import(&self) -> bool {
-        self.can_go_back() && self.setup.bucket && self.level() == ClusterLevel::LATEST
+        self.can_go_back() && self.setup.bucket && self.level_of(self.active) == ClusterLevel::CURRENT
     }
 
     /// Waits for a backup, destroys all disks and restores the cluster as the manual says. With `late_writes_ms`, applications write
@@ -162,7 +162,7 @@ impl Simulation {
                 peers: None,
                 bucket,
                 has_broker: true,
-                level: ClusterLevel::LATEST,
+                level: ClusterLevel::CURRENT,
                 begins_timeline: false,
                 broker_runtime: None,
                 mutant: None,

@@ -21,8 +21,6 @@ pub(super) struct Failover {
     pub(super) is_of_one_history: bool,
     /// The link's status has said that everything before this time was copied, including the groups' offsets.
     pub(super) offsets_copied_ms: u64,
-    /// Whether the standby's cluster level is too low to tell to which topic of one name a copied commit belongs.
-    pub(super) lacks_topic_check: bool,
     /// The topics that the operator has released or added to `--topics`. Their first copy can begin long after their first record.
     pub(super) late_topics: BTreeSet<TopicName>,
 }
@@ -228,9 +226,7 @@ impl Model {
                 }
                 self.judge_share_group(topic, observed, occasion, now_ms, &mut findings);
                 findings.extend(judge_share_changes(topic, observed, occasion));
-                if current == Some(&incarnation) || !failover.is_some_and(|it| it.lacks_topic_check) {
-                    judge_groups(topic, observed, occasion, &mut findings);
-                }
+                judge_groups(topic, observed, occasion, &mut findings);
                 if let Some(failover) = failover.filter(|_| current == Some(&incarnation)) {
                     findings.extend(self.judge_skipped_keys(topic, observed, failover));
                 }
@@ -509,8 +505,7 @@ impl Model {
             let proposed = failover.proposed_offset(Group::Copier, name, index);
             let resumed = committed.min(proposed.unwrap_or(committed));
             // The failover promises no particular offset in these inputs.
-            let is_any_entry_enough = self.unlinked == Some(name)
-                || (failover.lacks_topic_check && self.history.current.get(&name) != Some(&input));
+            let is_any_entry_enough = self.unlinked == Some(name);
             if resumed >= offset && !(is_any_entry_enough && failover.names_group(Group::Copier)) {
                 let text = format!(
                     "the pipeline continues at {resumed} without its output for offset {}",

@@ -8,7 +8,6 @@ use super::model::{Check, Finding};
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
 use super::steps::{Action, TopicName};
 use bytes::Bytes;
-use controller::ClusterLevel;
 use controller::link::{DifferenceKind, LinkState, LinkStatus, VerifyReport};
 use serde_json::json;
 use std::path::Path;
@@ -34,13 +33,6 @@ pub(super) fn waits_for_operator(status: &LinkStatus) -> bool {
     !status.held_topics.is_empty()
         || status.tree.as_ref().is_some_and(|it| it.stopped.is_some())
         || partitions.any(|it| it.stopped.is_some() || it.write_back_lost.is_some() || it.has_stray_write)
-}
-
-/// Whether everything is copied, and the status says that only an upgrade can remove deleted keys.
-fn waits_for_upgrade(status: &LinkStatus) -> bool {
-    status.warnings.iter().any(|it| it.contains("upgrade all nodes before a promotion"))
-        && status.errors.is_empty()
-        && status.partitions.iter().all(|it| it.source_end_offset == Some(it.end_offset))
 }
 
 /// Whether the status says that a copy of `compacted` lacks keys of the source.
@@ -105,7 +97,6 @@ impl Simulation {
             self.wait((as_of_ms + STATUS_AGE_MS).saturating_sub(self.hosts.now_ms))?;
         }
         let must_catch_up = self.is_all_calm() && !self.link.is_paused && !self.link.is_throttled;
-        let is_outdated = self.level_of(cluster) < ClusterLevel::VERIFIED_LINKS;
         let began_ms = self.hosts.now_ms;
         let mut end_ms = began_ms + TIMEOUT_MS;
         let status = loop {
@@ -135,9 +126,6 @@ impl Simulation {
                 Some(status) if claims_no_lag(&status) && is_confirmed(&status) => break status,
                 _ if waited_ms < STATUS_AGE_MS => self.wait(MARGIN_MS)?,
                 _ if is_waiting => return Ok("the link waits for the operator".to_owned()),
-                Some(status) if is_outdated && waits_for_upgrade(&status) => {
-                    return Ok("the link waits for an upgrade".to_owned());
-                }
                 _ if !must_catch_up => return Ok("the link is behind".to_owned()),
                 status if self.hosts.now_ms > end_ms => {
                     let shown = status.map(|it| (it.lag_records, it.lag_ms, it.errors, it.warnings, it.tree));

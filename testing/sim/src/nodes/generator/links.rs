@@ -367,10 +367,7 @@ impl Simulation {
         }
         if record.state.is_mirror() && !was_mirror {
             self.note_own_topics(cluster);
-            let is_compared = cluster != self.active
-                && record.is_failback
-                && record.copies_coordinators
-                && self.setup.level.is_none();
+            let is_compared = cluster != self.active && record.is_failback && record.copies_coordinators;
             let mut model = self.model.borrow_mut();
             model.left_out = model.unlinked.filter(|_| is_compared);
         }
@@ -401,8 +398,6 @@ impl Simulation {
         let KnownLink { is_of_one_history, offsets_copied_ms, .. } = self.link;
         let has_failed_over = record.state == LinkState::FailedOver;
         self.has_abandoned_transactions &= !has_failed_over;
-        self.model.borrow_mut().share_group.has_unlisted_offsets |=
-            has_failed_over && self.setup.level.is_some();
         // With polled offsets, a former source keeps its coordinators. In a topic that the fail-back has left out or that the new
         // source lacks, the transactions from before its failure stay open until their timeout.
         let abandoned = &self.clusters[self.active].abandoned_topics;
@@ -418,9 +413,6 @@ impl Simulation {
                 is_of_one_history,
                 offsets_copied_ms,
                 late_topics: self.link.late_topics.clone(),
-                lacks_topic_check: self.setup.level.is_some()
-                    && record.copies_coordinators
-                    && record.topic_check.is_none(),
             })),
             (None, Some(message)) => {
                 self.problems_seen = vec![message.replace("/app-", ZNODES_TOPIC)];

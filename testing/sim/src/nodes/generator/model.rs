@@ -240,8 +240,6 @@ pub(super) struct ShareGroup {
     pub(super) exists: bool,
     /// Whether the active cluster is known to start it at the first record.
     pub(super) is_configured: bool,
-    /// Whether a switch below cluster level 5 can have left start offsets that only a request that names the partitions returns.
-    pub(super) has_unlisted_offsets: bool,
     /// The records for which an accept was sent, or that were deleted on request when the group passed them.
     pub(super) accepted: BTreeSet<WriteId>,
     /// Those whose accept the active cluster has confirmed.
@@ -313,7 +311,7 @@ pub(super) struct Model {
     pub(super) unlinked: Option<TopicName>,
     /// Since when the clusters have had their own records in that topic, if a switch has shown that.
     pub(super) unlinked_since_ms: Option<u64>,
-    /// The topic that a fail-back with copied offsets has left out at cluster level 5, until the next switch or restore.
+    /// The topic that a fail-back with copied offsets has left out, until the next switch or restore.
     pub(super) left_out: Option<TopicName>,
     /// The topic outside the link that each cluster had when it last ordered the writes.
     pub(super) left_behind: [Option<Topic>; 2],

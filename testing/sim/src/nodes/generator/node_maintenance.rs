@@ -16,7 +16,7 @@ impl Simulation {
     /// Puts a node into maintenance, whatever the states of the other nodes are.
     pub(super) fn maintain(&mut self, node: usize, waits: bool) -> Outcome {
         let (cluster, id) = (node / self.setup.nodes, node as i32);
-        if !self.has_balancer(cluster) {
+        if !self.has_balancer() {
             return skipped();
         }
         if let Some(error) = self.alter_balancer(cluster, BalancerAction::Maintain(id))? {

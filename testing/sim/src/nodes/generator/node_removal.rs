@@ -31,7 +31,7 @@ impl Simulation {
     pub(super) fn remove_node(&mut self, node: usize, stops: bool, has_new_disk: bool) -> Outcome {
         let cluster = node / self.setup.nodes;
         // The cluster level can rise without a removed node, and an older version then exits when it returns.
-        if !self.has_balancer(cluster) || self.hosts.all[node].level < ClusterLevel::LATEST {
+        if !self.has_balancer() || self.hosts.all[node].level < ClusterLevel::CURRENT {
             return skipped();
         }
         if !(stops && has_new_disk) {

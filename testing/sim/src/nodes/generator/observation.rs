@@ -4,9 +4,7 @@ use super::model::WriteId;
 use super::steps::{Group, TopicName};
 use super::topics::TOPIC_RESOURCE;
 use kafka_wire::messages::describe_configs::DescribeConfigsResource;
-use kafka_wire::messages::describe_share_group_offsets::{
-    DescribeShareGroupOffsetsRequestGroup, DescribeShareGroupOffsetsRequestTopic,
-};
+use kafka_wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
 use kafka_wire::messages::{DescribeConfigsRequest, DescribeShareGroupOffsetsRequest};
 use kafka_wire::{ErrorCode, Response};
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,12 +131,8 @@ impl Client {
     }
 
     async fn read_share_offsets(&mut self, observation: &mut Observation) -> Result<(), Failure> {
-        let all = observation.iter().map(|(name, topic)| DescribeShareGroupOffsetsRequestTopic {
-            topic_name: name.as_str().into(),
-            partitions: (0..topic.partitions.len() as i32).collect(),
-        });
-        let topics = self.model.borrow().share_group.has_unlisted_offsets.then(|| all.collect());
-        let group = DescribeShareGroupOffsetsRequestGroup { group_id: Group::Share.as_str().into(), topics };
+        let group =
+            DescribeShareGroupOffsetsRequestGroup { group_id: Group::Share.as_str().into(), topics: None };
         let request = DescribeShareGroupOffsetsRequest { groups: vec![group] };
         let described = match self.send(Target::Group(Group::Share), request, 1).await {
             Ok(Response::DescribeShareGroupOffsets(it)) => it.groups.into_iter().flat_map(|it| it.topics),

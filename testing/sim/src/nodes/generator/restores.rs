@@ -13,7 +13,7 @@ use crate::nodes::network::address;
 use crate::nodes::node::DATA;
 use crate::nodes::process::{Process, Start, WALL_MS};
 use base::Mutex;
-use controller::{ClusterLevel, ClusterView};
+use controller::ClusterView;
 use ensemble::ZNODES_TOPIC;
 use health::{LossAction, TopicRestore};
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,14 +87,9 @@ impl Model {
 }
 
 impl Simulation {
-    /// Older levels have no timelines, and recognize no copy.
-    pub(super) fn has_timelines(&self) -> bool {
-        self.setup.level.is_none_or(|it| ClusterLevel(it) >= ClusterLevel::TIMELINES)
-    }
-
     /// Whether the steps apply that copy a node or change its bucket.
     pub(super) fn can_go_back(&self) -> bool {
-        self.has_timelines() && !self.setup.two_clusters
+        !self.setup.two_clusters
     }
 
     fn listed_topics(&self, cluster: usize) -> ListedTopics {
@@ -106,7 +101,7 @@ impl Simulation {
 
     /// Takes a snapshot of all disks of a cluster at one moment.
     pub(super) fn back_up(&mut self, cluster: usize) -> Outcome {
-        if !self.has_timelines() || (cluster != self.active && self.standby().is_none()) {
+        if cluster != self.active && self.standby().is_none() {
             return skipped();
         }
         self.with_paused_applications(|simulation| {
@@ -335,7 +330,7 @@ impl Simulation {
 
     /// Forces a new quorum although no data is lost.
     pub(super) fn recover(&mut self, cluster: usize, on: RecoveredNodes) -> Outcome {
-        if !self.has_timelines() || on == RecoveredNodes::None {
+        if on == RecoveredNodes::None {
             return skipped();
         }
         self.check()?;

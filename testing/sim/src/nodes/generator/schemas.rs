@@ -3,7 +3,6 @@ use super::execute::{ATTEMPT_MS, Outcome, PROGRESS_MS, done, skipped};
 use super::judge::Occasion;
 use super::model::{Check, Number, Schema, Subject, WriteId};
 use super::simulation::{Ended, Simulation, run_in};
-use controller::ClusterLevel;
 use registry::{Access, Request};
 use security::authorizer::AclOperation;
 use serde_json::{Value, json};
@@ -68,7 +67,7 @@ impl Simulation {
 
     pub(super) fn register_schema(&mut self, node: usize) -> Outcome {
         let cluster = node / self.setup.nodes;
-        if cluster != self.active || self.level() < ClusterLevel::ELIGIBLE_LEADERS {
+        if cluster != self.active {
             return skipped();
         }
         let (number, sent_ms) = (self.model.borrow_mut().next_id(), self.hosts.now_ms);

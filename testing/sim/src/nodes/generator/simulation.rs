@@ -220,10 +220,9 @@ impl Simulation {
         let plan = plan_of(&setup, &mut rng.fork());
         let network = Network::new(rng.fork(), plan.fair.clone(), options.mutant, Trace::new(options.loud));
         let mut hosts = Hosts::new(plan, rng, network);
-        let level = setup.level.map_or(ClusterLevel::LATEST, ClusterLevel);
+        let level = setup.level.map_or(ClusterLevel::CURRENT, ClusterLevel);
         hosts.all.iter_mut().for_each(|host| host.level = level);
-        let mut model = Model::new(CLOCK_ERROR_MS + setup.skew_ms.unwrap_or(0).unsigned_abs());
-        model.share_group.has_unlisted_offsets = setup.poll_offsets && level < ClusterLevel::VERIFIED_LINKS;
+        let model = Model::new(CLOCK_ERROR_MS + setup.skew_ms.unwrap_or(0).unsigned_abs());
         Simulation {
             producer: None,
             applications: None,
@@ -260,11 +259,6 @@ impl Simulation {
 
     pub(super) fn cluster_count(&self) -> usize {
         1 + usize::from(self.setup.two_clusters)
-    }
-
-    /// The level of the cluster that orders the writes.
-    pub(super) fn level(&self) -> ClusterLevel {
-        self.level_of(self.active)
     }
 
     pub(super) fn level_of(&self, cluster: usize) -> ClusterLevel {

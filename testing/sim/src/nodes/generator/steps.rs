@@ -23,7 +23,7 @@ pub(super) struct Setup {
     /// The size of each cluster.
     pub(super) nodes: usize,
     pub(super) two_clusters: bool,
-    /// The cluster level of the nodes until they are upgraded; by default the latest.
+    /// The cluster level of the nodes until they are upgraded: that of the previous release, or by default the current one.
     pub(super) level: Option<i16>,
     pub(super) bucket: bool,
     /// Whether the flush settings are the defaults. A killed node may then also lose its power.

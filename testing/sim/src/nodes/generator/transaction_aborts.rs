@@ -8,7 +8,6 @@ use super::simulation::{Ended, Simulation};
 use super::steps::TopicName;
 use client::Error;
 use client::kafka::{Kafka, Transaction};
-use controller::ClusterLevel;
 use kafka_wire::messages::EndTxnRequest;
 
 /// The transactional ID of the `transact` step, which can leave its transaction open.
@@ -85,7 +84,7 @@ impl Simulation {
     /// Tries to abort each transaction that is open in a topic as a hanging one, including those of the long-running applications. The
     /// leader must refuse if the transaction is in progress, because it can still commit.
     pub(super) fn abort_hanging(&mut self, cluster: usize, name: TopicName) -> Outcome {
-        let usable = self.model.borrow().usable(name).filter(|_| self.level() >= ClusterLevel::TRANSACTIONS);
+        let usable = self.model.borrow().usable(name);
         let Some((_, count)) = usable else { return skipped() };
         let (kafka, partitions) = (self.command_client(cluster), Vec::from_iter(0..count as i32));
         let open = match self.complete(kafka.open_transactions(name.as_str(), &partitions))? {

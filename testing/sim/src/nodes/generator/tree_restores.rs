@@ -7,7 +7,6 @@ use super::simulation::{Ended, Simulation, run_in};
 use super::steps::Subtree;
 use super::undo::request;
 use super::znodes::{CONFIG, LOCKS, Values};
-use controller::ClusterLevel;
 use ensemble::Ensemble;
 use history::{Restore, Znodes};
 use jute::history::{HistoryRequest, Operation, Point};
@@ -62,12 +61,8 @@ async fn restore(ensemble: Ensemble, file: Vec<u8>) -> Result<(), String> {
 }
 
 impl Simulation {
-    pub(super) fn can_restore_znodes(&self) -> bool {
-        self.has_znodes() && self.level() >= ClusterLevel::TRANSACTIONS
-    }
-
     fn can_restore_at(&self, node: usize) -> bool {
-        node / self.setup.nodes == self.active && self.can_restore_znodes()
+        node / self.setup.nodes == self.active && self.has_znodes()
     }
 
     /// Saves a snapshot, and notes its zxid as the point of later restores of subtrees.

@@ -31,9 +31,9 @@ pub(super) struct OfflinePartition {
 }
 
 impl Simulation {
-    /// A link stops at records that its source has lost, and below level 5 a share group skips their successors.
+    /// A link stops at records that its source has lost.
     pub(super) fn can_elect_uncleanly(&self) -> bool {
-        self.setup.nodes >= 3 && !self.setup.two_clusters && self.setup.level.is_none()
+        self.setup.nodes >= 3 && !self.setup.two_clusters
     }
 
     /// The leader of a partition in the controller's view, or -1.

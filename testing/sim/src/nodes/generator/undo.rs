@@ -3,7 +3,6 @@ use super::execute::{Outcome, PROGRESS_MS, done, skipped};
 use super::model::Check;
 use super::simulation::{Ended, Simulation, run_in};
 use super::znodes::{CONFIG, LOCKS, identities};
-use controller::ClusterLevel;
 use history::History;
 use jute::history::{Accident, AccidentKind, HistoryRequest, HistoryResponse, Operation, Point};
 use tree::{ANY_VERSION, Op, Request};
@@ -53,7 +52,7 @@ impl Simulation {
     /// sequence numbers.
     pub(super) fn delete_and_undo(&mut self, node: usize, undo_at: usize) -> Outcome {
         let cluster = node / self.setup.nodes;
-        if cluster != self.active || !self.has_znodes() || self.level() < ClusterLevel::TRANSACTIONS {
+        if cluster != self.active || !self.has_znodes() {
             return skipped();
         }
         self.with_paused_applications(|simulation| {

@@ -87,10 +87,6 @@ fn fits(from: &Setup, to: &Setup) -> bool {
 fn swap_topic(list: &mut StepList, rng: &mut SeededRandom) {
     let (one, other) = (*rng.pick(&topics_of(&list.steps)), *rng.pick(&TopicName::ALL));
     if [one, other].contains(&TopicName::Tiered) {
-        // An earlier cluster level may lack tiered storage.
-        if list.setup.level.is_some() {
-            return;
-        }
         list.setup.bucket = true;
     }
     let mut names = TopicName::ALL;

@@ -13,7 +13,6 @@ use crate::nodes::plan::Plan;
 use crate::nodes::random::SeededRandom;
 use crate::nodes::scenario::Scenario;
 use bytes::Bytes;
-use controller::ClusterLevel;
 use kafka_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use kafka_wire::messages::metadata::MetadataRequestTopic;
 use kafka_wire::messages::{CreateTopicsRequest, MetadataRequest, MetadataResponse};
@@ -132,14 +131,6 @@ impl Agent {
 
     pub(in crate::nodes) fn is_committer(&self) -> bool {
         matches!(self.role, Role::Committer(_))
-    }
-
-    /// The cluster level from which it can work.
-    pub(in crate::nodes) fn level(&self) -> ClusterLevel {
-        match self.role {
-            Role::Producer(_) | Role::Consumer(_) | Role::Committer(_) => ClusterLevel::BASE,
-            Role::Sharer(_) | Role::Member(_) | Role::Transactor(_) => ClusterLevel::TRANSACTIONS,
-        }
     }
 
     /// A consumer reads everything again, which shows whether it has changed.

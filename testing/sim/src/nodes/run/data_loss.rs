@@ -8,7 +8,6 @@ use super::super::damage::{self, ZNODES};
 use super::super::node::DATA;
 use super::Simulation;
 use super::repair::cluster_id_line;
-use controller::ClusterLevel;
 use std::path::Path;
 
 /// How many bits flip together at most.
@@ -17,18 +16,15 @@ const FLIPS_MAX: u64 = 4;
 impl Simulation {
     /// Whether every committed record survives, on a replica that can be elected, if this node loses its partitions.
     pub(super) fn may_lose_records(&self, node: usize) -> bool {
-        // Older versions elect the first ISR member that returns.
-        let has_old_node = self.machines.iter().any(|machine| machine.level < ClusterLevel::ELIGIBLE_LEADERS);
-        let had_old_node = self.plan.levels.iter().any(|level| *level < ClusterLevel::ELIGIBLE_LEADERS);
         let is_degraded = |id: &i32| self.machines[*id as usize].degraded_in_run.is_some();
         let own = node as i32;
         let mut hosted = self.ledger.partitions().filter(|it| it.replicas.contains(&own));
         let has_complete_replicas = hosted.all(|it| {
             let mut electable = it.state.isr.iter().chain(&it.state.evidence.elr);
             electable.any(|id| *id != own && !is_degraded(id))
-                || (!had_old_node && it.replicas.iter().all(|id| *id == own || !is_degraded(id)))
+                || it.replicas.iter().all(|id| *id == own || !is_degraded(id))
         });
-        self.plan.agents.is_none() || (self.machines.len() > 1 && !has_old_node && has_complete_replicas)
+        self.plan.agents.is_none() || (self.machines.len() > 1 && has_complete_replicas)
     }
 
     /// Notes that a node lacks records that it had.

@@ -279,33 +279,23 @@ impl Simulation {
     /// Restarts a node of an older version with the latest one.
     pub(super) fn upgrade(&mut self, first: usize) {
         let mut nodes = (first..self.machines.len()).chain(0..first);
-        let old = nodes.find(|node| self.machines[*node].next_level < ClusterLevel::LATEST);
+        let old = nodes.find(|node| self.machines[*node].next_level < ClusterLevel::CURRENT);
         // A node that has never registered is not a member, and does not hold the level down.
         let Some(node) = old.filter(|_| self.machines.iter().all(|machine| machine.has_served)) else {
             return;
         };
-        self.machines[node].next_level = ClusterLevel::LATEST;
+        self.machines[node].next_level = ClusterLevel::CURRENT;
         self.machines[node].process.iter().for_each(Process::stop);
     }
 
-    /// Checks that nothing is in use that one of the nodes does not support.
+    /// Checks that the cluster level does not rise while a node runs the previous release.
     pub(super) fn check_levels(&self) -> Result<(), String> {
-        let level = self.lowest_level();
-        if level >= ClusterLevel::ELIGIBLE_LEADERS {
-            return Ok(());
-        }
-        if let Some(client) =
-            self.agents.iter().position(|agent| agent.level() > level && agent.progress() > 0)
-        {
-            return Err(format!("Kafka client {client} uses a feature that a node of level {level} lacks"));
-        }
-        match self.ledger.partitions().find(|it| it.state.leader >= 0 && !it.state.evidence.elr.is_empty()) {
-            Some(partition) => Err(format!("a node has level {level}, but there is an ELR: {partition:?}")),
+        let old = self.machines.iter().position(|machine| machine.level < ClusterLevel::CURRENT);
+        match old.filter(|_| self.controller_view().is_some_and(|view| view.level >= ClusterLevel::CURRENT)) {
+            Some(node) => {
+                Err(format!("the cluster level has risen although node {node} does not support it"))
+            }
             None => Ok(()),
         }
-    }
-
-    pub(super) fn lowest_level(&self) -> ClusterLevel {
-        self.machines.iter().map(|machine| machine.level).min().unwrap_or_default()
     }
 }

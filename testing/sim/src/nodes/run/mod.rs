@@ -289,9 +289,8 @@ impl Simulation {
     /// Suspends the faults and waits until every Kafka client has made progress.
     fn until_clients_have_begun(&mut self) -> Result<(), String> {
         self.next_fault_ms = u64::MAX;
-        let level = self.lowest_level();
         self.until(0, "all clients have begun", |simulation| {
-            simulation.agents.iter().all(|agent| agent.level() > level || agent.progress() > 0)
+            simulation.agents.iter().all(|agent| agent.progress() > 0)
         })
     }
 
@@ -324,7 +323,7 @@ impl Simulation {
         for node in 0..self.machines.len() {
             // Producers have had to continue without this. As in Kafka, a replica that had an I/O error stays offline until a restart.
             let machine = &mut self.machines[node];
-            machine.next_level = ClusterLevel::LATEST;
+            machine.next_level = ClusterLevel::CURRENT;
             if machine.disk_failed || machine.level < machine.next_level {
                 self.end(node, false);
             }

@@ -8,7 +8,6 @@
 use super::super::kafka::TOPIC;
 use super::super::node::RESERVE_BYTES;
 use super::{Simulation, TIMEOUT_MS};
-use controller::ClusterLevel;
 
 /// How long the preconditions may be false before the check ends. A crashed node restarts within this time.
 const UNHEALTHY_MS: u64 = 1_500;
@@ -49,9 +48,6 @@ impl Simulation {
             (0..nodes).filter(|node| self.is_healthy(*node)).map(|node| node as i32).collect();
         let count = |ids: &[i32]| ids.iter().filter(|id| healthy.contains(id)).count();
         let are_connected = !self.cuts.iter().any(|(_, from, to)| count(&[*from as i32, *to as i32]) == 2);
-        // Older releases keep a full replica as the leader.
-        let handles_full_disks =
-            self.lowest_level() >= ClusterLevel::FULL_REPLICAS || (0..nodes).all(|it| self.has_space(it));
         let mut partitions = self.ledger.partitions().filter(|it| it.topic == TOPIC).peekable();
         // A voter that has lost flushed entries does not vote until it has them again.
         let mut voters: Vec<i32> = self.ledger.voters().into_keys().collect();
@@ -59,7 +55,6 @@ impl Simulation {
         voters.retain(|id| self.damaged_node != Some(*id as usize));
         are_connected
             && (nodes == 1 || count(&voters) >= majority)
-            && handles_full_disks
             && partitions.peek().is_some()
             && partitions.all(|it| {
                 let has_leader = it.state.leader >= 0 && count(&it.state.isr) > 0;

@@ -10,8 +10,8 @@ use super::super::scenario::Scenario;
 use super::{Machine, Simulation, TIMEOUT_MS, log_of, segments};
 use broker::{Broker, TakeOver};
 use bytes::Bytes;
+use controller::ClusterView;
 use controller::admin::{ConfigChanges, ConfigResource};
-use controller::{ClusterLevel, ClusterView};
 use log::{Batch, CheckedBatches};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -164,7 +164,7 @@ impl Simulation {
         let is_idle = self.tiering.alteration.as_ref().is_none_or(JoinHandle::is_finished);
         let Some(controller) = self.active_controller().filter(|_| is_idle) else { return };
         let (view, config) = (controller.view(), self.tiering.config.clone());
-        if view.level < ClusterLevel::TIERED_STORAGE || self.tiering.is_configured(&view) {
+        if self.tiering.is_configured(&view) {
             return;
         }
         let machine = &self.machines[controller.node_id() as usize];
