@@ -6,7 +6,8 @@ x-node: &node
   # A clean shutdown takes at most 30 s.
   stop_grace_period: 40s
   healthcheck:
-    test: wget -q -O - http://localhost:8080/readyz
+    # BusyBox's wget would use http_proxy even for localhost.
+    test: wget -Y off -q -O - http://localhost:8080/readyz
     interval: 2s
     retries: 30
 

@@ -76,6 +76,9 @@ def upgrade(release):
     before = release.pod_ids()
     release.upgrade(image={"tag": "current"}, settings={"schema.registry.listeners": "http://0.0.0.0:8081"})
     assert set(before).isdisjoint(release.pod_ids())
+    for warns in True, False:
+        assert ("without a password" in release.helm_upgrade()) == warns
+        release.wait_until_healthy()
     assert release.host.run("busybox", "wget", "-qO-", f"http://{NAME}:8081/subjects") == "[]"
 
 

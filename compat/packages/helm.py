@@ -3,6 +3,7 @@
 import json
 import shutil
 import subprocess
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -28,3 +29,14 @@ def render(*flags: str, **values: Any) -> dict[str, Any]:
         raise RenderError(result.stderr)
     objects = filter(None, yaml.safe_load_all(result.stdout))
     return {item["kind"] + item["metadata"]["name"].removeprefix("shop-zoolog"): item for item in objects}
+
+
+def pod_properties(objects: dict[str, Any], directory: Path, **variables: str) -> Path:
+    """Runs the command of a pod up to the start of the node, and returns one file with all its settings."""
+    (directory / "zoolog.properties").write_text(objects["ConfigMap"]["data"]["zoolog.properties"])
+    script = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["command"][2].replace("exec zoolog serve", "cat")
+    script = script.replace("/tmp/", "./").replace("/etc/zoolog/chart/", "./").replace("/etc/zoolog/", "./")
+    variables = {"POD_NAME": "shop-zoolog-2", "HOST": "localhost", "QUORUM_PASSWORD": "password"} | variables
+    file = directory / "all.properties"
+    file.write_text(subprocess.check_output(["sh", "-c", script], cwd=directory, env=variables, text=True))
+    return file

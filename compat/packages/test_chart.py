@@ -30,7 +30,8 @@ def test_the_pods_of_the_chart_become_a_cluster(bundle, tmp_path):
             mounted = compose.folder / host / "etc/zoolog/chart"
             mounted.mkdir(parents=True)
             (mounted / "zoolog.properties").write_text(properties)
-            compose.up(host, {"POD_NAME": pod, "HOST": host}, ["/etc/zoolog/chart"], ["sh", "-c", script], user=1000)
+            variables = {"POD_NAME": pod, "HOST": host, "QUORUM_PASSWORD": "password"}
+            compose.up(host, variables, ["/etc/zoolog/chart"], ["sh", "-c", script], user=1000)
         for host in pods.values():
             for path in set(re.findall(r"httpGet: \{path: (\S+),", rendered)):
                 compose.healthy(host, f"wget -q -O - http://{host}:8080{path}")

@@ -5,9 +5,10 @@ import subprocess
 import urllib.request
 
 import pytest
-from packages.helm import RenderError, render
+from packages.helm import RenderError, pod_properties, render
 from service.monitoring import HTTP, get
 
+from harness import ports
 from harness.command import Zoolog
 from harness.paths import ROOT
 
@@ -23,12 +24,7 @@ def pod(objects):
 def settings_of(tmp_path):
     """Runs the command of pod 2 up to the start of the node, and returns its settings after `zoolog config check`."""
     def run(objects, **variables):
-        (tmp_path / "zoolog.properties").write_text(objects["ConfigMap"]["data"]["zoolog.properties"])
-        script = pod(objects)["containers"][0]["command"][2].replace("exec zoolog serve", "cat")
-        script = script.replace("/tmp/", "./").replace("/etc/zoolog/chart/", "./").replace("/etc/zoolog/", "./")
-        variables |= {"POD_NAME": "shop-zoolog-2", "HOST": "localhost"}
-        text = subprocess.check_output(["sh", "-c", script], cwd=tmp_path, env=variables, text=True)
-        (tmp_path / "all.properties").write_text(text)
+        text = pod_properties(objects, tmp_path, **variables).read_text()
         local = ["--override", f"log.dirs={tmp_path / 'data'}", "--override", "controller.quorum.voters=2@localhost:9093"]
         Zoolog()("config", "check", tmp_path / "all.properties", *local)
         return dict(line.split("=", 1) for line in text.splitlines())
@@ -50,7 +46,8 @@ def test_settings_with_dots_lists_and_large_numbers(settings_of):
     ({"spread": {"zone": "required"}}, "zone"),
     ({"external": {"enabled": True}}, "external.protocol"),
     ({"external": EXTERNAL}, "external.domain"),
-    ({"external": {**EXTERNAL, "type": "NodePort", "sourceRanges": ["192.0.2.0/24"]}}, "sourceRanges"),
+    ({"external": {**EXTERNAL, "type": "NodePort", "sourceRanges": ["192.0.2.0/24"]}, "networkPolicy": {"enabled": False}},
+     "sourceRanges"),
     ({"rack": {"names": ["a"]}}, "rack.names"),
     ({"settings": {"admin.forceHttps": True, "admin.needClientAuth": True}}, "portUnification"),
 ])
@@ -63,6 +60,7 @@ def test_unknown_values_that_the_released_chart_accepted_are_reported():
     objects, defaults = render(anchors={"a": 1}, image={"digest": ""}, storage={"class": "fast"}), render()
     assert objects["ConfigMap"]["metadata"].pop("annotations") == {
         "zoolog/ignored-values": "anchors, image.digest, storage.class"}
+    assert objects.pop("Secret-quorum")["data"] != defaults.pop("Secret-quorum")["data"]
     assert objects == defaults
 
 
@@ -129,10 +127,45 @@ def test_pods_are_spread_and_know_their_rack(settings_of):
 
 
 def test_the_network_policy_opens_the_quorum_port_only_to_nodes():
-    objects = render(networkPolicy={"enabled": True, "http": []}, external={**EXTERNAL, "type": "NodePort"})
+    objects = render(networkPolicy={"http": []}, external={**EXTERNAL, "type": "NodePort"}, settings={"secureClientPort": 2281})
     between_nodes, *others = objects["NetworkPolicy"]["spec"]["ingress"]
     assert between_nodes == {"from": [{"podSelector": {"matchLabels": SELECTOR}}]}
-    assert {port["port"] for rule in others for port in rule["ports"]} == {2181, 9092, 9094}
+    assert {port["port"] for rule in others for port in rule["ports"]} == {2181, 2281, 9092, 9094}
+
+
+def test_the_password_of_the_nodes_is_only_in_a_secret(settings_of):
+    objects = render()
+    assert objects["Secret-quorum"]["immutable"] and "password" not in json.dumps(objects["ConfigMap"])
+    source = {"secretKeyRef": {"name": "shop-zoolog-quorum", "key": "password"}}
+    assert {"name": "QUORUM_PASSWORD", "valueFrom": source} in pod(objects)["containers"][0]["env"]
+    assert "Secret-quorum" not in render(quorumAuthentication={"secretName": "own"})
+    with pytest.raises(subprocess.CalledProcessError):
+        settings_of(objects, QUORUM_PASSWORD='a"b')
+    for given, expected in [("PLAINTEXT", "SASL_PLAINTEXT"), ("SSL", "SSL")]:
+        objects = render(settings={"listener.security.protocol.map": f"CONTROLLER:{given},PLAINTEXT:PLAINTEXT"})
+        assert f"map=CONTROLLER:{expected},PLAINTEXT:PLAINTEXT\n" in objects["ConfigMap"]["data"]["zoolog.properties"]
+
+
+@pytest.mark.parametrize("stages", [(None, "accept"), ("accept", "send"), ("send", "require"), ("require", "require")])
+@pytest.mark.parametrize("voters", [1, pytest.param(2, marks=pytest.mark.long)])
+def test_nodes_of_adjacent_stages_form_a_cluster(settings_of, new_node, stages, voters):
+    first = ports.block(2)
+    nodes = []
+    for number, stage in enumerate(stages):
+        settings = settings_of(render(quorumAuthentication={"stage": stage})) if stage else {}
+        nodes.append(new_node({key: value for key, value in settings.items() if "sasl" in key or "protocol.map" in key} | {
+            "node.id": number,
+            "listeners": f"PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{first + number}",
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.voters": ",".join(f"{it}@127.0.0.1:{first + it}" for it in range(voters)),
+        }).launch())
+    for node in nodes:
+        node.wait_ready()
+    Zoolog(ZOOLOG_ZK=nodes[1].zk)("create", "/forwarded")
+
+
+def test_the_safe_stop_uses_no_proxy():
+    assert "wget -Y off " in json.dumps(pod(render())["containers"][0]["lifecycle"])
 
 
 def test_each_pod_is_scraped_once_and_the_alerts_select_this_release():

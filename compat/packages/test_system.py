@@ -28,7 +28,8 @@ def check_installed(root):
     assert ".gnu_debuglink" in sections and ".debug_info" not in sections and ".debug_line" not in sections
     assert b"zoolog topic create" in gzip.decompress((root / "usr/share/man/man1/zoolog.1.gz").read_bytes())
     run("bash", "-n", root / "usr/share/bash-completion/completions/zoolog")
-    assert run(binary, "config", "check", root / CONFIGURATION, "-o", "json") == '{"errors":[],"warnings":[]}\n'
+    report = run(binary, "config", "check", root / CONFIGURATION, "-o", "json")
+    assert report.startswith('{"errors":[],"warnings":[],') and report.count("local only") == 3
     with Node(binary=binary, files=[root / CONFIGURATION]) as node:
         run(binary, "status", "--zk", node.zk, "--kafka", node.kafka)
 

@@ -42,7 +42,8 @@ def test_both_checks_report_what_stops_a_start(authority: Authority, tmp_path: P
     data = tmp_path / "data"
     (data / "version-2").mkdir(parents=True)
     (data / "version-2/snapshot.0").write_bytes(snapshot_of({"": None, "/app": "x"}))
-    ensemble, key = quorum(authority), authority.folder / "service.pem"
+    unverified = {"ssl.quorum.hostnameVerification": "false"}
+    ensemble, key = quorum(authority) | unverified, authority.folder / "service.pem"
     local = {"dataDir": data, "clientPort": 0, "clientPortAddress": "127.0.0.1", "listeners": "", "admin.enableServer": "false"}
     secure = {"secureClientPort": 0, "secureClientPortAddress": "127.0.0.1", "ssl.keyStore.location": key}
     tls = {"listeners": "SSL://127.0.0.1:0", "inter.broker.listener.name": "SSL"}
@@ -53,14 +54,15 @@ def test_both_checks_report_what_stops_a_start(authority: Authority, tmp_path: P
         ({**secure, "ssl.ciphersuites": cbc}, "ssl.ciphersuites: "),
         ({**ensemble, "ssl.quorum.ciphersuites": cbc}, "ssl.quorum.ciphersuites: "),
         ({**ensemble, "ssl.quorum.keyStore.location": tmp_path / "missing"}, "ssl.quorum.keyStore.location: "),
-        ({**ensemble, "fips-mode": "false"}, "ssl.quorum.hostnameVerification=false"),
+        # CVE-2026-59969: ZooKeeper 3.9.5 starts, and verifies no host names.
+        ({key: value for key, value in ensemble.items() if key not in unverified}, "ssl.quorum.hostnameVerification=false"),
         ({**ensemble, "ssl.quorum.hostnameVerification": "true"}, "zookeeper.example"),
         ({**tls, "listener.name.ssl.ssl.cipher.suites": cbc}, "listener.name.ssl.ssl.cipher.suites: "),
         ({**sasl, "sasl.enabled.mechanisms": "OAUTHBEARER"}, "jwks.endpoint.url"),
     ]
     file = write(tmp_path / "zoo.cfg", {**local, **ensemble})
     done = zoolog("import", "--check", file)
-    assert done.returncode == 0 and "ZooKeeper's data" in done.stdout and "does not verify" in done.stderr, done
+    assert done.returncode == 0 and "ZooKeeper's data" in done.stdout, done
     for settings, reason in cases:
         write(file, {**local, **settings})
         for command in (["config", "check"], ["import", "--check"], ["serve"]):
@@ -91,6 +93,7 @@ def test_config_check_returns_the_warnings_of_a_start(authority: Authority, tmp_
 
 def test_an_ensemble_with_a_service_certificate_elects_a_leader(new_node: NewNode, authority: Authority) -> None:
     settings = quorum(authority) | {"admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.serverPort": 0}
+    settings["ssl.quorum.hostnameVerification"] = "false"
     nodes = [new_node(settings | {"node.id": number}).launch() for number in (1, 2, 3)]
     for node in nodes:
         node.wait_ready(WAIT)

@@ -12,7 +12,7 @@ from harness.command import Zoolog
 from harness.waiting import wait_until
 from tiered.nodes import WAIT, TieredCluster
 from tiered.test_problems import wait_problem
-from tiered.test_restore import INTERVAL, contents, destroy, restore, wait_backup
+from tiered.test_restore import INTERVAL, contents, destroy, restore, wait_backup, zookeeper
 
 KEY_FILE = "remote.backup.encryption.key.file"
 
@@ -52,6 +52,39 @@ def test_a_restore_needs_the_right_key_even_with_allow_missing(bucket: Bucket, t
         assert "not encrypted" not in restore(node, "--take-over")
         cluster.start()
         assert Zoolog(ZOOLOG_ZK=cluster.zk)("get", "/second").strip() == "password of /second"
+
+
+@pytest.mark.parametrize("snapshot_every", [2, 100_000])
+def test_secrets_are_not_uploaded_without_a_key(bucket: Bucket, tmp_path: Path, snapshot_every: int) -> None:
+    with TieredCluster(bucket, 1, {INTERVAL: 100, "snapCount": snapshot_every}) as cluster:
+        wait_backup(cluster)
+        zoolog = Zoolog(ZOOLOG_ZK=cluster.zk)
+        zoolog("create", "/restricted", "hidden value", "--acl", "world:anyone:w")
+        wait_problem(cluster, "would be uploaded in clear text")
+        for number in range(5):
+            zoolog("create", f"/later-{number}")
+        # The next backup is a full one.
+        cluster.terminate(1)
+        cluster.start_node(1)
+        wait_problem(cluster, "would be uploaded in clear text")
+        restart(cluster, 1, key_file(tmp_path / "keys"))
+        wait_backup(cluster)
+        assert not any(b"hidden value" in data for data in contents(bucket).values())
+
+
+def test_the_operator_can_allow_secrets_in_clear_text(bucket: Bucket) -> None:
+    with TieredCluster(bucket, 1, {INTERVAL: 100}) as cluster:
+        zoolog = Zoolog(ZOOLOG_ZK=cluster.zk)
+        zoolog("create", "/restricted", "first value", "--acl", "world:anyone:w")
+        cluster.zoolog("config", "set", "remote.backup.unencrypted.allow=true")
+        wait_backup(cluster)
+        cluster.zoolog("config", "set", "--unset", "remote.backup.unencrypted.allow")
+        wait_problem(cluster, "would be uploaded in clear text")
+        with zookeeper(cluster) as client:
+            client.set("/restricted", b"second value")
+        wait_problem(cluster, "would be uploaded in clear text")
+        uploaded = b"".join(contents(bucket).values())
+        assert b"first value" in uploaded and b"second value" not in uploaded
 
 
 def test_a_broker_with_another_key_is_reported_and_writes_no_backup(bucket: Bucket, tmp_path: Path) -> None:

@@ -74,13 +74,20 @@ external:
   # $POD_NAME is replaced in the values.
   annotations: {}
 
+# The nodes authenticate on the listener CONTROLLER with SCRAM, unless `settings` secure it in another way.
+quorumAuthentication:
+  # A Secret with the key `password`. By default the chart generates one. Required with `helm template` and Argo CD.
+  secretName: ""
+  # accept, send or require. By default, a new cluster requires the password, and each upgrade of an older one advances by a stage.
+  stage: ""
+
 networkPolicy:
-  enabled: false
-  # The peers that may connect to ports 2181 and 9092. The default is all pods in the namespace.
+  enabled: true
+  # The peers that may connect to the client ports, including those in `settings`. The default is all pods in the namespace.
   clients: [{podSelector: {}}]
   # The same for port 8080. Include Prometheus.
   http: [{podSelector: {}}]
-  # Ingress rules for listeners that you add.
+  # Further ingress rules.
   extraIngress: []
 
 # These two require the Prometheus Operator.

@@ -97,8 +97,9 @@ pub(crate) fn for_suites(root: &Path, dirs: &[&str], extent: Extent) -> Result<(
                 .chain(server(root, NGINX))
                 .collect(),
             "disks" => vec![STRACE, UNSHARE],
-            "security" if extent == Extent::Whole => vec![CXX, NPM, KERBEROS],
-            "groups" | "security" | "transactions" => vec![CXX, NPM],
+            "security" if extent == Extent::Whole => vec![CXX, NPM, KERBEROS, UNSHARE],
+            "security" => vec![CXX, NPM, UNSHARE],
+            "groups" | "transactions" => vec![CXX, NPM],
             "schemas" | "tiered" => vec![NPM],
             "packages" if extent == Extent::Whole => vec![DPKG, UNSHARE, PACKAGING, CONTAINERS, IPROUTE],
             "packages" => vec![DPKG, UNSHARE],
@@ -108,7 +109,7 @@ pub(crate) fn for_suites(root: &Path, dirs: &[&str], extent: Extent) -> Result<(
         });
     }
     require(&tools)?;
-    if dirs.contains(&"packages") {
+    if dirs.contains(&"packages") || dirs.contains(&"security") {
         helm(root)?;
         actionlint(root)?;
     }

@@ -97,6 +97,8 @@ pub struct ConfigReport {
     pub errors: Vec<String>,
     /// The warnings.
     pub warnings: Vec<String>,
+    /// The ports that are local or disabled by default, with the keys that open them.
+    pub notes: Vec<String>,
 }
 
 /// Splits at the first `=`. An empty value is kept.
@@ -135,10 +137,11 @@ impl Configs {
                 out.done(&sentence, &json!({"node": scope.node, "changed": is_changed}))
             }
             Action::Check(check) => {
-                let ConfigReport { errors, warnings } = (context.program.check)(&check);
+                let ConfigReport { errors, warnings, notes } = (context.program.check)(&check);
                 if out.is_json {
-                    out.json(&json!({"errors": errors, "warnings": warnings}))?;
+                    out.json(&json!({"errors": errors, "warnings": warnings, "notes": notes}))?;
                 } else {
+                    notes.iter().for_each(|line| note(line));
                     warnings.iter().for_each(|warning| note(&format!("warning: {warning}")));
                     errors.iter().for_each(|error| note(error));
                     if errors.is_empty() {

@@ -13,7 +13,6 @@ use security::authorizer::{
 };
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:
@@ -65,7 +64,7 @@ struct Selection {
     /// Selects both the allow and the deny ACLs of a principal
     #[arg(long, value_parser = parse_principal)]
     principal: Vec<Principal>,
-    /// The client's IP address [default: *]
+    /// The client's IP address, or a subnet such as 192.0.2.0/24 [default: *]
     #[arg(long, value_name = "IP", value_delimiter = ',')]
     host: Vec<String>,
     /// A topic, or * for all
@@ -234,12 +233,6 @@ impl Selection {
                 "specify principals with --allow or --deny, and a resource such as --topic".to_owned()
             );
         }
-        for (principal, _) in principals.iter().filter(|(it, _)| it.principal_type() != "User") {
-            warn(format!("{principal} may match no client: the principal type of clients is User"));
-        }
-        if let Some(host) = self.host.iter().find(|it| *it != WILDCARD && it.parse::<IpAddr>().is_err()) {
-            return Err(format!("--host {host} would match no client; specify an IP address"));
-        }
         let hosts = if self.host.is_empty() { vec![WILDCARD.to_owned()] } else { self.host.clone() };
         let mut acls = BTreeSet::new();
         for (kind, name) in self.resources() {
@@ -266,6 +259,7 @@ impl Selection {
                 }
             }
         }
+        acls.iter().try_for_each(AclBinding::check).map_err(|error| error.to_string())?;
         Ok(acls.into_iter().collect())
     }
 

@@ -2,8 +2,8 @@
 //!
 //! A configured address is advertised unchanged. Otherwise the listener's host and port are used, where port 0 means the port
 //! that the listener will be bound to. A wildcard listener has no host. It advertises the host in the node's server entry
-//! (`server.N`, `controller.quorum.voters`) or, as in Kafka, the machine's host name. A node without configuration files or
-//! remote peers advertises `localhost`, because it is meant for local experiments.
+//! (`server.N`, `controller.quorum.voters`) or, as in Kafka, the machine's host name. A node without configuration files,
+//! `listeners` or remote peers advertises `localhost`.
 use crate::client_ports::PortSetting;
 use crate::node_config::NodeConfig;
 use controller::config::{Listener, SecurityProtocol};
@@ -139,6 +139,8 @@ mod tests {
     use crate::load::load;
     use std::io;
 
+    const ALL: (&str, &str) = ("listeners", "PLAINTEXT://:9092");
+
     /// The addresses advertised to clients, and the one advertised to other nodes.
     fn all_advertised(pairs: &[(&str, &str)], host_name: io::Result<&str>) -> (Vec<String>, String) {
         let pairs: Vec<_> =
@@ -164,12 +166,12 @@ mod tests {
 
     #[test]
     fn a_cluster_node_advertises_the_host_of_its_server_entry() {
-        let pairs = [("server.1", "zk1:2888:3888"), ("server.2", "zk2:2888:3888"), ("node.id", "2")];
+        let pairs = [("server.1", "zk1:2888:3888"), ("server.2", "zk2:2888:3888"), ("node.id", "2"), ALL];
         assert_eq!(
             all_advertised(&pairs, Ok("n")),
             (vec!["PLAINTEXT://zk2:9092".to_owned()], "zk2:2888".to_owned())
         );
-        let pairs = [("server.1", "zk1:2888:3888"), ("server.2", "0.0.0.0:2888:3888"), ("node.id", "2")];
+        let pairs = [("server.1", "zk1:2888:3888"), ("server.2", "0.0.0.0:2888:3888"), ("node.id", "2"), ALL];
         assert_eq!(
             all_advertised(&pairs, Ok("n")),
             (vec!["PLAINTEXT://n:9092".to_owned()], "n:2888".to_owned())
@@ -196,12 +198,12 @@ mod tests {
             ("controller.listener.names", "CONTROLLER"),
         ];
         assert_eq!(all_advertised(&apart, Ok("3f2a1b")).1, "kafka1.example:9093");
-        let pairs = &pairs[..2];
+        let pairs = [pairs[0], pairs[1], ("listeners", "PLAINTEXT://:9092")];
         assert_eq!(
-            all_advertised(pairs, Ok("n")),
+            all_advertised(&pairs, Ok("n")),
             (vec!["PLAINTEXT://n:9092".to_owned()], "n:9092".to_owned())
         );
-        let alone = [("num.partitions", "3")];
+        let alone = [("listeners", "PLAINTEXT://:9092")];
         assert_eq!(all_advertised(&alone, Ok("n")).1, "n:9092");
         let nameless = Err(io::Error::from(io::ErrorKind::NotFound));
         assert_eq!(all_advertised(&alone, nameless).1, "localhost:9092");
@@ -233,20 +235,26 @@ mod tests {
         let three =
             "server.1=localhost:2888:3888\nserver.2=localhost:2889:3889\nserver.3=localhost:2890:3890\n";
         for (content, for_peers) in [
-            // The sample files of Kafka 0.10 to 3.9, and ZooKeeper's zoo_sample.cfg.
+            // The sample files of Kafka 0.10 to 3.9.
             (
                 "broker.id=0\nlog.dirs=/nowhere/d\nzookeeper.connect=localhost:2181\n",
                 "kafka1.shop.example:9092",
             ),
-            ("tickTime=2000\ndataDir=/nowhere/d\nclientPort=2181\n", "kafka1.shop.example:9092"),
-            (&format!("{three}node.id=2\n"), "localhost:2889"),
-            ("node.id=4\ncontroller.quorum.bootstrap.servers=localhost:9093\n", "localhost:9092"),
+            (&format!("{three}node.id=2\nlisteners=PLAINTEXT://:9092\n"), "localhost:2889"),
+            (
+                "node.id=4\ncontroller.quorum.bootstrap.servers=localhost:9093\nlisteners=PLAINTEXT://:9092\n",
+                "localhost:9092",
+            ),
         ] {
             let (clients, peers) = advertised_by(content);
             assert_eq!(clients, ["PLAINTEXT://kafka1.shop.example:9092"], "{content}");
             assert_eq!(peers, for_peers, "{content}");
         }
-        assert_eq!(advertised_by("listeners=PLAINTEXT://localhost:9092\n").0, ["PLAINTEXT://localhost:9092"]);
+        for local in
+            ["listeners=PLAINTEXT://localhost:9092\n", "tickTime=2000\ndataDir=/nowhere/d\nclientPort=2181\n"]
+        {
+            assert_eq!(advertised_by(local).0, ["PLAINTEXT://localhost:9092"]);
+        }
     }
 
     #[test]

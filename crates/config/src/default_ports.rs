@@ -1,15 +1,21 @@
-//! Restricts the ports that the configuration does not mention when it secures another one.
+//! Keeps the ports that the configuration does not name on the loopback interface.
 //!
 //! A file written for ZooKeeper does not configure the Kafka port, and the reverse, but each port gives access to the other's
 //! data.
 //!
-//! Invariant: next to a secured port, no port is reachable from other hosts unless it is configured explicitly.
+//! Invariant: other hosts can reach a port only if the configuration names it, or if the Apache server or the image that the
+//! configuration was written for opens it too.
 use super::client_ports::PortSetting;
 use super::diagnostic::{Diagnostic, Entry, Origin};
 use super::node_config::NodeConfig;
-use ensemble::AccessDenied;
-use net::{LOCAL_HOST, is_loopback};
+use base::Disk;
+use ensemble::{AccessDenied, ZNODES_TOPIC};
+use net::{LOCAL_HOST, is_loopback, is_unspecified};
 use settings::{Listener, SecurityProtocol};
+use std::path::PathBuf;
+
+/// The file that every partition directory contains.
+const PARTITION_FILE: &str = "partition.metadata";
 
 /// The keys that configure the HTTP port explicitly.
 const HTTP_KEYS: [&str; 6] = [
@@ -32,33 +38,48 @@ enum Restriction {
 
 impl NodeConfig {
     /// Restricts the default ports, and warns about settings that undermine each other.
-    pub(super) fn restrict_default_ports(mut self, entries: &[Entry]) -> NodeConfig {
+    ///
+    /// The image names all three ports, but not the default port of one protocol beside a restricted port of the other.
+    pub(super) fn restrict_default_ports(
+        mut self,
+        disk: &dyn Disk,
+        entries: &[Entry],
+        is_container: bool,
+    ) -> Result<NodeConfig, Vec<Diagnostic>> {
         let entry = |key: &str| entries.iter().rfind(|it| it.key.trim_start_matches("zookeeper.") == key);
-        let address = entry("clientPortAddress").map(|entry| &entry.origin);
-        self.zookeeper.has_default_address = address == Some(&Origin::Variable("--env".into()));
+        let address = entry("clientPortAddress").filter(|entry| !entry.value.trim().is_empty());
+        self.zookeeper.has_default_address =
+            address.is_some_and(|entry| entry.origin == Origin::Variable("--env".into()));
         let (zookeeper, kafka) = (self.zookeeper_restriction(), self.kafka_restriction());
-        if zookeeper != Restriction::None && kafka == Restriction::None {
-            self.restrict_kafka(zookeeper);
-        }
-        if self.frontends.zookeeper == PortSetting::Default
-            && address.is_none()
-            && zookeeper == Restriction::None
-            && kafka != Restriction::None
-        {
+
+        let image_opens = is_container && kafka == Restriction::None;
+        let names_zookeeper = address.is_some() || self.zoo.has_client_port(Some(self.node_id));
+        if self.frontends.zookeeper != PortSetting::Closed && !names_zookeeper && !image_opens {
             self.zookeeper.client_port_address = Some(LOCAL_HOST.to_owned());
             self.zookeeper.has_default_address = true;
-            if kafka == Restriction::Secured {
-                self.warn(
-                    "Kafka is secured, so the default ZooKeeper port binds to localhost; set clientPort to \
-                 serve other hosts",
-                );
-            }
         }
-        if !HTTP_KEYS.iter().any(|key| entry(key).is_some()) {
-            self.restrict_http([zookeeper, kafka].contains(&Restriction::Secured));
+        if self.frontends.zookeeper != PortSetting::Closed && self.zookeeper.has_default_address {
+            let key = if address.is_some() { "clientPortAddress" } else { "clientPort" };
+            self.note_local("zookeeper", key);
+        }
+
+        let image_opens_kafka = is_container && zookeeper == Restriction::None;
+        if self.frontends.kafka == PortSetting::Default && !self.names_kafka() && !image_opens_kafka {
+            self.restrict_kafka(disk, zookeeper).map_err(|text| vec![Diagnostic { origin: None, text }])?;
+        }
+        if is_container && zookeeper != Restriction::None {
+            self.restrict_join_port();
+        }
+
+        // Apache ZooKeeper opens its AdminServer by default.
+        let follows_clients = is_container || entries.iter().any(|entry| entry.in_zoo_cfg);
+        let is_secured = [zookeeper, kafka].contains(&Restriction::Secured);
+        let names_http = HTTP_KEYS.iter().any(|key| entry(key).is_some());
+        if !(names_http || follows_clients && !is_secured && self.has_remote_clients()) {
+            self.restrict_http();
         }
         self.warn_about_bypasses(zookeeper);
-        self
+        Ok(self)
     }
 
     fn zookeeper_restriction(&self) -> Restriction {
@@ -94,50 +115,80 @@ impl NodeConfig {
         self.client_listeners().find(|it| is_shared && it.name == self.broker.inter_broker_listener_name)
     }
 
-    fn restrict_kafka(&mut self, zookeeper: Restriction) {
-        // A voter list or `--join` requires a shared listener.
-        if self.frontends.kafka != PortSetting::Default || self.shared_listener().is_some() {
-            return;
-        }
+    /// Whether a node without `listeners` is still configured to serve Kafka on all addresses.
+    fn names_kafka(&self) -> bool {
+        // Apache Kafka requires one of these keys, and its default listener is on all addresses. A chroot alone is no such value.
+        let is_set = |key| {
+            self.broker.file_value(key).is_some_and(|it| !it.trim().is_empty() && !it.trim().starts_with('/'))
+        };
+        let own = self.cluster.own.as_ref().filter(|own| !is_loopback(&own.host));
+        is_set("zookeeper.connect")
+            || is_set("process.roles")
+            || own.is_some_and(|own| self.client_listeners().any(|listener| listener.port == own.port))
+    }
+
+    fn restrict_kafka(&mut self, disk: &dyn Disk, zookeeper: Restriction) -> Result<(), String> {
         // Brokers on different hosts cannot replicate over loopback.
         let is_one_host = self.cluster.is_standalone() || self.cluster.host().is_some_and(is_loopback);
-        if zookeeper == Restriction::Loopback && is_one_host {
+        let is_shared = self.shared_listener().is_some();
+        if is_one_host && (is_shared || zookeeper != Restriction::Secured) {
             let broker = &mut self.broker;
             for listener in broker.listeners.iter_mut().chain(&mut broker.advertised_listeners) {
                 if !broker.controller_listener_names.contains(&listener.name) {
                     listener.host = Some(LOCAL_HOST.to_owned());
                 }
             }
-        } else {
-            self.frontends.kafka = PortSetting::Closed;
-            self.warn(
-                "the ZooKeeper port is restricted and listeners is not set, so this node runs no Kafka \
-                 broker; set listeners to enable it",
-            );
+            self.note_local("kafka", "listeners");
+            return Ok(());
+        }
+        let needs_broker = match self.partition_directory(disk) {
+            Some(partition) => Some(format!("has partitions, such as {}", partition.display())),
+            None => is_shared.then(|| "joins nodes on other hosts".to_owned()),
+        };
+        if let Some(reason) = needs_broker {
+            return Err(format!(
+                "this node {reason}, but listeners is not set; set listeners=PLAINTEXT://:9092 to serve Kafka to \
+                 other hosts, or listeners= (empty) to serve only ZooKeeper"
+            ));
+        }
+        self.frontends.kafka = PortSetting::Closed;
+        self.port_notes.push("disabled: kafka; to enable it, set listeners".to_owned());
+        Ok(())
+    }
+
+    /// A directory that shows that this node has been a broker with topics.
+    fn partition_directory(&self, disk: &dyn Disk) -> Option<PathBuf> {
+        let znodes = format!("{ZNODES_TOPIC}-0");
+        let entries = self.log_dirs.iter().flat_map(|dir| disk.read_dir(dir).unwrap_or_default());
+        entries.map(|it| it.path).find(|it| !it.ends_with(&znodes) && disk.exists(&it.join(PARTITION_FILE)))
+    }
+
+    /// The image gives a standalone ZooKeeper a listener for brokers, which must not bypass the restrictions of its client port.
+    fn restrict_join_port(&mut self) {
+        let is_for_brokers = self.frontends.kafka == PortSetting::Closed
+            && self.cluster.is_standalone()
+            && self.broker.file_value("process.roles").is_none();
+        let listeners = self.broker.listeners.iter_mut().filter(|_| is_for_brokers);
+        for listener in listeners.filter(|it| it.host.as_deref().is_none_or(is_unspecified)) {
+            listener.host = Some(LOCAL_HOST.to_owned());
         }
     }
 
-    fn restrict_http(&mut self, is_secured: bool) {
+    fn has_remote_clients(&self) -> bool {
         let zookeeper_is_local = self.zookeeper.client_port_address.as_deref().is_some_and(is_loopback);
-        let ports = [
-            (self.frontends.zookeeper, zookeeper_is_local),
-            (self.frontends.kafka, self.client_listeners().all(is_local)),
-        ];
-        let all_are_local = ports
-            .iter()
-            .filter(|(frontend, _)| *frontend != PortSetting::Closed)
-            .map(|(_, is_local)| *is_local)
-            .min()
-            == Some(true);
-        let port = self.admin.iter_mut().find(|port| port.is_default && (is_secured || all_are_local));
-        let Some(port) = port else { return };
-        port.host = Some(LOCAL_HOST.to_owned());
-        if !all_are_local {
-            self.warn(
-                "a client port is secured, so the default HTTP port binds to localhost; set \
-                 admin.serverPort for remote health checks and metrics",
-            );
+        (self.frontends.zookeeper != PortSetting::Closed && !zookeeper_is_local)
+            || (self.frontends.kafka != PortSetting::Closed && !self.client_listeners().all(is_local))
+    }
+
+    fn restrict_http(&mut self) {
+        if let Some(port) = self.admin.iter_mut().find(|port| port.is_default) {
+            port.host = Some(LOCAL_HOST.to_owned());
+            self.note_local("http", "admin.serverAddress");
         }
+    }
+
+    fn note_local(&mut self, port: &str, key: &str) {
+        self.port_notes.push(format!("local only: {port}; to open it, set {key}"));
     }
 
     fn warn_about_bypasses(&mut self, zookeeper: Restriction) {
@@ -185,42 +236,106 @@ mod tests {
         load(&base::SystemDisk, &[], &pairs, &[]).expect("a valid configuration")
     }
 
+    /// Where the ZooKeeper, Kafka and HTTP ports listen.
+    fn scopes(config: &NodeConfig) -> String {
+        let scope = |frontend, host: &Option<String>| match host.as_deref().is_some_and(is_loopback) {
+            _ if frontend == PortSetting::Closed => "closed",
+            true => "local",
+            false => "all",
+        };
+        [
+            scope(config.frontends.zookeeper, &config.zookeeper.client_port_address),
+            scope(config.frontends.kafka, &config.broker.listeners[0].host),
+            scope(PortSetting::Configured, &config.admin[0].host),
+        ]
+        .join(" ")
+    }
+
     #[test]
-    fn default_ports_are_not_exposed_next_to_a_secured_one() {
+    fn a_port_leaves_loopback_only_if_it_is_named() {
         // The expected ZooKeeper, Kafka and HTTP ports, and a part of a warning.
         let cases: &[(&[&str], &str, Option<&str>)] = &[
-            (&["clientPort=2181"], "all all all", None),
-            (&[DIGEST], "all closed local", Some("no Kafka broker")),
-            (&[TLS, ENSEMBLE], "all closed local", Some("admin.serverPort")),
-            (&[TLS, "clientPort=2181"], "all all all", None),
+            (&[], "local local local", None),
+            (&["num.partitions=3"], "local local local", None),
+            (&["zookeeper.connect=/kafka"], "local local local", None),
+            (&["clientPort=2181"], "all local local", None),
+            (&["clientPortAddress=0.0.0.0"], "all local local", None),
+            (&["listeners=PLAINTEXT://:9092"], "local all local", None),
+            (&["advertised.listeners=PLAINTEXT://kafka.example:9092"], "local all local", None),
+            (&["admin.serverPort=8080"], "local local all", None),
+            (&[ENSEMBLE], "local closed local", None),
+            (&[SHARED], "local all local", None),
+            (
+                &["node.id=1 controller.quorum.voters=1@localhost:9092,2@localhost:9093"],
+                "local local local",
+                None,
+            ),
+            (&[DIGEST], "all closed local", None),
+            (&[TLS, ENSEMBLE], "all closed local", None),
             (&[DIGEST, "listeners=PLAINTEXT://:9092 zookeeper.admin.serverPort=8080"], "all all all", None),
             (&[DIGEST, SHARED], "all all local", Some("posing as a node")),
             (&[LOOPBACK], "local local local", None),
-            (&[LOOPBACK, ENSEMBLE], "local closed local", Some("no Kafka broker")),
-            (&["listeners=PLAINTEXT://localhost:9092"], "local local local", None),
-            (&[SASL], "local all local", Some("set clientPort")),
-            (&[AUTHORIZER, "skipACL=yes"], "local all local", Some("skipACL")),
+            (&[SASL], "local all local", None),
+            (&[AUTHORIZER, "skipACL=yes"], "local local local", Some("skipACL")),
             (&[SASL, "clientPort=2181 admin.serverAddress=0.0.0.0"], "all all all", None),
         ];
         for (parts, expected, warning) in cases {
             let config = configured(parts);
-            let scope = |frontend, host: &Option<String>| match host.as_deref().is_some_and(is_loopback) {
-                _ if frontend == PortSetting::Closed => "closed",
-                true => "local",
-                false => "all",
-            };
-            let scopes = [
-                scope(config.frontends.zookeeper, &config.zookeeper.client_port_address),
-                scope(config.frontends.kafka, &config.broker.listeners[0].host),
-                scope(PortSetting::Configured, &config.admin[0].host),
-            ];
-            assert_eq!(scopes.join(" "), *expected, "{parts:?}");
+            assert_eq!(scopes(&config), *expected, "{parts:?}");
             let warnings = format!("{:?}", config.warnings);
             assert!(
                 warning.map_or(config.warnings.is_empty(), |it| warnings.contains(it)),
                 "{parts:?}: {warnings}"
             );
         }
+    }
+
+    fn from_file(dir: &tempfile::TempDir, lines: &str) -> Result<NodeConfig, String> {
+        let (file, data) = (dir.path().join("file"), dir.path().display().to_string());
+        std::fs::write(&file, lines.replace(' ', "\n").replace("DATA", &data)).expect("a file");
+        load(&base::SystemDisk, &[file], &[], &[]).map_err(|errors| errors[0].to_string())
+    }
+
+    #[test]
+    fn the_file_of_an_apache_server_opens_the_ports_that_it_opened() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for (lines, expected) in [
+            ("tickTime=2000 dataDir=DATA clientPort=2181", "all local all"),
+            (&format!("dataDir=DATA clientPort=2181 {ENSEMBLE}"), "all closed all"),
+            (
+                "dataDir=DATA node.id=1 server.1=192.0.2.1:2888:3888;2181 server.2=192.0.2.2:2888:3888",
+                "all closed all",
+            ),
+            (&format!("dataDir=DATA {DIGEST}"), "all closed local"),
+            ("broker.id=0 log.dirs=DATA zookeeper.connect=localhost:2181", "local all local"),
+            ("log.dirs=DATA num.partitions=3", "local local local"),
+        ] {
+            assert_eq!(scopes(&from_file(&dir, lines).expect("it loads")), expected, "{lines}");
+        }
+    }
+
+    #[test]
+    fn each_default_port_is_reported_with_its_key() {
+        let local = |port, key| format!("local only: {port}; to open it, set {key}");
+        let (zookeeper, http) = (local("zookeeper", "clientPort"), local("http", "admin.serverAddress"));
+        assert_eq!(configured(&[]).port_notes, [zookeeper, local("kafka", "listeners"), http.clone()]);
+        assert_eq!(configured(&[DIGEST]).port_notes, ["disabled: kafka; to enable it, set listeners", &http]);
+    }
+
+    #[test]
+    fn a_node_that_needs_its_broker_does_not_start_without_listeners() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let member = format!("dataDir=DATA clientPort=2181 {ENSEMBLE}");
+        for (name, starts) in [("__znodes-0", true), ("orders-0", false)] {
+            std::fs::create_dir(dir.path().join(name)).expect("a directory");
+            std::fs::write(dir.path().join(name).join(PARTITION_FILE), "").expect("a file");
+            assert_eq!(from_file(&dir, &member).is_ok(), starts, "{name}");
+        }
+        assert!(from_file(&dir, &member).expect_err("it has a partition").contains("orders-0"));
+        from_file(&dir, &format!("{member} listeners=")).expect("the operator has decided");
+        let joins =
+            from_file(&dir, "log.dirs=DATA/new node.id=4 controller.quorum.bootstrap.servers=192.0.2.1:9092");
+        assert!(joins.expect_err("it is unreachable").contains("joins nodes on other hosts"));
     }
 
     #[test]

@@ -24,8 +24,6 @@ use zookeeper::QuorumView;
 const META_FILE: &str = "meta.properties";
 /// The maximum size of `myid`.
 const MYID_BYTES_MAX: u64 = 1024;
-/// The Kafka listener of a node that was started without any file or key.
-const LOCAL_LISTENER: &str = "PLAINTEXT://localhost:9092";
 
 /// Reads the configuration.
 ///
@@ -47,6 +45,7 @@ pub fn load_given(disk: &dyn Disk, given: &ConfigSources) -> Result<NodeConfig, 
         join: given.join.clone(),
         has_files: !given.files.is_empty() || !given.variables.is_empty(),
         is_no_broker: given.is_no_broker,
+        is_container: given.is_container,
         java_properties: given.java_properties.clone(),
         ..Loading::default()
     };
@@ -89,7 +88,6 @@ impl Loading {
     }
 
     fn finish(mut self, disk: &dyn Disk) -> Result<NodeConfig, Vec<Diagnostic>> {
-        let is_configured = self.has_files || !self.entries.is_empty() || !self.join.is_empty();
         self.keep_last_of_each();
         self.read_dynamic_file(disk);
         self.drop_referenced_variables();
@@ -118,15 +116,9 @@ impl Loading {
         if zoo.has_client_port(id) {
             frontends.zookeeper = PortSetting::Configured;
         }
-        if !is_configured {
-            // Without any configuration there is no authentication, so both front ends listen on, and advertise, localhost only.
-            pairs.push(("listeners".to_owned(), LOCAL_LISTENER.to_owned()));
-            zookeeper.client_port_address = Some(net::LOCAL_HOST.to_owned());
-            admin.iter_mut().for_each(|it| it.host = Some(net::LOCAL_HOST.to_owned()));
-        }
         let broker = self.broker(pairs.clone());
         let Some(broker) = broker.filter(|_| self.errors.is_empty()) else { return Err(self.errors) };
-        self.check_quorum_host_name(&mut zoo.quorum, &zoo.members, id);
+        self.check_quorum_host_name(&zoo.quorum, &zoo.members, id);
         let (broker, cluster) = self.cluster(disk, &zoo, broker, pairs, id, zookeeper.client_port);
         self.tls(&zoo.tls, &mut zookeeper);
         self.https(&admin);
@@ -179,9 +171,10 @@ impl Loading {
             permissions,
             warnings,
             directory_warnings,
+            port_notes: Vec::new(),
             zoo,
         }
-        .restrict_default_ports(&self.entries)
+        .restrict_default_ports(disk, &self.entries, self.is_container)?
         .warn_about_loopback_addresses()
         .check_access_keys(&self.entries)
     }

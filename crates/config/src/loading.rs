@@ -15,6 +15,7 @@ pub(crate) struct Loading {
     pub(crate) java_properties: BTreeMap<String, security::Secret>,
     pub(crate) has_files: bool,
     pub(crate) is_no_broker: bool,
+    pub(crate) is_container: bool,
     pub(crate) join: Vec<Address>,
     pub(crate) member_files: MemberFiles,
     pub(crate) warnings: Vec<Diagnostic>,

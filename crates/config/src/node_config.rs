@@ -45,6 +45,8 @@ pub struct NodeConfig {
     pub warnings: Vec<Diagnostic>,
     /// Why a data directory may not be the intended one.
     pub directory_warnings: Vec<Diagnostic>,
+    /// One line for each port that is local or disabled by default, with the key that opens it.
+    pub port_notes: Vec<String>,
     pub(crate) zoo: ZooSettings,
 }
 

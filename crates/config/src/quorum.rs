@@ -3,7 +3,6 @@
 //!
 //! Invariants: the configured security is enforced, or the node does not start. Without TLS, nodes authenticate with SCRAM, which
 //! sends no password. With TLS they use PLAIN, which older nodes understand.
-use super::diagnostic::Diagnostic;
 use super::jaas::JaasSource;
 use super::loading::Loading;
 use super::tls::store;
@@ -26,7 +25,6 @@ pub(crate) struct QuorumSecurity {
     stores: [Option<Store>; 2],
     client_auth: String,
     checks_names: bool,
-    fips_mode: bool,
     protocols: Option<Vec<String>>,
     cipher_suites: Option<Vec<String>>,
     has_logins: bool,
@@ -85,7 +83,6 @@ impl QuorumSecurity {
             stores: [key_store, trust_store],
             client_auth: settings.quorum_client_auth.clone(),
             checks_names: settings.quorum_checks_names,
-            fips_mode: settings.fips_mode,
             protocols: settings.quorum_protocols.clone(),
             cipher_suites: settings.quorum_cipher_suites.clone(),
             has_logins: settings.quorum_logins,
@@ -241,14 +238,11 @@ impl QuorumSecurity {
 }
 
 impl Loading {
-    /// Handles a certificate that does not match this node's `server.N` entry, with which no peer that verifies host names would
-    /// connect.
-    ///
-    /// ZooKeeper's default `fips-mode=true` skips that verification (`X509Util`), so such ensembles exist. They keep that
-    /// behavior, with a warning, unless the configuration enables verification.
+    /// Rejects a certificate that does not match this node's `server.N` entry, with which no peer that verifies host names would
+    /// connect. Such ensembles exist, because ZooKeeper 3.9.5 skips that verification by default (CVE-2026-59969).
     pub(super) fn check_quorum_host_name(
         &mut self,
-        quorum: &mut QuorumSecurity,
+        quorum: &QuorumSecurity,
         members: &BTreeMap<i32, Member>,
         id: Option<i32>,
     ) {
@@ -258,18 +252,10 @@ impl Loading {
             .filter(|_| members.len() > 1 && quorum.has_tls && quorum.checks_names);
         let host = own.map(|own| &own.address.host).filter(|host| !is_unspecified(host));
         let Some(error) = host.and_then(|host| quorum.tls_options()?.own_name_error(host)) else { return };
-        let advice = format!(
-            "Use a name from the certificate in server.N, reissue the certificate, or set {KEY}=false on all nodes"
-        );
-        if quorum.fips_mode && !self.entries.iter().any(|entry| entry.key.ends_with(KEY)) {
-            quorum.checks_names = false;
-            let text = format!(
-                "{error}. Like ZooKeeper with fips-mode=true, this node does not verify the host names of its peers. {advice}"
-            );
-            self.warnings.push(Diagnostic { origin: None, text });
-        } else {
-            self.refuse(format!("{error}, so the other nodes would reject this node. {advice}"));
-        }
+        self.refuse(format!(
+            "{error}, so the other nodes would reject this node. Use a name from the certificate in server.N, reissue \
+             the certificate, or set {KEY}=false on all nodes"
+        ));
     }
 }
 

@@ -20,6 +20,8 @@ pub struct ConfigSources {
     pub(crate) join: Vec<Address>,
     /// Whether the node serves no Kafka clients, whatever listeners it has for other nodes.
     pub(crate) is_no_broker: bool,
+    /// Whether the node runs in the image, which exposes the default ports.
+    pub(crate) is_container: bool,
 }
 
 /// A setting from an environment variable.

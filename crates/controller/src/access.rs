@@ -7,7 +7,7 @@ use crate::config::{AccessSettings, ConfigMap};
 use crate::layout::{self, ConfigEntity, UsersSecret};
 use crate::tokens::DelegationToken;
 use security::Authorizer;
-use security::authorizer::{ResourcePattern, payload};
+use security::authorizer::{AccessControlEntry, AclBinding, ResourcePattern, payload};
 use security::sasl::ScramMechanism;
 use security::sasl::scram::ScramCredential;
 use std::collections::BTreeMap;
@@ -128,7 +128,16 @@ impl AccessView {
     /// Applies the znode of a pattern's Kafka ACLs; `None` if it was deleted.
     pub(crate) fn set_acls(&mut self, pattern: &ResourcePattern, data: Option<&[u8]>) {
         match payload::decode(data.unwrap_or_default()) {
-            Ok(entries) => self.authorizer.set(pattern, entries),
+            Ok(entries) => {
+                // Imports, links and ZooKeeper clients write ACLs without the checks of CreateAcls.
+                let check = |entry: &AccessControlEntry| {
+                    AclBinding { pattern: pattern.clone(), entry: entry.clone() }.check().err()
+                };
+                if let Some(error) = entries.iter().find_map(check) {
+                    tracing::warn!(%error, "an ACL in {} has no effect", layout::acl_path(pattern));
+                }
+                self.authorizer.set(pattern, entries);
+            }
             Err(error) => {
                 let path = layout::acl_path(pattern);
                 tracing::warn!(%error, "only super users can access the resources covered by {path} until it is corrected");

@@ -12,7 +12,7 @@ use log::{Batch, Scratch};
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use tree::{Applied, Tree, TreeBuilder};
+use tree::{AclList, Applied, Change, Image, Tree, TreeBuilder};
 
 /// Reads the log up to what was applied when it was created.
 pub struct TreeStream {
@@ -79,6 +79,46 @@ impl TreeStream {
             },
         )?;
         Ok(Some(bytes.freeze()))
+    }
+
+    /// The path of the first znode for which `matches` holds, among the batches that the last [`TreeStream::read`] has returned.
+    /// `matches` gets the path, the data and, unless only the data changes, the ACL.
+    pub fn find_znode(
+        &self,
+        batches: &Bytes,
+        matches: impl Fn(&str, Option<&[u8]>, Option<&AclList>) -> bool,
+    ) -> io::Result<Option<String>> {
+        let (mut memory, mut scratch) = (DecodeMemory::default(), Scratch::new());
+        for batch in Batch::iter(batches.clone()) {
+            let batch = batch.map_err(invalid)?;
+            if batch.header().is_control() || batch.header().record_count == 0 {
+                continue;
+            }
+            if self.snapshot.is_some() {
+                for record in batch.records(&mut scratch).map_err(invalid)? {
+                    let image = decode_snapshot_record(&record.map_err(invalid)?, None).map_err(invalid)?;
+                    if let Image::Node(node) = image
+                        && matches(&node.path, node.data.as_deref(), Some(&node.acl))
+                    {
+                        return Ok(Some(node.path.to_string()));
+                    }
+                }
+            } else if let Some(entry) = decode_txn(&batch, &mut memory).map_err(invalid)? {
+                for change in entry.txn.changes.iter() {
+                    let (path, data, acl) = match change {
+                        Change::Create { path, data, acl, .. } | Change::SetAcl { path, data, acl, .. } => {
+                            (path, data, Some(acl))
+                        }
+                        Change::SetData { path, data, .. } => (path, data, None),
+                        _ => continue,
+                    };
+                    if matches(path, data.as_deref(), acl) {
+                        return Ok(Some(path.to_string()));
+                    }
+                }
+            }
+        }
+        Ok(None)
     }
 }
 

@@ -179,16 +179,17 @@ impl Acceptor {
         if !self.carries_quorum(&peer.listener) {
             return Some(Refusal::WrongListener);
         }
-        self.rejections.quorum_request(peer, api);
+        match self.is_unwanted_joiner(peer) {
+            true => self.rejections.join_request(peer, api),
+            false => self.rejections.quorum_request(peer, api),
+        }
         Some(Refusal::Unauthorized)
     }
 
     /// Whether to reject this ensemble request from `peer`, either because the API is reserved for nodes and `peer` is not one,
     /// or because Kafka ACLs deny it. Until the ACLs are loaded, only super users are authorized.
     fn refuses(&self, peer: &Peer, api: ApiKey) -> bool {
-        let is_node = || {
-            self.accepts_as_node(peer) && !(self.is_standalone_client(peer) && self.fails_client_policy(peer))
-        };
+        let is_node = || self.accepts_as_node(peer) && !self.is_unwanted_joiner(peer);
         let Some(right) = quorum::required_operation(api) else { return !is_node() };
         // Changing the voters is a reconfiguration of the ZooKeeper ensemble.
         if api != ApiKey::DescribeQuorum && !is_node() && self.fails_client_policy(peer) {
@@ -198,6 +199,19 @@ impl Acceptor {
             Some(frontend) => !frontend.permissions(peer, api).on_cluster(right),
             None => self.file_config.access.has_authorizer && !peer.subject.is_super(),
         }
+    }
+
+    /// Whether `peer` has no credentials and would join a standalone node through a listener that was not configured for that. A
+    /// node receives every znode, whatever its ACL. Local processes may join through a listener that `listeners` names.
+    fn is_unwanted_joiner(&self, peer: &Peer) -> bool {
+        let config = &self.file_config;
+        let is_configured = || {
+            !config.quorum_voters.is_empty()
+                || (peer.remote.ip().to_canonical().is_loopback() && config.file_value("listeners").is_some())
+        };
+        self.is_standalone_client(peer)
+            && peer.subject.ids().is_empty()
+            && (!is_configured() || self.fails_client_policy(peer))
     }
 
     /// Whether `peer` is on a client listener of a standalone node, where it could pose as a joining node. In a cluster, such a

@@ -74,7 +74,12 @@ impl InterNode {
             let login = match node_login(config, file, name) {
                 Err(_) if is_standalone || !is_outgoing => None,
                 // The SCRAM entry of a single Kafka broker often holds a placeholder, which must not become a super user's password.
-                login => login?.filter(|login| !is_standalone || login.mechanism == Mechanism::Plain),
+                // An entry that also lists the account as a user is meant for the nodes that join.
+                login => login?.filter(|login| {
+                    !is_standalone
+                        || login.mechanism == Mechanism::Plain
+                        || lists_account(config, file, name, login)
+                }),
             };
             if let Some(login) = login {
                 listener.add_account(login.mechanism, (&login.name, &login.password), true, random);
@@ -185,6 +190,13 @@ impl NodeListener {
     pub(crate) fn account(&self, mechanism: Mechanism, name: &str) -> Option<&Account> {
         self.accounts.iter().find(|account| account.mechanism == mechanism && account.name == name)
     }
+}
+
+/// Whether a controller listener's JAAS entry has a `user_` option for this account.
+fn lists_account(config: &BrokerConfig, file: Option<&JaasFile>, listener: &str, login: &NodeLogin) -> bool {
+    let module = login_module(config, file, listener, Method::Password(login.mechanism)).ok().flatten();
+    is_for_controllers(config, listener)
+        && module.is_some_and(|it| it.users().fit(&login.name, login.password.expose()))
 }
 
 fn is_for_controllers(config: &BrokerConfig, listener: &str) -> bool {

@@ -57,6 +57,17 @@ impl Rejections {
         }
     }
 
+    /// A peer without credentials sent a request of the quorum to a client listener of a standalone node.
+    pub(crate) fn join_request(&self, peer: &Peer, api: ApiKey) {
+        if self.is_due(&self.quorum) {
+            tracing::warn!(
+                remote = %peer.remote, listener = %peer.listener, %api,
+                "rejected a quorum request on a client listener of this standalone node; to let nodes join, add a listener for \
+                 them and name it in controller.listener.names"
+            );
+        }
+    }
+
     fn is_due(&self, due_ms: &Mutex<u64>) -> bool {
         let (now_ms, mut due_ms) = (self.clock.monotonic_ms(), due_ms.lock());
         let is_due = now_ms >= *due_ms;

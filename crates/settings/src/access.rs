@@ -16,7 +16,8 @@ const AUTHORIZERS: [&str; 2] =
 pub struct AccessSettings {
     /// Whether Kafka ACLs are enforced: `authorizer.class.name` names one of Kafka's authorizers.
     pub has_authorizer: bool,
-    /// Whether nodes alone may write the znodes of Kafka's metadata: with an authorizer, or by `zookeeper.set.acl`.
+    /// Whether nodes alone may write the znodes of Kafka's metadata: with an authorizer, a client listener that authenticates, or
+    /// `zookeeper.set.acl`.
     pub protects_znodes: bool,
     /// `allow.everyone.if.no.acl.found`
     pub allow_everyone_if_no_acl_found: bool,

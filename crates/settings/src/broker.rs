@@ -118,7 +118,12 @@ impl BrokerConfig {
             return Err(refused.into_iter().map(|(_, error)| error).collect());
         }
         let unused = unused.into_iter().map(|(key, _)| ConfigWarning::unused(&key));
-        let warnings = classified.warnings.into_iter().chain(unused).chain(config.access.warning());
+        let warnings = classified
+            .warnings
+            .into_iter()
+            .chain(unused)
+            .chain(config.access.warning())
+            .chain(config.set_acl_warning());
         Ok((config, warnings.collect()))
     }
 
@@ -149,7 +154,7 @@ impl BrokerConfig {
             key.ends_with("sasl.enabled.mechanisms") && value.to_uppercase().contains("OAUTHBEARER")
         };
         match listener_override_base(key).unwrap_or(key) {
-            "zookeeper.set.acl" => !self.access.has_authorizer,
+            "zookeeper.set.acl" => !self.access.has_authorizer && !self.authenticates_clients(),
             base if base.starts_with("remote.") => self.remote.url.is_some(),
             base if base.starts_with("sasl.oauthbearer.") => {
                 self.has_listener_for(key) && self.layers.effective().iter().any(enables_oauth)
@@ -209,6 +214,28 @@ impl BrokerConfig {
         self.listeners.iter().any(|listener| listener.protocol.has_logins())
     }
 
+    /// Whether a listener for Kafka clients requires SASL or a certificate.
+    fn authenticates_clients(&self) -> bool {
+        let requires_certificate = |listener: &Listener| {
+            let value = self.of_listener(&listener.name, "ssl.client.auth");
+            listener.protocol.is_encrypted()
+                && value.is_some_and(|it| it.to_string().trim().eq_ignore_ascii_case("required"))
+        };
+        let mut for_clients =
+            self.listeners.iter().filter(|it| !self.controller_listener_names.contains(&it.name));
+        for_clients.any(|listener| listener.protocol.has_logins() || requires_certificate(listener))
+    }
+
+    /// Warns if `zookeeper.set.acl=false` cannot take effect.
+    fn set_acl_warning(&self) -> Option<ConfigWarning> {
+        const KEY: &str = "zookeeper.set.acl";
+        let is_overruled = self.file_value(KEY).is_some_and(|it| it.trim().eq_ignore_ascii_case("false"))
+            && self.access.protects_znodes;
+        let text = "zookeeper.set.acl=false has no effect: Kafka's znodes are always protected if a listener \
+                    authenticates its clients or an authorizer is set";
+        is_overruled.then(|| ConfigWarning::new(KEY, text.to_owned()))
+    }
+
     /// The value of a key for one listener: `listener.name.LISTENER.KEY`, or else the key itself.
     pub fn of_listener(&self, listener: &str, key: &str) -> Option<ConfigValue> {
         let own = format!("listener.name.{}.{key}", listener.to_lowercase());
@@ -260,7 +287,7 @@ impl BrokerConfig {
     fn build(layers: Layers) -> Result<BrokerConfig, Vec<ConfigError>> {
         let addresses = Addresses::read(&layers).map_err(|error| vec![error])?;
         let voters: Vec<String> = layers.get("controller.quorum.voters");
-        let config = BrokerConfig {
+        let mut config = BrokerConfig {
             node_id: layers.get("node.id"),
             rack: layers.get("broker.rack"),
             listeners: addresses.listeners,
@@ -290,6 +317,7 @@ impl BrokerConfig {
             zookeeper: ZooKeeperSettings::read(&layers),
             layers,
         };
+        config.access.protects_znodes |= config.authenticates_clients();
         let mut conflicts = config.conflicts();
         conflicts.extend(check_group_bounds(&config.layers));
         conflicts.extend(tiering::check_broker(&config).err());

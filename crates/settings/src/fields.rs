@@ -378,7 +378,6 @@ settings! {
         jaas_file: Option<String> = "java.security.auth.login.config",
         ensemble_names: Option<Vec<String>> = "ensembleAuthName",
         sasl_super_password: Option<Secret> = "SASLAuthenticationProvider.superPassword",
-        fips_mode: bool = "fips-mode",
         fsync_warning_ms: i64 = "fsync.warningthresholdms",
         jaas_section: String = "sasl.serverconfig",
         keeps_failed_logins: bool = "allowSaslFailedClients",

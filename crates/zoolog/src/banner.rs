@@ -7,12 +7,12 @@ use std::io::{self, Write};
 use std::net::SocketAddr;
 
 /// Prints the lines and flushes them.
-pub(crate) fn print(out: &mut dyn Write, places: &NodeEndpoints) -> io::Result<()> {
-    out.write_all(text(places).as_bytes())?;
+pub(crate) fn print(out: &mut dyn Write, places: &NodeEndpoints, port_notes: &[String]) -> io::Result<()> {
+    out.write_all(text(places, port_notes).as_bytes())?;
     out.flush()
 }
 
-fn text(places: &NodeEndpoints) -> String {
+fn text(places: &NodeEndpoints, port_notes: &[String]) -> String {
     let mut text = String::new();
     if let Some(address) = places.zookeeper {
         text += &format!("zookeeper listening on {address}\n");
@@ -34,6 +34,7 @@ fn text(places: &NodeEndpoints) -> String {
     }
     let data: Vec<String> = places.data.iter().map(|dir| dir.display().to_string()).collect();
     text += &format!("data in {}\n", data.join(", "));
+    text.extend(port_notes.iter().map(|note| format!("{note}\n")));
     if let Some(zookeeper) = places.zookeeper {
         let znode = places.topics.as_deref().unwrap_or("/");
         text += &format!("try: zoolog ls {znode}{}\n", flag("--zk", zookeeper, 2181));
@@ -48,17 +49,23 @@ fn text(places: &NodeEndpoints) -> String {
 
 /// A warning if other hosts can reach the node without authentication.
 pub(crate) fn warning(places: &NodeEndpoints) -> Option<String> {
-    let all = places.zookeeper.iter().chain(&places.kafka).chain(&places.peers).chain(&places.admin);
     let is_open = |address: &&SocketAddr| {
         !address.ip().to_canonical().is_loopback() && !places.with_logins.contains(address)
     };
-    let open = all.filter(is_open);
-    let open: Vec<String> = open.map(ToString::to_string).collect();
+    let ports = [
+        (places.zookeeper.as_slice(), "clientPortAddress"),
+        (&[&places.kafka[..], &places.peers].concat()[..], "listeners"),
+        (&places.admin[..], "admin.serverAddress"),
+    ]
+    .map(|(addresses, key)| {
+        (addresses.iter().filter(is_open).map(ToString::to_string).collect::<Vec<_>>(), key)
+    });
+    let (open, keys): (Vec<_>, Vec<_>) = ports.into_iter().filter(|(open, _)| !open.is_empty()).unzip();
     (!open.is_empty()).then(|| {
         format!(
-            "authentication is not required on {}: restrict access with a firewall, or bind \
-             clientPortAddress and listeners to a private network",
-            open.join(", ")
+            "authentication is not required on {}: restrict access with a firewall, or set a private address in {}",
+            open.concat().join(", "),
+            keys.join(" and ")
         )
     })
 }
@@ -100,7 +107,7 @@ mod tests {
             data: vec![PathBuf::from("/a"), PathBuf::from("/b")],
             topics: Some("/kafka/brokers/topics".to_owned()),
         };
-        let text = text(&places);
+        let text = text(&places, &[]);
         let lines: Vec<&str> = text.lines().collect();
         assert_eq!(lines[0], "zookeeper listening on [::]:2181");
         assert_eq!(lines[1], "kafka listening on 127.0.0.1:9092");
@@ -129,6 +136,6 @@ mod tests {
         assert_eq!(warning(&places("127.0.0.1:2181", "[::]:9093", "127.0.0.1:2888")), None);
         let text = warning(&places("[::]:2181", "127.0.0.1:9092", "10.0.0.7:2888")).expect("two are open");
         assert!(text.contains("[::]:2181, 10.0.0.7:2888:") && !text.contains("9092"), "{text}");
-        assert!(text.contains("firewall") && text.contains("clientPortAddress"), "{text}");
+        assert!(text.contains("firewall") && text.ends_with("in clientPortAddress and listeners"), "{text}");
     }
 }

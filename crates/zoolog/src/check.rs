@@ -20,8 +20,9 @@ pub(crate) fn run(
 ) -> (ConfigReport, Option<node::Settings>) {
     let config = match config::load(&SystemDisk, files, overrides, &[]) {
         Ok(config) => config,
-        Err(errors) => return (ConfigReport { errors: texts(&errors), warnings: Vec::new() }, None),
+        Err(errors) => return (ConfigReport { errors: texts(&errors), ..ConfigReport::default() }, None),
     };
+    let notes = config.port_notes.clone();
     let warnings =
         Arc::new(Mutex::new([texts(&config.warnings), texts(&config.directory_warnings)].concat()));
     let collector = tracing_subscriber::registry().with(WarningCollector(warnings.clone()));
@@ -38,7 +39,7 @@ pub(crate) fn run(
         (errors, settings)
     });
     let warnings = std::mem::take(&mut *warnings.lock());
-    (ConfigReport { errors, warnings }, Some(settings))
+    (ConfigReport { errors, warnings, notes }, Some(settings))
 }
 
 /// `config check`, which also validates the data directories. `import --check` does that in its dry run.

@@ -27,16 +27,16 @@ is set more than once, the last value is used. --override takes precedence over 
 const SERVE_AFTER_HELP: &str = "\
 The keys are those of the ZooKeeper Administrator's Guide and of Kafka's \"Broker Configs\". Set a \
 ZooKeeper system property zookeeper.X as the key X or zookeeper.X. `zoolog config check` validates \
-files, and `zoolog config show --all` shows a running node's configuration. Without any file or key, \
-both ports bind to localhost only.
+files, and `zoolog config show --all` shows a running node's configuration. A port binds to localhost \
+unless the configuration names it.
 
 Addresses and directories:
   clientPort, clientPortAddress
-      the ZooKeeper listener (2181 on all interfaces); port 0 selects a free
+      the ZooKeeper listener (localhost:2181); port 0 selects a free
       port, and clientPort= disables it, so the node serves only Kafka
   listeners
-      the Kafka listeners (PLAINTEXT://:9092); port 0 selects a free port,
-      and listeners= disables them, so the node serves only ZooKeeper
+      the Kafka listeners (PLAINTEXT://localhost:9092); port 0 selects a free
+      port, and listeners= disables them, so the node serves only ZooKeeper
   advertised.listeners
       the addresses advertised to Kafka clients. Defaults to the host in
       listeners, to the host name for a wildcard address, and to localhost
@@ -64,7 +64,7 @@ a usage error.
 
 Examples:
   zoolog serve zoo.cfg server.properties --override log.dirs=/var/lib/zoolog
-  zoolog serve --join kafka1:9092,kafka2:9092 --override node.id=4";
+  zoolog serve --join kafka1:9092 --override node.id=4 --override listeners=PLAINTEXT://:9092";
 
 const DEV_HELP: &str = "\
 Starts a local multi-node cluster for development.

@@ -245,23 +245,19 @@ fn configuration(dev: &Dev, members: &[Member], member: &Member) -> String {
     let mut properties = Properties::new();
     properties.push("node.id", member.id.to_string());
     properties.push("clientPort", member.zookeeper_port.to_string());
-    // As with a single node, only a configured cluster is reachable from other hosts.
-    let host = if dev.overrides.is_empty() { LOCAL_HOST } else { "" };
-    if !host.is_empty() {
-        properties.push("clientPortAddress", host);
-    }
+    // Other hosts can reach a port only if an override says so.
+    properties.push("clientPortAddress", LOCAL_HOST);
     // There is only one default HTTP port, which the first node gets if it is free.
     match member.id {
-        1 if !host.is_empty() => properties.push("admin.serverAddress", host),
-        1 => {}
+        1 => properties.push("admin.serverAddress", LOCAL_HOST),
         _ => properties.push("admin.enableServer", "false"),
     }
-    properties.push("listeners", format!("PLAINTEXT://{host}:{}", member.kafka_port));
+    properties.push("listeners", format!("PLAINTEXT://{LOCAL_HOST}:{}", member.kafka_port));
     properties.push("advertised.listeners", format!("PLAINTEXT://localhost:{}", member.kafka_port));
     properties.push("controller.quorum.voters", voters.join(","));
     properties.push("log.dirs", member.dir.display().to_string());
     if let Some(port) = member.registry_port {
-        properties.push(REGISTRY_KEY, format!("http://{host}:{port}"));
+        properties.push(REGISTRY_KEY, format!("http://{LOCAL_HOST}:{port}"));
     }
     for (key, value) in &dev.overrides {
         properties.push(key, value);
@@ -396,9 +392,9 @@ mod tests {
     }
 
     #[test]
-    fn without_overrides_the_nodes_listen_on_localhost_only() {
+    fn the_nodes_listen_on_localhost_despite_unrelated_overrides() {
         let dir = tempfile::tempdir().expect("a directory");
-        let members = prepare(&Dev { overrides: Vec::new(), ..dev(dir.path()) }).expect("files");
+        let members = prepare(&dev(dir.path())).expect("files");
         for member in &members {
             let config = config::load(&base::SystemDisk, std::slice::from_ref(&member.config), &[], &[]);
             let config = config.unwrap_or_else(|errors| panic!("{errors:?}"));

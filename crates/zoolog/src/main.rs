@@ -175,6 +175,7 @@ async fn run_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     systemd::starting();
     let begun_ms = world.clock.monotonic_ms();
     let membership = membership::LocalMembership::of(&config);
+    let port_notes = config.port_notes.clone();
     let mut settings = wiring::settings(config);
     let is_open = sql::is_open(&settings);
     let starting = async {
@@ -202,7 +203,7 @@ async fn run_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     if let Some(warning) = banner::warning(&node.places()) {
         tracing::warn!("{warning}");
     }
-    if let Err(error) = banner::print(&mut std::io::stdout(), &node.places()) {
+    if let Err(error) = banner::print(&mut std::io::stdout(), &node.places(), &port_notes) {
         tracing::debug!(%error, "cannot write to stdout");
     }
     let worker = sql::Supervisor::start(node.ensemble().config().node_id, is_open, &node.places());

@@ -51,8 +51,10 @@ pub(crate) fn run(Sql { arguments }: &Sql) -> ExitCode {
 /// Whether all Kafka clients of a node have the same permissions: there is no authentication and no authorizer.
 pub(crate) fn is_open(settings: &Settings) -> bool {
     let broker = &settings.broker;
-    let is_plain = |name: &str| broker.listener_protocol(name) == Some(SecurityProtocol::Plaintext);
-    !broker.access.has_authorizer && broker.listeners.iter().all(|listener| is_plain(&listener.name))
+    let mut for_clients =
+        broker.listeners.iter().filter(|it| !broker.controller_listener_names.contains(&it.name));
+    !broker.access.has_authorizer
+        && for_clients.all(|listener| listener.protocol == SecurityProtocol::Plaintext)
 }
 
 /// Keeps a node's worker running. After it is dropped, the worker exits by itself.
@@ -65,7 +67,7 @@ impl Supervisor {
     /// Starts the worker once the program is installed, if neither protocol requires authentication.
     pub(crate) fn start(node_id: i32, is_open: bool, places: &NodeEndpoints) -> Option<Supervisor> {
         let kafka = *places.kafka.first()?;
-        let zookeeper = places.zookeeper.filter(|_| is_open && places.with_logins.is_empty());
+        let zookeeper = places.zookeeper.filter(|address| is_open && !places.with_logins.contains(address));
         let (stop, mut stopped) = oneshot::channel();
         let supervising = base::spawn(async move {
             let program = tokio::select! {

@@ -33,8 +33,8 @@
 {{- if or (not $ports) (has "9092" $ports) }}9092{{ else }}{{ first $ports }}{{ end }}
 {{- end }}
 
-{{/* The client ports that the settings of .root add to a Service, except those in .fixed. */}}
-{{- define "zoolog.addedPorts" -}}
+{{/* The client ports that the settings of .root add, except those in .fixed, as a JSON object of names by port. */}}
+{{- define "zoolog.clientPorts" -}}
 {{- $settings := include "zoolog.settings" .root | fromJson }}
 {{- $added := dict }}
 {{- range include "zoolog.kafkaPorts" .root | fromJsonArray }}{{ $_ := set $added . (print "kafka-" .) }}{{ end }}
@@ -43,7 +43,12 @@
 {{- end }}
 {{- with get $settings "secureClientPort" | regexFind `^\d+$` }}{{ $_ := set $added . "zookeeper-tls" }}{{ end }}
 {{- range .fixed }}{{ $_ := unset $added (toString .) }}{{ end }}
-{{- range $port, $name := $added }}
+{{- toJson $added }}
+{{- end }}
+
+{{/* The same as the ports of a Service. */}}
+{{- define "zoolog.addedPorts" -}}
+{{- range $port, $name := include "zoolog.clientPorts" . | fromJson }}
 - {name: {{ $name }}, port: {{ $port }}}
 {{- end }}
 {{- end }}

@@ -4,12 +4,12 @@ app.kubernetes.io/name: zoolog-scaling
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* The preStop script. Kubernetes stops the pod when it ends, whatever its exit code. */}}
+{{/* The preStop script. Kubernetes stops the pod when it ends, whatever its exit code. BusyBox's wget ignores no_proxy. */}}
 {{- define "zoolog.preStop" -}}
 {{- if eq (include "zoolog.scheme" .) "HTTPS" -}}
 ZOOLOG_KAFKA=$HOST:{{ include "zoolog.hookPort" . }} exec zoolog node safe-to-stop "${POD_NAME##*-}" --wait "$@"
 {{- else -}}
-until wget -q -O /dev/null http://127.0.0.1:8080/safe-to-stop; do sleep 1; done
+until wget -Y off -q -O /dev/null http://127.0.0.1:8080/safe-to-stop; do sleep 1; done
 {{- end }}
 {{- end }}
 

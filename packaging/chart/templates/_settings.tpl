@@ -25,9 +25,8 @@
 {{- end }}
 {{- end }}
 
-{{/* The settings that all pods share, as a JSON object of strings. */}}
-{{- define "zoolog.settings" -}}
-{{- $name := include "zoolog.name" . }}
+{{/* The chart's defaults and the user's settings, as a JSON object of strings. */}}
+{{- define "zoolog.givenSettings" -}}
 {{- $factor := min .Values.replicas 3 }}
 {{- $settings := dict
   "log.dirs" "/var/lib/kafka/data/zoolog"
@@ -39,6 +38,22 @@
   "default.replication.factor" (toString $factor)
   "min.insync.replicas" (toString (max 1 (sub $factor 1))) }}
 {{- include "zoolog.flatten" (dict "from" .Values.settings "into" $settings "prefix" "") }}
+{{- toJson $settings }}
+{{- end }}
+
+{{/* The settings that all pods share, as a JSON object of strings. */}}
+{{- define "zoolog.settings" -}}
+{{- $name := include "zoolog.name" . }}
+{{- $settings := include "zoolog.givenSettings" . | fromJson }}
+{{- $protocols := get $settings "listener.security.protocol.map" | default "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL" }}
+{{- if include "zoolog.securesQuorum" $settings }}
+{{- $others := without (nospace $protocols | upper | splitList ",") "CONTROLLER:PLAINTEXT" }}
+{{- $protocols = prepend $others "CONTROLLER:SASL_PLAINTEXT" | join "," }}
+{{- $mechanism := get $settings "sasl.mechanism.controller.protocol" | default "SCRAM-SHA-256" }}
+{{- $_ := set $settings "listener.security.protocol.map" $protocols }}
+{{- $_ := set $settings "sasl.mechanism.controller.protocol" $mechanism }}
+{{- $_ := set $settings "listener.name.controller.sasl.enabled.mechanisms" $mechanism }}
+{{- end }}
 {{- if eq (get $settings "controller.quorum.voters") "generated" }}
 {{- $voters := list }}
 {{- range until (int (min .Values.replicas .Values.voters)) }}
@@ -54,7 +69,6 @@
 {{- fail "external.enabled needs a different address for each pod: use advertisedListeners instead of settings.advertised.listeners" }}
 {{- end }}
 {{- $protocol := required "set external.protocol, for example to SASL_SSL" .Values.external.protocol }}
-{{- $protocols := get $settings "listener.security.protocol.map" | default "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT,SASL_SSL:SASL_SSL" }}
 {{- $_ := set $settings "listener.security.protocol.map" (print $protocols ",EXTERNAL:" $protocol) }}
 {{- $_ := set $settings "listeners" (print $settings.listeners ",EXTERNAL://:9094") }}
 {{- end }}
@@ -88,6 +102,9 @@
 {{- $advertised := .Values.advertisedListeners -}}
 NODE_ID=${POD_NAME##*-}
 echo "node.id=$NODE_ID" > /tmp/own.properties
+{{- if include "zoolog.securesQuorum" (include "zoolog.givenSettings" . | fromJson) }}
+{{ include "zoolog.quorumAccount" . }}
+{{- end }}
 {{- if $external.enabled }}
 {{- $isNodePort := eq $external.type "NodePort" }}
 {{- if $external.hosts }}

@@ -4,7 +4,7 @@
 {{- if hasKey .Values "persistence" }}{{ fail "persistence would be ignored: use storage" }}{{ end }}
 {{- $ignored := omit .Values
   "global" "enabled" "image" "replicas" "voters" "scaling" "upgradeCheck" "settings" "advertisedListeners" "secretName" "storage" "spread" "rack"
-  "external" "networkPolicy" "serviceMonitor" "prometheusRule" "logFormat" "resources" "podSecurityContext" "clusterDomain"
+  "external" "quorumAuthentication" "networkPolicy" "serviceMonitor" "prometheusRule" "logFormat" "resources" "podSecurityContext" "clusterDomain"
   "serviceAccountName" "priorityClassName" "nodeSelector" "nodeAffinity" "tolerations" "commonLabels" "podLabels" "podAnnotations"
   "extraEnv" "extraEnvFrom" "extraVolumes" "extraVolumeMounts" "jobPodAnnotations" | keys }}
 {{- range omit .Values.image "repository" "tag" "pullPolicy" "pullSecrets" | keys }}{{ $ignored = append $ignored (print "image." .) }}{{ end }}

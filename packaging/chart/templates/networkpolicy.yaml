@@ -16,7 +16,12 @@ spec:
     {{- /* An empty `from` would allow all sources, so an empty list omits the rule. */}}
     {{- with .Values.networkPolicy.clients }}
     - from: {{ toJson . }}
-      ports: [{port: 2181}, {port: 9092}]
+      ports:
+        - {port: 2181}
+        - {port: 9092}
+        {{- range $port, $_ := include "zoolog.clientPorts" (dict "root" $ "fixed" (list 2181 9092)) | fromJson }}
+        - {port: {{ $port }}}
+        {{- end }}
     {{- end }}
     {{- with .Values.networkPolicy.http }}
     - from: {{ toJson . }}

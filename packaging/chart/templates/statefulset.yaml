@@ -1,3 +1,4 @@
+{{- $securesQuorum := include "zoolog.securesQuorum" (include "zoolog.givenSettings" . | fromJson) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -18,6 +19,9 @@ spec:
       labels: {{ merge (include "zoolog.allLabels" . | fromYaml) .Values.podLabels | toJson }}
       annotations:
         checksum/properties: {{ include "zoolog.properties" . | sha256sum | quote }}
+        {{- if $securesQuorum }}
+        zoolog/quorum-authentication: {{ include "zoolog.quorumStage" . }}
+        {{- end }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       enableServiceLinks: false
@@ -71,6 +75,10 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.hostIP}}
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            {{- if $securesQuorum }}
+            - name: QUORUM_PASSWORD
+              valueFrom: {secretKeyRef: {name: {{ include "zoolog.quorumSecret" . | quote }}, key: password}}
+            {{- end }}
             - {name: ZOOLOG_LOG_FORMAT, value: {{ .Values.logFormat }}}
             {{- range .Values.extraEnv }}
             - {{ toJson . }}

@@ -14,7 +14,6 @@ use security::sasl::scram::ITERATIONS_MIN;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 /// An ACL with the names that Kafka's tools use.
 #[derive(Deserialize, Serialize)]
@@ -90,19 +89,13 @@ pub(super) struct Acls {
     acls: Vec<Acl>,
 }
 
-/// Rejects ACLs that the broker would store although they can match no request.
+/// Creates none of the ACLs if one of them is invalid.
 pub(super) async fn create_acls(context: &RequestContext<'_>, Acls { acls }: Acls) -> CallResult {
     let brokers = context.brokers()?;
     let acls = acls.into_iter().map(Acl::into_binding).collect::<Result<Vec<_>, _>>()?;
-    for AclBinding { pattern, entry } in &acls {
+    for acl @ AclBinding { pattern, entry } in &acls {
         if entry.principal.principal_type() != "User" || entry.principal.name().is_empty() {
             return Err(invalid_principal());
-        }
-        if entry.host != WILDCARD && entry.host.parse::<IpAddr>().is_err() {
-            return Err(Problem::bad(format!(
-                "The host {} would match no client. Use an IP address or *.",
-                entry.host
-            )));
         }
         let is_wildcard = pattern.name == WILDCARD && pattern.pattern_type == PatternType::Literal;
         if pattern.name.ends_with('*') && !is_wildcard {
@@ -110,6 +103,7 @@ pub(super) async fn create_acls(context: &RequestContext<'_>, Acls { acls }: Acl
                 "* is a wildcard only as a whole Literal name. For a prefix, omit it and select Prefixed.",
             ));
         }
+        acl.check().map_err(|error| Problem::bad(format!("Invalid ACL: {error}.")))?;
     }
     brokers.local().create_acls(&acls).await.map_err(about("ACLs"))?;
     Ok(json!({}))

@@ -23,6 +23,8 @@ const INCREMENT_BYTES_MIN: u64 = 16 << 20;
 pub(super) struct OpenChain {
     id: ChainId,
     truncations: u64,
+    /// Whether all its objects were checked for secrets. An increment alone does not show which znodes are restricted.
+    rejects_secrets: bool,
     end_offset: i64,
     /// When that was last seen to be the high watermark.
     current_ms: u64,
@@ -61,10 +63,12 @@ impl ChainWriter<'_> {
             (chain.id.history(), chain.id.epoch, &chain.id.topic_id)
                 == (history, source.epoch, &source.topic_id)
                 && chain.truncations == source.truncations
+                && (chain.rejects_secrets || !source.rejects_secrets)
                 && chain.remaining_bytes > 0
                 && source.continues(chain.end_offset, now_ms - chain.current_ms)
         });
         if let Some(chain) = usable {
+            chain.rejects_secrets = source.rejects_secrets;
             match self.upload(source, &chain.id, Some(chain.end_offset)).await {
                 Ok((key, end_offset, cost)) => {
                     // This follows the upload, so that it detects a loss of the previous object just before the upload too.
@@ -103,6 +107,7 @@ impl ChainWriter<'_> {
         let chain = open.insert(OpenChain {
             id,
             truncations: source.truncations,
+            rejects_secrets: source.rejects_secrets,
             end_offset,
             current_ms: now_ms,
             remaining_bytes,

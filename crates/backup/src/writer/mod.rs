@@ -3,9 +3,10 @@
 //! In each interval, the controller's node copies what is new in the tree, and leaders copy their partitions of
 //! [`BACKED_UP_TOPICS`]. Then each broker records its offsets. `source` reads a log, and `chain` writes and prunes its backups.
 //!
-//! Invariants: only committed records are copied. Nothing else waits for this task.
+//! Invariants: only committed records are copied. Secrets are uploaded in clear text only if the operator has allowed that. Nothing else waits for this task.
 //! Tested in `compat/tiered/test_restore.py`.
 mod chain;
+mod secrets;
 mod source;
 
 use base::Mutex;
@@ -160,7 +161,9 @@ impl Backup {
     fn sources(&self) -> Vec<Source> {
         let (view, mut sources) = (self.tiering.controller().view(), Vec::new());
         if self.tiering.controller().is_active() {
-            sources.push(Source::tree(&self.ensemble, view.controller_epoch));
+            let may_have_secrets = self.tiering.store().encrypts_backups()
+                || self.tiering.setting(|it| it.allows_unencrypted_backups);
+            sources.push(Source::tree(&self.ensemble, view.controller_epoch, !may_have_secrets));
         }
         for topic in BACKED_UP_TOPICS.iter().filter_map(|name| view.topic(name)) {
             let replicas = (0..)

@@ -1,12 +1,13 @@
 //! A log that this broker backs up: the tree while it is the controller, or a partition while it is the leader.
+use super::secrets::is_secret;
 use base::{Mutex, Workers};
 use broker::{Cursor, Partition, RequiredRole, Tiering, leader_fence};
 use bytes::Bytes;
 use controller::tiering::TieringError;
-use ensemble::{Ensemble, TreeStream, ZNODES_TOPIC};
+use ensemble::{Chroot, Ensemble, TreeStream, ZNODES_TOPIC};
 use log::TopicPartition;
 use log::id::format_id;
-use remote::CHUNK_BYTES;
+use remote::{CHUNK_BYTES, RemoteError};
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -17,6 +18,8 @@ pub(super) struct Source {
     pub(super) epoch: i32,
     /// How often the log was truncated. The leader of a cluster link's copy can do that within its epoch.
     pub(super) truncations: u64,
+    /// Whether reading fails at the first secret.
+    pub(super) rejects_secrets: bool,
     log: SourceLog,
 }
 
@@ -27,14 +30,22 @@ enum SourceLog {
 
 /// The committed batches that one object is to contain.
 pub(super) enum Batches<'a> {
-    Tree(Arc<Mutex<TreeStream>>),
+    /// With the chroot of Kafka's metadata if secrets are rejected.
+    Tree(Arc<Mutex<TreeStream>>, Option<Chroot>),
     Partition(Cursor<'a>),
 }
 
 impl Source {
-    pub(super) fn tree(ensemble: &Ensemble, epoch: i32) -> Source {
+    pub(super) fn tree(ensemble: &Ensemble, epoch: i32, rejects_secrets: bool) -> Source {
         let (name, topic_id) = (TopicPartition::new(ZNODES_TOPIC, 0), format_id(Uuid::nil()));
-        Source { name, topic_id, epoch, truncations: 0, log: SourceLog::Tree(ensemble.clone()) }
+        Source {
+            name,
+            topic_id,
+            epoch,
+            truncations: 0,
+            rejects_secrets,
+            log: SourceLog::Tree(ensemble.clone()),
+        }
     }
 
     pub(super) fn partition(partition: Arc<Partition>) -> Source {
@@ -44,6 +55,7 @@ impl Source {
             topic_id,
             epoch: partition.leading_since(),
             truncations: partition.truncation_count(),
+            rejects_secrets: false,
             log: SourceLog::Partition(partition),
         }
     }
@@ -74,7 +86,9 @@ impl Source {
             SourceLog::Tree(ensemble) => {
                 let stream = TreeStream::new(ensemble, from);
                 let end = stream.end_offset();
-                (Batches::Tree(Arc::new(Mutex::new(stream))), end)
+                let chroot = || ensemble.read(|view| takeover::recorded_kafka_chroot(view.tree()));
+                let chroot = self.rejects_secrets.then(|| chroot().ok().flatten().unwrap_or_default());
+                (Batches::Tree(Arc::new(Mutex::new(stream)), chroot), end)
             }
             SourceLog::Partition(partition) => {
                 let (start, end) =
@@ -97,11 +111,30 @@ impl Batches<'_> {
     /// The next verified batches; none at the end.
     pub(super) async fn read(&mut self, tiering: &Tiering) -> Result<Option<Bytes>, TieringError> {
         match self {
-            Batches::Tree(stream) => {
-                let stream = stream.clone();
-                Ok(tiering.world().workers.blocking(move || stream.lock().read(CHUNK_BYTES)).await??)
+            Batches::Tree(stream, chroot) => {
+                let (stream, chroot) = (stream.clone(), chroot.clone());
+                tiering
+                    .world()
+                    .workers
+                    .blocking(move || read_tree(&mut stream.lock(), chroot.as_ref()))
+                    .await?
             }
             Batches::Partition(cursor) => Ok(cursor.read(CHUNK_BYTES).await?.map(|read| read.bytes)),
         }
     }
+}
+
+fn read_tree(stream: &mut TreeStream, chroot: Option<&Chroot>) -> Result<Option<Bytes>, TieringError> {
+    let batches = stream.read(CHUNK_BYTES)?;
+    if let (Some(batches), Some(chroot)) = (&batches, chroot)
+        && let Some(path) =
+            stream.find_znode(batches, |path, data, acl| is_secret(chroot, path, data, acl))?
+    {
+        // The message is shown to clients that may not read the znode, so only the log gets its path.
+        tracing::debug!(path, "the backup would contain this znode in clear text");
+        let message = "the znodes include credentials or restricted ACLs, and would be uploaded in clear text; set \
+                       remote.backup.encryption.key.file on all brokers, or remote.backup.unencrypted.allow=true";
+        return Err(RemoteError::Encryption(message.to_owned()).into());
+    }
+    Ok(batches)
 }

@@ -49,6 +49,7 @@ impl Container<'_> {
         let mut reading =
             Reading { cluster_id: self.get("CLUSTER_ID").map(str::to_owned), ..Reading::default() };
         let given = &mut reading.given;
+        given.is_container = true;
         let is_zookeeper = zookeeper::read(self, given)?;
         let is_kafka = kafka::read(self, given)?;
         for Variable { name, value, .. } in &mut given.variables {

@@ -145,6 +145,20 @@ fn a_secured_broker_does_not_expose_its_tree() {
 }
 
 #[test]
+fn the_image_opens_its_ports_unless_one_is_secured() {
+    let config = node(&[], "KAFKA_NUM_PARTITIONS=3").1;
+    let hosts =
+        [&config.zookeeper.client_port_address, &config.broker.listeners[0].host, &config.admin[0].host];
+    assert_eq!((hosts, config.port_notes.len()), ([&None; 3], 0));
+    let config = node(&[], "ZOO_CFG_EXTRA=enforce.auth.enabled=true~enforce.auth.schemes=digest").1;
+    assert!(listeners(&config).ends_with("CONTROLLER://localhost:2888"), "{}", listeners(&config));
+    assert_eq!(
+        (config.zookeeper.client_port_address, config.admin[0].host.as_deref()),
+        (None, Some("localhost"))
+    );
+}
+
+#[test]
 fn values_have_the_escapes_of_a_properties_file() {
     for (value, expected) in [
         ("a \\\n  b \\\r\n c;", "a b c;"),

@@ -51,25 +51,6 @@ fn without_configuration_there_is_one_node_with_its_data_in_the_working_director
 }
 
 #[test]
-fn only_a_start_without_configuration_is_restricted_to_localhost() {
-    let hosts = |config: &NodeConfig| {
-        let listeners = config.broker.listeners.iter().map(|listener| listener.host.clone());
-        listeners.chain([config.zookeeper.client_port_address.clone()]).collect::<Vec<_>>()
-    };
-    let (here, anywhere) = (Some("localhost".to_owned()), None);
-    assert_eq!(hosts(&loaded(&[], &[])), [here.clone(), here]);
-    let files = Files::new();
-    let joined = Address { host: "other.example".to_owned(), port: 9092 };
-    for configured in [
-        loaded(&[], &[("num.partitions", "3")]),
-        loaded(&[files.write("empty.properties", "")], &[]),
-        load(&SystemDisk, &[], &overrides(&[("node.id", "4")]), &[joined]).expect("it joins"),
-    ] {
-        assert_eq!(hosts(&configured), [anywhere.clone(), anywhere.clone()]);
-    }
-}
-
-#[test]
 fn both_files_in_either_order_mean_the_same() {
     let files = Files::new();
     let zoo = files.write("one", "clientPort=2191\ndataDir=/tmp/z\ntickTime=500\nmaxClientCnxns=7\n");

@@ -17,14 +17,15 @@ pub(super) fn binding(wanted: &AclCreation) -> Result<AclBinding, Failure> {
         pattern_type: PatternType::from_code(wanted.resource_pattern_type).map_err(invalid)?,
         name: wanted.resource_name.to_string(),
     };
-    pattern.check().map_err(invalid)?;
     let entry = AccessControlEntry {
         principal: wanted.principal.parse().map_err(invalid)?,
         host: wanted.host.to_string(),
         operation: AclOperation::from_code(wanted.operation).map_err(invalid)?,
         permission_type: AclPermissionType::from_code(wanted.permission_type).map_err(invalid)?,
     };
-    Ok(AclBinding { pattern, entry })
+    let binding = AclBinding { pattern, entry };
+    binding.check().map_err(invalid)?;
+    Ok(binding)
 }
 
 /// Builds an ACL filter from its wire fields: resource (type, name, pattern), grantee (principal, host) and access (operation,

@@ -495,11 +495,13 @@ async fn kafka_acls_are_kept_as_znodes_in_kafkas_layout() {
         AclCreation { principal: "ann".into(), ..ann.clone() },
         AclCreation { operation: 1, ..ann.clone() },
         AclCreation { resource_type: 4, ..ann.clone() },
+        AclCreation { host: "gateway.example".into(), ..ann.clone() },
+        AclCreation { principal: "Group:staff".into(), ..ann.clone() },
     ];
     let creations = bad.into_iter().chain([ann.clone(), bob, ann]).collect();
     let errors = admin.errors(3, CreateAclsRequest { creations }.into()).await;
-    assert_eq!(errors[..4], [ErrorCode::INVALID_REQUEST; 4]);
-    assert_eq!(errors[4..], [ErrorCode::NONE; 3]);
+    assert_eq!(errors[..6], [ErrorCode::INVALID_REQUEST; 6]);
+    assert_eq!(errors[6..], [ErrorCode::NONE; 3]);
     let written = data(path).await;
     let expected = r#"{"acls":[{"principal":"User:ann","permissionType":"Allow","host":"*","operation":"Read"}],"version":1}"#;
     assert_eq!(written.as_deref(), Some(expected));

@@ -14,7 +14,7 @@ const UNRESPONSIVE_MAX: Duration = Duration::from_secs(10);
 const CHECK_PROTOCOL: &str = "check that both nodes use the same security protocol on this listener and trust each other's certificates and accounts";
 const ALLOW_CLUSTER_ACTION: &str =
     "add this node's principal to super.users on all nodes, or allow it ClusterAction on the cluster";
-const ADD_SUPER_USER: &str = "add this node's principal to super.users on all nodes, and check that the address is that of the quorum listener";
+const ADD_SUPER_USER: &str = "add this node's principal to super.users on all nodes, and check that the address is that of the quorum listener; a standalone node needs one in controller.listener.names";
 
 /// The rejections of one lane.
 pub(super) struct Rejections {

@@ -4,6 +4,7 @@
 
 use std::fmt;
 
+use super::host::Host;
 use crate::principal::Principal;
 
 /// The code that matches every value in filters.
@@ -14,6 +15,9 @@ pub const CLUSTER_NAME: &str = "kafka-cluster";
 
 /// The name that means every resource of a type, in a literal pattern.
 pub const WILDCARD: &str = "*";
+
+/// The maximum length of a topic name.
+const TOPIC_NAME_MAX: usize = 249;
 
 /// An unknown enum code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -209,7 +213,7 @@ pub enum BadPattern {
 }
 
 impl ResourcePattern {
-    /// Validates the pattern. CreateAcls must call this.
+    /// Validates the pattern.
     ///
     /// # Errors
     /// [`BadPattern`].
@@ -229,7 +233,7 @@ impl ResourcePattern {
 pub struct AccessControlEntry {
     /// The principal; `User:*` matches all users.
     pub principal: Principal,
-    /// The address of the client, or `*`.
+    /// The address or the subnet of the client, or `*`.
     pub host: String,
     pub operation: AclOperation,
     /// Allow or Deny.
@@ -243,4 +247,67 @@ pub struct AclBinding {
     pub pattern: ResourcePattern,
     /// The entry that applies to them.
     pub entry: AccessControlEntry,
+}
+
+/// Why a Kafka ACL would match no request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum IneffectiveAcl {
+    /// The pattern is invalid.
+    #[error(transparent)]
+    Pattern(#[from] BadPattern),
+    /// No topic can have the name or the prefix.
+    #[error(
+        "{0:?} would match no topic; topic names have only letters, digits, '.', '_' and '-', and * is a wildcard only as a whole literal name"
+    )]
+    Topic(String),
+    /// No client can have the principal.
+    #[error("the principal {0} would match no client; use User:NAME, or User:* for all users")]
+    Principal(Principal),
+    /// The host is neither an address nor a subnet.
+    #[error("the host {0:?} would match no client; use an IP address, a subnet such as 192.0.2.0/24, or *")]
+    Host(String),
+    /// No request needs the operation on such a resource.
+    #[error("the operation {0} does not apply to a {1}")]
+    Operation(AclOperation, ResourceType),
+}
+
+impl AccessControlEntry {
+    /// Whether the host is a subnet.
+    pub fn has_subnet(&self) -> bool {
+        matches!(Host::parse(&self.host), Some(Host::Subnet(_)))
+    }
+}
+
+impl AclBinding {
+    /// Checks that the ACL can take effect. CreateAcls must call this, because an ignored Deny leaves access open.
+    ///
+    /// # Errors
+    /// [`IneffectiveAcl`].
+    pub fn check(&self) -> Result<(), IneffectiveAcl> {
+        let AclBinding { pattern, entry } = self;
+        pattern.check()?;
+        let (kind, name) = (pattern.resource_type, pattern.name.as_str());
+        let is_wildcard = name == WILDCARD && pattern.pattern_type == PatternType::Literal;
+        let is_topic_name = name.len() <= TOPIC_NAME_MAX
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+        // Delete on the cluster covers the deletion of any topic, although Kafka does not list it.
+        let unlisted = (kind == ResourceType::Cluster).then_some(&AclOperation::Delete);
+        let applies = |needed: &AclOperation| match entry.permission_type {
+            AclPermissionType::Allow => entry.operation.allows(*needed),
+            AclPermissionType::Deny => entry.operation.denies(*needed),
+        };
+        if kind == ResourceType::Topic && !is_wildcard && !is_topic_name {
+            Err(IneffectiveAcl::Topic(name.to_owned()))
+        } else if entry.principal.name().is_empty()
+            || entry.principal != Principal::user(entry.principal.name())
+        {
+            Err(IneffectiveAcl::Principal(entry.principal.clone()))
+        } else if Host::parse(&entry.host).is_none() {
+            Err(IneffectiveAcl::Host(entry.host.clone()))
+        } else if !kind.operations().iter().chain(unlisted).any(applies) {
+            Err(IneffectiveAcl::Operation(entry.operation, kind))
+        } else {
+            Ok(())
+        }
+    }
 }

@@ -7,6 +7,7 @@
 
 mod binding;
 mod filter;
+mod host;
 pub mod payload;
 
 use std::collections::BTreeMap;
@@ -15,8 +16,8 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 pub use binding::{
-    AccessControlEntry, AclBinding, AclOperation, AclPermissionType, BadPattern, CLUSTER_NAME, PatternType,
-    ResourcePattern, ResourceType, UnknownCode, WILDCARD,
+    AccessControlEntry, AclBinding, AclOperation, AclPermissionType, BadPattern, CLUSTER_NAME,
+    IneffectiveAcl, PatternType, ResourcePattern, ResourceType, UnknownCode, WILDCARD,
 };
 pub use filter::{AclBindingFilter, PatternFilter};
 
@@ -218,6 +219,5 @@ fn for_principal<'a>(
 
 /// Whether an entry's host matches this address. A host name never matches, as in Kafka.
 fn fits_host(wanted: &str, host: IpAddr) -> bool {
-    wanted == WILDCARD
-        || wanted.parse::<IpAddr>().is_ok_and(|wanted| wanted.to_canonical() == host.to_canonical())
+    wanted == WILDCARD || host::Host::parse(wanted).is_some_and(|wanted| wanted.contains(host))
 }

@@ -84,13 +84,21 @@ fn patterns_match_by_name_prefix_and_wildcard() {
 }
 
 #[test]
-fn hosts_are_addresses_however_they_are_written() {
+fn hosts_are_addresses_or_subnets_however_they_are_written() {
     for (written, host, wanted) in [
         ("0:0:0:0:0:0:0:1", "::1", true),
         ("::1", "::1", true),
         ("10.0.0.1", "::ffff:10.0.0.1", true),
         ("localhost", "127.0.0.1", false),
-        ("10.0.0.0/8", "10.0.0.1", false),
+        ("10.0.0.0/8", "10.0.0.1", true),
+        ("10.0.0.0/8", "11.0.0.0", false),
+        ("10.0.0.7/24", "10.0.0.0", true),
+        ("10.0.0.0/24", "::ffff:10.0.0.255", true),
+        ("10.0.0.1/32", "10.0.0.1", true),
+        ("0.0.0.0/0", "::1", false),
+        ("::/0", "10.0.0.1", false),
+        ("2001:db8::/32", "2001:db8:ffff::1", true),
+        ("2001:db8::/32", "2001:db9::1", false),
     ] {
         let authorizer =
             authorizer(&[(pattern(Topic, Literal, "t"), entry("User:ann", Allow, Read, written))]);
@@ -388,4 +396,37 @@ proptest! {
         let known: BTreeSet<AclBinding> = left.into_iter().map(|(pattern, entry)| AclBinding { pattern, entry }).collect();
         prop_assert!(authorizer.bindings(&AclBindingFilter::default()).eq(known.into_iter()));
     }
+}
+
+#[test]
+fn a_deny_for_a_subnet_overrides_an_allow_for_all_hosts() {
+    let acl = |permission, host| (pattern(Topic, Literal, "t"), entry("User:ann", permission, Write, host));
+    let authorizer = authorizer(&[acl(Allow, "*"), acl(Deny, "127.0.0.0/8")]);
+    let may_write = |host| authorizer.is_allowed(&user_subject("ann"), at(host), Write, Topic, "t");
+    assert_eq!((may_write("127.0.0.1"), may_write("192.0.2.1")), (false, true));
+}
+
+#[test]
+fn an_acl_that_can_match_no_request_is_invalid() {
+    let is_valid = |pattern, entry| AclBinding { pattern, entry }.check().is_ok();
+    let (orders, deny) = (|| pattern(Topic, Literal, "orders"), || entry("User:ann", Deny, Read, "*"));
+    for host in ["*", "::1", "10.0.0.0/8", "2001:db8::/32"] {
+        assert!(is_valid(orders(), entry("User:ann", Deny, Read, host)), "{host}");
+    }
+    for host in ["", "localhost", "10.0.0.*", "10.0.0.0/33", "10.0/8", "[::1]", "::ffff:10.0.0.0/104", " ::1"]
+    {
+        assert!(!is_valid(orders(), entry("User:ann", Deny, Read, host)), "{host}");
+    }
+    for principal in ["Group:staff", "user:ann", "User:"] {
+        assert!(!is_valid(orders(), entry(principal, Deny, Read, "*")), "{principal}");
+    }
+    assert!(
+        is_valid(pattern(Topic, Literal, "*"), deny()) && is_valid(pattern(Group, Literal, "a*"), deny())
+    );
+    assert!(
+        !is_valid(pattern(Topic, Literal, "orders*"), deny())
+            && !is_valid(pattern(Topic, Prefixed, "*"), deny())
+    );
+    assert!(!is_valid(pattern(Group, Literal, "g"), entry("User:ann", Deny, Write, "*")));
+    assert!(is_valid(pattern(Cluster, Literal, "kafka-cluster"), entry("User:ann", Deny, Delete, "*")));
 }

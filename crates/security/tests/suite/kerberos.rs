@@ -126,6 +126,19 @@ fn a_client_gets_its_tickets_identity_once_it_selects_no_security_layer() {
     assert_eq!(login.proof, Proof::Kerberos { name: "ann".to_owned(), principal: "ann@OURS.ORG".to_owned() });
 }
 
+/// CVE-2026-100252 of Apache ZooKeeper.
+#[test]
+fn a_principal_that_no_rule_maps_cannot_choose_its_identity() {
+    let naming = Naming::ZooKeeper { rules: rules("DEFAULT"), keeps_host: false, keeps_realm: false };
+    let mut server = GssapiServer::new(&Kerberos { service: Arc::new(Library), naming: Arc::new(naming) });
+    server.step(b"ticket:eve@ELSE").expect("a valid ticket");
+    let Ok(Step::Done(login)) = server.step(b"!\x01\0\0\0super") else { panic!("the exchange ends") };
+    assert_eq!(
+        login.proof,
+        Proof::Kerberos { name: "eve@ELSE".to_owned(), principal: "eve@ELSE".to_owned() }
+    );
+}
+
 #[test]
 fn a_kerberos_exchange_can_fail_at_any_step_and_stays_failed() {
     let (ticket, long) = (b"ticket:ann@OURS.ORG", [b"ticket:".as_slice(), &[b'a'; 200_000]].concat());

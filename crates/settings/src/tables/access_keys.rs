@@ -53,7 +53,6 @@ pub(crate) const OPEN_IF_EMPTY: &[&str] = &[
     "admin.serverPort",
     "admin.snapshot.enabled",
     "ensembleAuthName",
-    "fips-mode",
     "max.connections.per.ip.overrides",
     "metricsProvider.httpHost",
     "sasl.kerberos.principal.to.local.rules",

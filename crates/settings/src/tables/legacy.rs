@@ -102,7 +102,7 @@ server_rows! { LEGACY, OlderKafka, WhenSet, Acts;
         Differs("The older name of broker.session.timeout.ms, which takes precedence if both are set.");
     "zookeeper.set.acl", Boolean, Some("false"), Any, ReadOnly,
         "Whether Kafka's znodes are world-readable but writable only by nodes. Znodes with passwords are then readable only by nodes.",
-        Differs("Configuring an authorizer has the same effect.");
+        Differs("It is always on with an authorizer, or with a client listener that requires SASL or a certificate.");
     "zookeeper.ssl.cipher.suites", List, None, Any, ReadOnly,
         "The cipher suites for TLS to ZooKeeper.",
         Nothing(TREE_INSIDE);

@@ -86,7 +86,8 @@ server_rows! { BUCKET, Zoolog, WhenSet, Acts;
     "remote.backup.retention.ms", Long, Some("86400000"), AtLeast(0), ReadOnly,
         "How long a backup is kept after a newer full backup has replaced it, in milliseconds.";
     "remote.backup.unencrypted.allow", Boolean, Some("false"), Any, ClusterWide,
-        "Whether a node without remote.backup.encryption.key.file writes backups although the cluster has encrypted ones.";
+        "Whether a node without remote.backup.encryption.key.file writes backups that contain credentials or \
+         restricted znodes, or although the cluster has encrypted ones.";
     "remote.log.delete.delay.ms", Long, Some("900000"), AtLeast(0), ReadOnly,
         "How long the objects of deleted records stay in the bucket, in milliseconds.";
     "remote.log.reader.cache.bytes", Long, Some("268435456"), AtLeast(1), ReadOnly,

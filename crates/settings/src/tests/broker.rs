@@ -231,6 +231,25 @@ fn broker_settings_that_contradict() {
 }
 
 #[test]
+fn a_client_listener_that_authenticates_protects_kafkas_znodes() {
+    let protects = |clients: &str, quorum: &str, more: (&str, &str)| {
+        let map = format!("CLIENTS:{clients},CONTROLLER:{quorum}");
+        let config = broker(&[
+            ("listeners", "CLIENTS://:9092,CONTROLLER://:9093"),
+            ("listener.security.protocol.map", &map),
+            ("controller.listener.names", "CONTROLLER"),
+            ("inter.broker.listener.name", "CLIENTS"),
+            more,
+        ]);
+        config.access.protects_znodes
+    };
+    assert!(protects("SASL_PLAINTEXT", "PLAINTEXT", ("zookeeper.set.acl", "false")));
+    assert!(protects("SSL", "PLAINTEXT", ("listener.name.clients.ssl.client.auth", "required")));
+    assert!(!protects("SSL", "PLAINTEXT", ("ssl.client.auth", "requested")));
+    assert!(!protects("PLAINTEXT", "SASL_SSL", ("ssl.client.auth", "required")));
+}
+
+#[test]
 fn an_authorizer_without_super_users_is_warned_about() {
     let class = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     let warnings = |pairs: &[(&str, &str)]| {

@@ -361,6 +361,22 @@ mod restore_errors {
     }
 }
 
+/// CVE-2026-115448 of Apache ZooKeeper. One stack frame for each level would overflow this stack.
+#[test]
+fn a_deep_tree_needs_no_deep_stack() {
+    const DEPTH: usize = 2_000;
+    let test = || {
+        let (mut bench, mut deepest) = (Bench::new(), String::new());
+        for _ in 0..DEPTH {
+            deepest += "/a";
+            bench.create(&deepest);
+        }
+        let restarted = restored(images_of(&mut bench.tree), bench.tree.last_zxid());
+        assert_eq!(restarted.all_children_count("/a"), Some(DEPTH - 1));
+    };
+    std::thread::Builder::new().stack_size(64 << 10).spawn(test).expect("a thread").join().expect("no panic");
+}
+
 #[test]
 fn a_dropped_snapshot_is_cleaned_up() {
     let mut bench = Bench::new();

@@ -1,4 +1,5 @@
 //! Tests of the front end over real sockets, with a node in a temporary directory, raw frames, and one third-party client.
+mod advisories;
 mod auditing;
 mod four_letter;
 mod hostile;

@@ -144,6 +144,7 @@ async fn zk_3_2_a_multi_read_of_writes_returns_an_empty_body() {
     node.stop().await;
 }
 
+/// CVE-2026-100302.
 #[tokio::test]
 async fn a_multi_read_that_repeats_a_large_znode_many_times_is_rejected() {
     let node = node().await;

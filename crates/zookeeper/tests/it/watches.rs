@@ -196,6 +196,7 @@ async fn zk_3_13_set_watches_sends_missed_events_and_sets_the_rest() {
     node.stop().await;
 }
 
+/// CVE-2026-59739.
 #[tokio::test]
 async fn zk_3_13_set_watches_sends_no_event_for_an_unreadable_znode() {
     let node = node().await;

@@ -2,6 +2,7 @@
 //!
 //! Every test has its own directory, uses free ports, and stops the process that it started. Timeouts only guard against hangs;
 //! no test measures time.
+mod advisories;
 mod auditing;
 mod cluster;
 mod configuration;

@@ -22,7 +22,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// The address that simulated remote clients report. Nothing connects to it.
-const REMOTE: ([u8; 4], u16) = ([192, 0, 2, 9], 1);
+pub(super) const REMOTE: ([u8; 4], u16) = ([192, 0, 2, 9], 1);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Client {
@@ -249,7 +249,7 @@ impl Client {
     }
 }
 
-fn frame(request: &Request, version: i16) -> Bytes {
+pub(super) fn frame(request: &Request, version: i16) -> Bytes {
     let header = RequestHeader { api: request.api(), version, correlation_id: 1, client_id: None };
     request.to_frame(&header).expect("a valid request").concat().into()
 }

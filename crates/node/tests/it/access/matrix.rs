@@ -80,6 +80,7 @@ const PUBLIC_COMMANDS: &str = "\
     set_trace_mask system_properties voting_view watch_summary zabstate";
 const LINK_SOURCE_ROW: &str =
     "Cluster link: start, check and update, which read a file and connect to a source";
+const KAFKA_ZNODES_ROW: &str = "Create or delete Kafka's znodes";
 const PUBLIC_ROW: &str = "Health checks, other commands, console assets and login";
 /// The rows that `standalone` checks, because they need other settings.
 const EXTERNAL_REGISTRY_ROW: &str = "Schemas of an external registry: console, `/sql`";
@@ -98,7 +99,7 @@ const ROWS: &[(&str, &[Probe])] = &[
         ],
     ),
     (
-        "Create or delete Kafka's znodes",
+        KAFKA_ZNODES_ROW,
         &[Create(COUNTER), Delete(COUNTER), Http(CONSOLE, "znode/create znode/delete", "/brokers")],
     ),
     (
@@ -643,15 +644,20 @@ async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
             }
             let outsider =
                 Client { is_remote: outsider.is_remote || title.starts_with("Remote"), ..outsider };
-            let permitted =
-                if ["SCRAM credentials", "History of SCRAM credentials", "Snapshot", LINK_SOURCE_ROW]
-                    .contains(&title)
-                    || DELETED_ROWS.contains(&title)
-                {
-                    privileged
-                } else {
-                    permitted
-                };
+            let permitted = if [
+                "SCRAM credentials",
+                "History of SCRAM credentials",
+                "Snapshot",
+                KAFKA_ZNODES_ROW,
+                LINK_SOURCE_ROW,
+            ]
+            .contains(&title)
+                || DELETED_ROWS.contains(&title)
+            {
+                privileged
+            } else {
+                permitted
+            };
             for &probe in probes {
                 match cells[column] {
                     cell @ ("yes" | "no") => target.assert(outsider, probe, cell == "yes").await,

@@ -1,10 +1,10 @@
 //! Access rules that need a setup outside the matrix.
-use super::clients::{Client, create, delete, is_authorized};
+use super::clients::{Client, REMOTE, create, delete, frame, is_authorized};
 use super::setups::Setup;
 use crate::http::with_http;
 use controller::layout::PROTECTED_ROOTS;
 use ensemble::{Chroot, ZNODES_TOPIC};
-use kafka_wire::{ErrorCode, Request, Response};
+use kafka_wire::{ApiKey, Bytes, ErrorCode, Request, Response};
 use testkit::node::{open_ensemble, serve_all, start};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,6 +76,17 @@ async fn a_secured_standalone_node_accepts_no_anonymous_quorum_requests() {
         let Some(Response::Envelope(response)) = response else { panic!("{response:?}") };
         assert_eq!(response.error_code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED, is_refused);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standalone_node_accepts_no_remote_peer_on_a_client_listener() {
+    let running = start(|_| {}).await;
+    let connection = running.node.kafka().in_process().connect(REMOTE.into(), "PLAINTEXT");
+    let request = frame(&Request::Envelope(Default::default()), 0);
+    let response = Bytes::from(connection.call(request.slice(4..)).await.expect("a response").concat());
+    let response = kafka_wire::decode_response(ApiKey::Envelope, 0, response.slice(4..)).expect("valid").1;
+    let Response::Envelope(response) = response else { panic!("{response:?}") };
+    assert_eq!(response.error_code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
 }
 
 #[tokio::test(flavor = "multi_thread")]

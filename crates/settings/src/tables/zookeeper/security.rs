@@ -118,8 +118,8 @@ zookeeper_rows! { TLS, Acts;
         "Whether clientPort also accepts TLS connections.",
         Acts;
     "fips-mode", ZooKeeperProperty, Boolean, Some("true"), Any,
-        "Whether quorum TLS may run without host name verification, as it does in ZooKeeper's FIPS mode.",
-        Differs("It does so only if ssl.quorum.hostnameVerification is unset and the node's certificate does not match its server.N entry. Algorithms are not affected.");
+        "Whether ZooKeeper uses only Java's own TLS trust managers and FIPS-approved SASL mechanisms.",
+        Nothing(TLS_INSIDE);
     "portUnification", ZooCfg, Boolean, Some("false"), Any,
         "Whether the quorum port accepts both TLS and plaintext connections.",
         Acts;
