@@ -3,7 +3,7 @@ import { generateKeyPairSync, sign } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:https";
 
-const { library, port, pem, clients, users, path = "", scopes = {}, response = {} } = JSON.parse(process.argv[2]);
+const { library, port, pem, clients, users, path = "", scopes = {}, response = {}, thin = [] } = JSON.parse(process.argv[2]);
 const { default: Provider } = await import(library);
 const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
 
@@ -45,19 +45,24 @@ provider.use(async (context, next) => {
   context.redirect(await provider.interactionResult(context.req, context.res, result));
 });
 
-// A user's entry overrides claims of the ID token, or removes them with null. With `keep_signature`, the token is not signed again.
-// `scopes` lists the claims that need a scope, and `response` overrides fields of the token response.
+// A user's entry overrides claims of the ID token and of UserInfo, or removes them with null. With `keep_signature`, the token is not signed
+// again, and `user_info` overrides claims of UserInfo only. `scopes` lists the claims that need a scope, `thin` those that only UserInfo has,
+// and `response` overrides fields of the token response.
+function changed(claims, changes, omitted = []) {
+  const withheld = Object.entries(scopes).flatMap(([scope, names]) => (requestedScopes.includes(scope) ? [] : names)).concat(omitted);
+  return Object.fromEntries(Object.entries({ ...claims, ...changes }).filter(([name, value]) => value !== null && !withheld.includes(name)));
+}
 provider.use(async (context, next) => {
   await next();
+  const user = context.path === "/me" && users[context.body?.sub];
+  if (user) context.body = changed(context.body, { ...user, ...user.user_info });
   if (!context.body?.id_token) return;
   const [header, payload, signature] = context.body.id_token.split(".");
   const claims = JSON.parse(Buffer.from(payload, "base64url"));
   const changes = users[claims.sub];
   if (!changes) return;
   Object.assign(context.body, response);
-  const withheld = Object.entries(scopes).flatMap(([scope, names]) => (requestedScopes.includes(scope) ? [] : names));
-  const sent = Object.entries({ ...claims, ...changes }).filter(([name, value]) => value !== null && !withheld.includes(name));
-  const signed = `${header}.${Buffer.from(JSON.stringify(Object.fromEntries(sent))).toString("base64url")}`;
+  const signed = `${header}.${Buffer.from(JSON.stringify(changed(claims, changes, thin))).toString("base64url")}`;
   context.body.id_token = `${signed}.${changes.keep_signature ? signature : sign("sha256", Buffer.from(signed), privateKey).toString("base64url")}`;
 });
 

@@ -19,6 +19,8 @@ class Imitation:
     scopes: dict[str, list[str]]
     # Further fields of the token response.
     response: Claims = field(default_factory=dict)
+    # The claims that only the UserInfo endpoint returns.
+    thin: list[str] = field(default_factory=list)
 
 
 OBJECT_ID = "6f1c2d3e-0a4b-4c5d-8e9f-102132435465"
@@ -39,14 +41,15 @@ IMITATIONS = {
         response={"expires_in": "3599", "ext_expires_in": "3599"},
     ),
     "Okta": Imitation(
-        # Next to an access token, the ID token has only some claims of each scope. `email_verified` is not among them.
         claims={
             "sub": "00u1a2b3c4d5", "ver": 1, "amr": ["pwd"], "idp": "00o9z8y7", "groups": ["Everyone", "platform"],
-            "name": "Ann", "preferred_username": "ann@example.com", "email": "ann@example.com", "email_verified": None,
+            "name": "Ann", "preferred_username": "ann@example.com", "email": "ann@example.com", "email_verified": True,
         },
         name="ann@example.com",
-        rejected=[({"groups": ["Everyone"]}, NOT_A_MEMBER)],
-        scopes={"profile": ["name", "preferred_username"], "email": ["email"], "groups": ["groups"]},
+        rejected=[({"groups": ["Everyone"]}, NOT_A_MEMBER), ({"user_info": {"sub": "other"}}, "belongs to another user")],
+        scopes={"profile": ["name", "preferred_username"], "email": ["email", "email_verified"], "groups": ["groups"]},
+        # Next to an access token, the ID token has only some claims of each scope.
+        thin=["groups", "email_verified"],
     ),
     "Google": Imitation(
         claims={

@@ -99,7 +99,8 @@ def example(heading, directory, console):
     imitation = IMITATIONS[heading]
     users = {"ann": imitation.claims} | {f"user{n}": imitation.claims | it for n, (it, _) in enumerate(imitation.rejected)}
     path = urlsplit(settings["admin.console.oidc.issuer"]).path
-    with provider(directory, console, [client], path, users=users, scopes=imitation.scopes, response=imitation.response) as found:
+    options = {"scopes": imitation.scopes, "response": imitation.response, "thin": imitation.thin}
+    with provider(directory, console, [client], path, users=users, **options) as found:
         yield settings | found
 
 

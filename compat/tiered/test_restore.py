@@ -126,7 +126,7 @@ def write_transactions(cluster: TieredCluster) -> None:
 
 
 def test_three_destroyed_nodes_are_restored(bucket: Bucket) -> None:
-    cluster = TieredCluster(bucket, settings=SETTINGS)
+    cluster = TieredCluster(bucket, settings={**SETTINGS, "remote.backup.unencrypted.allow": "true"})
     registry = cluster.nodes[1].settings["schema.registry.listeners"] = f"http://127.0.0.1:{ports.block(1)}"
     properties = cluster.folder / "registry.properties"
     properties.write_text("basic.auth.user.info=admin:admin-secret")

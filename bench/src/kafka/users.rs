@@ -36,6 +36,7 @@ pub(super) fn create(cluster: &Cluster) -> Result<()> {
         iterations: ITERATIONS as i32,
         salt: Bytes::from_static(SALT),
         salted_password: Bytes::copy_from_slice(&salted),
+        ..Default::default()
     };
     let request = AlterUserScramCredentialsRequest { deletions: Vec::new(), upsertions: vec![credential] };
     let response: AlterUserScramCredentialsResponse =

@@ -172,7 +172,13 @@ impl Caller {
         let proving = tokio::task::spawn_blocking(move || {
             let reaches = |address| self.authenticated().reaches(address);
             let kafka = kafka.and_then(|frontend| frontend.log_in(&name, &password, reaches));
-            let zookeeper = zookeeper.map(|frontend| frontend.log_in(&name, &password));
+            let zookeeper = zookeeper.map(|frontend| {
+                let mut pass = frontend.log_in(&name, &password);
+                if kafka.is_some() {
+                    frontend.add_stored_user(&mut pass, &name);
+                }
+                pass
+            });
             Login::new(name, kafka, zookeeper)
         });
         let login = proving.await.ok()?;
@@ -198,10 +204,14 @@ impl Caller {
                 return Ok(None);
             }
         }
-        let zookeeper = sources
-            .zookeeper
-            .as_ref()
-            .map(|it| it.internal_connector().resume_login(&name, &hashes.zookeeper));
+        let zookeeper =
+            sources.zookeeper.as_ref().map(zookeeper::Commands::internal_connector).map(|frontend| {
+                let mut pass = frontend.resume_login(&name, &hashes.zookeeper);
+                if kafka.is_some() {
+                    frontend.add_stored_user(&mut pass, &name);
+                }
+                pass
+            });
         Ok(Some(Login::new(name, kafka, zookeeper)))
     }
 

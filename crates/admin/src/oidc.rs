@@ -40,6 +40,9 @@ const CLOCK_SKEW_MS: i64 = 30_000;
 const CODE_BYTES_MAX: usize = 8 << 10;
 /// The length of 32 random bytes in base64url.
 const VERIFIER_BYTES: usize = 43;
+const EMAIL_VERIFIED_CLAIMS: [&str; 2] = ["email_verified", "xms_edov"];
+
+type Claims = Map<String, Value>;
 
 type Client = oauth2::Client<
     BasicErrorResponse,
@@ -98,6 +101,7 @@ struct Metadata {
     authorization_endpoint: AuthUrl,
     token_endpoint: TokenUrl,
     jwks_uri: String,
+    userinfo_endpoint: Option<String>,
     #[serde(default)]
     token_endpoint_auth_methods_supported: Vec<String>,
 }
@@ -209,13 +213,51 @@ impl Provider {
         })?;
         let keys = KeySet::parse(&self.get(&metadata.jwks_uri).await?)
             .map_err(|it| failure(&metadata.jwks_uri, &it))?;
-        self.user(&response.id_token, &keys, nonce.as_str(), world.clock.wall_ms())
-            .map_err(OidcError::Rejected)
+        let claims = self.validate(&response.id_token, &keys, nonce.as_str(), world.clock.wall_ms());
+        let mut claims = claims.map_err(OidcError::Rejected)?;
+        if let Some(url) = metadata.userinfo_endpoint.filter(|_| self.lacks_claims(&claims)) {
+            self.add_user_info(&url, &response.access_token, &mut claims).await?;
+        }
+        self.user(&claims).map_err(OidcError::Rejected)
     }
 
-    /// Validates an ID token (OpenID Connect Core 1.0, section 3.1.3.7) and applies the settings to its claims.
-    fn user(&self, token: &str, keys: &KeySet, nonce: &str, now_ms: i64) -> Result<User, String> {
-        let OidcConfig { client_id, username_claim, groups_claim, allowed_groups, .. } = &self.config;
+    /// Whether the settings need a claim that the ID token lacks. Okta leaves most claims to the UserInfo endpoint.
+    fn lacks_claims(&self, claims: &Claims) -> bool {
+        let OidcConfig { username_claim, groups_claim, allowed_groups, .. } = &self.config;
+        !claims.contains_key(username_claim)
+            || (!allowed_groups.is_empty() && !claims.contains_key(groups_claim))
+            || (username_claim == "email" && is_email_verified(claims).is_none())
+    }
+
+    /// Adds the claims of the UserInfo endpoint (OpenID Connect Core 1.0, section 5.3). Those of the ID token take precedence.
+    async fn add_user_info(
+        &self,
+        url: &str,
+        token: &AccessToken,
+        claims: &mut Claims,
+    ) -> Result<(), OidcError> {
+        let authorization = format!("Bearer {}", token.secret());
+        if authorization.contains(char::is_control) {
+            return Err(failure("the token response", &"its access token is invalid"));
+        }
+        let body = self.request("GET", url, &[("Authorization", &authorization)], "").await;
+        let mut info: Claims =
+            serde_json::from_slice(&body.map_err(|it| failure(url, &it))?).map_err(|it| failure(url, &it))?;
+        if info.get("sub") != claims.get("sub") {
+            return Err(OidcError::Rejected("the UserInfo response belongs to another user".to_owned()));
+        }
+        if claims.get("email").is_some_and(|email| info.get("email") != Some(email)) {
+            info.retain(|claim, _| !EMAIL_VERIFIED_CLAIMS.contains(&claim.as_str()));
+        }
+        for (claim, value) in info {
+            claims.entry(claim).or_insert(value);
+        }
+        Ok(())
+    }
+
+    /// Validates an ID token (OpenID Connect Core 1.0, section 3.1.3.7) and returns its claims.
+    fn validate(&self, token: &str, keys: &KeySet, nonce: &str, now_ms: i64) -> Result<Claims, String> {
+        let client_id = &self.config.client_id;
         let rules = TokenRules {
             subject_claim: "sub".to_owned(),
             scope_claim: String::new(),
@@ -238,8 +280,15 @@ impl Provider {
         if text("nonce") != Some(nonce) {
             return Err("the ID token belongs to another login".to_owned());
         }
+        Ok(claims)
+    }
+
+    /// Applies the settings to the claims of a user.
+    fn user(&self, claims: &Claims) -> Result<User, String> {
+        let OidcConfig { username_claim, groups_claim, allowed_groups, .. } = &self.config;
+        let text = |claim: &str| claims.get(claim).and_then(Value::as_str);
         let name = text(username_claim).filter(|it| !it.is_empty()).ok_or_else(|| {
-            format!("the ID token has no claim {username_claim}; check admin.console.oidc.username.claim")
+            format!("the provider has no claim {username_claim}; check admin.console.oidc.username.claim")
         })?;
         let is_email = text("email").is_some_and(|it| it.eq_ignore_ascii_case(name));
         let name = format!("{}{name}", self.config.username_prefix);
@@ -247,14 +296,14 @@ impl Provider {
         if name.contains(char::is_control) || name == Principal::anonymous().name() {
             return Err(format!("{name:?} is not a valid user name"));
         }
-        match is_email_verified(&claims) {
+        match is_email_verified(claims) {
             // Another claim has the same value where users register with their address as their name.
             Some(false) if is_email => {
                 return Err(format!("the provider has not verified the email address of {name}"));
             }
             None if username_claim == "email" => {
                 return Err(format!(
-                    "the ID token does not say that the email address of {name} is verified; make the provider send \
+                    "the provider does not say that the email address of {name} is verified; make it send \
                      email_verified or xms_edov, or change admin.console.oidc.username.claim"
                 ));
             }
@@ -266,7 +315,7 @@ impl Provider {
         if !self.admits(&user) {
             let hint = match claims.contains_key(groups_claim) {
                 true => String::new(),
-                false => format!("; the ID token has no claim {groups_claim}"),
+                false => format!("; the provider has no claim {groups_claim}"),
             };
             let name = user.name;
             return Err(format!(
@@ -373,10 +422,10 @@ impl<'c> oauth2::AsyncHttpClient<'c> for Provider {
 }
 
 /// Whether the provider has verified the `email` claim; `None` if it does not say. Entra ID has a claim of its own.
-fn is_email_verified(claims: &Map<String, Value>) -> Option<bool> {
+fn is_email_verified(claims: &Claims) -> Option<bool> {
     // Some providers send these claims as strings.
     let is_true = |value: &Value| value.as_bool().unwrap_or(value == "true" || value == "1");
-    let values = ["email_verified", "xms_edov"].into_iter().filter_map(|claim| claims.get(claim));
+    let values = EMAIL_VERIFIED_CLAIMS.into_iter().filter_map(|claim| claims.get(claim));
     values.map(is_true).reduce(|one, other| one && other)
 }
 

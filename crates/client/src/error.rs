@@ -120,7 +120,9 @@ fn explain(path: &str, code: jute::ErrorCode) -> &'static str {
         Code::Unimplemented => {
             "the operation is unsupported or disabled on the server (TTL znodes require extendedTypesEnabled=true)"
         }
-        Code::SessionClosedRequireSaslAuth => "the server requires SASL authentication",
+        Code::SessionClosedRequireSaslAuth => {
+            "the server requires SASL authentication (--user with --mechanism DIGEST-MD5)"
+        }
         Code::AuthFailed => "authentication failed",
         _ => "the server rejected the request",
     }

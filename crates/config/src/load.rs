@@ -119,13 +119,15 @@ impl Loading {
         let broker = self.broker(pairs.clone());
         let Some(broker) = broker.filter(|_| self.errors.is_empty()) else { return Err(self.errors) };
         self.check_quorum_host_name(&zoo.quorum, &zoo.members, id);
-        let (broker, cluster) = self.cluster(disk, &zoo, broker, pairs, id, zookeeper.client_port);
+        let (mut broker, cluster) = self.cluster(disk, &zoo, broker, pairs, id, zookeeper.client_port);
         self.tls(&zoo.tls, &mut zookeeper);
         self.https(&admin);
         self.check_oidc(&admin);
         let is_broker = frontends.kafka != PortSetting::Closed;
         admin.extend(self.schema_registry(&broker, is_broker, zookeeper.audits, zoo.trusts_localhost));
-        self.logins(&zoo, &broker, &mut zookeeper);
+        self.logins(&zoo, &broker, is_broker, &mut zookeeper);
+        broker.access.offers_digest_md5 =
+            frontends.zookeeper != PortSetting::Closed && zookeeper.stored_users.is_some();
         let jaas = self.kafka_logins(&zoo, &broker);
         let chroot = self.chroot(&zoo, &broker, zookeeper.client_port);
         let znodes_dir = self.znodes_dir(&zoo, &broker);

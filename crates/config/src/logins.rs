@@ -30,11 +30,19 @@ impl Loading {
         &mut self,
         zoo: &ZooSettings,
         broker: &BrokerConfig,
+        is_broker: bool,
         frontend: &mut ZooKeeperConfig,
     ) {
         let proofs = &zoo.proofs;
-        if let Err(reason) = self.zookeeper_sasl(proofs, frontend) {
+        // Whoever may create a user then has its identity on `__znodes` anyway. Beside an open Kafka port, anybody could.
+        let has_stored_users = is_broker && has_scram_clients(broker);
+        if let Err(reason) = self.zookeeper_sasl(proofs, has_stored_users, frontend) {
             self.refuse(reason);
+        }
+        let wants_sasl = proofs.wants_sasl || proofs.required.iter().flatten().any(|scheme| scheme == "sasl");
+        if has_stored_users && (frontend.logins.is_some() || (wants_sasl && frontend.kerberos.is_none())) {
+            frontend.logins.get_or_insert_default();
+            frontend.stored_users = Some(node::stored_digest_secret);
         }
         frontend.subjects = subject_rules(proofs, broker);
         let Some(required) = &proofs.required else { return };
@@ -48,7 +56,7 @@ impl Loading {
             if scheme == "sasl" && frontend.logins.is_none() && frontend.kerberos.is_none() {
                 // ZooKeeper also starts, and rejects these clients.
                 let text = format!(
-                    "SASL is required ({SCHEMES_KEY}, sessionRequireClientSASLAuth), but no ZooKeeper client can use it; list the users in the file that {JAAS_KEY} names"
+                    "SASL is required ({SCHEMES_KEY}, sessionRequireClientSASLAuth), but no ZooKeeper client can use it; enable SCRAM on a Kafka listener and run `zoolog user create`, or list the users in the file that {JAAS_KEY} names"
                 );
                 self.warnings.push(Diagnostic { origin: None, text });
             }
@@ -78,6 +86,7 @@ impl Loading {
     fn zookeeper_sasl(
         &mut self,
         proofs: &AuthenticationSettings,
+        has_stored_users: bool,
         frontend: &mut ZooKeeperConfig,
     ) -> Result<(), String> {
         let Some(source) = &proofs.jaas_file else { return Ok(()) };
@@ -93,7 +102,7 @@ impl Loading {
                 kerberos(module, proofs)
                     .map_err(|reason| format!("{JAAS_KEY}: section {section} uses Kerberos: {reason}"))?,
             );
-        } else if !has_users && (proofs.wants_sasl || !modules.is_empty()) {
+        } else if !has_users && !has_stored_users && (proofs.wants_sasl || !modules.is_empty()) {
             let text = format!(
                 "no ZooKeeper client can authenticate with SASL: {} has no section {section} with user_NAME options or a Krb5LoginModule",
                 source.path.display()
@@ -104,6 +113,16 @@ impl Loading {
             (has_users || (!modules.is_empty() && frontend.kerberos.is_none())).then_some(users);
         Ok(())
     }
+}
+
+/// Whether a listener for Kafka clients offers SCRAM.
+fn has_scram_clients(broker: &BrokerConfig) -> bool {
+    let for_clients =
+        broker.listeners.iter().filter(|it| !broker.controller_listener_names.contains(&it.name));
+    let mechanisms = |name: &str| broker.of_listener(name, "sasl.enabled.mechanisms");
+    let mut with_sasl =
+        for_clients.filter(|it| it.protocol.has_logins()).filter_map(|it| mechanisms(&it.name));
+    with_sasl.any(|names| names.to_string().contains("SCRAM-"))
 }
 
 /// Why no client can authenticate with a scheme.
@@ -195,6 +214,23 @@ mod tests {
         for (user, password) in [("admin", "s"), ("ann", "hidden-a"), ("bob", "hidden-b"), ("super", "new")] {
             assert!(users.fit(user, password), "{user}");
         }
+    }
+
+    #[test]
+    fn stored_users_need_sasl_on_the_zookeeper_port_and_scram_on_a_kafka_listener() {
+        let offers = |parts: &[&[(&str, &str)]]| {
+            let config = configured("", &parts.concat()).expect("it starts");
+            assert_eq!(config.zookeeper.stored_users.is_some(), config.broker.access.offers_digest_md5);
+            config.broker.access.offers_digest_md5
+        };
+        let required = [("sessionRequireClientSASLAuth", "true")];
+        let listener =
+            [("listeners", "SASL_PLAINTEXT://:9092"), ("inter.broker.listener.name", "SASL_PLAINTEXT")];
+        let scram = [("sasl.enabled.mechanisms", "SCRAM-SHA-512")];
+        assert!(offers(&[&required, &listener, &scram]));
+        assert!(!offers(&[&listener, &scram]));
+        assert!(!offers(&[&required, &listener, &[("sasl.enabled.mechanisms", "PLAIN")]]));
+        assert!(!offers(&[&required, &[("listeners", "PLAINTEXT://:9092")], &scram]));
     }
 
     #[test]

@@ -221,7 +221,12 @@ impl Reading {
                 skip_acl: settings.skip_acl == "yes",
                 enforce_quota: settings.enforce_quota,
                 unused_container_ms: settings.unused_container_ms,
-                sasl: wants_sasl || settings.jaas_file.is_some() || settings.oidc_issuer.is_some(),
+                sasl: wants_sasl
+                    || settings.requires_sasl
+                    || settings.enforces_schemes
+                        && settings.enforced_schemes.iter().flatten().any(|it| it == "sasl")
+                    || settings.jaas_file.is_some()
+                    || settings.oidc_issuer.is_some(),
                 x509: has_provider(".X509AuthenticationProvider")
                     || settings.unifies_ports
                     || settings.secure_client_port.is_some(),

@@ -127,3 +127,8 @@ pub(crate) async fn tidy(ensemble: &Ensemble) {
 async fn write(ensemble: &Ensemble, op: Op) -> Result<(), Refusal> {
     ensemble.write(None, &[AuthId::superuser()], Request::Op(op)).await.map(|_| ())
 }
+
+/// The DIGEST-MD5 secret of a user that is stored in Kafka's metadata, for the ZooKeeper port.
+pub fn stored_digest_secret(tree: &tree::Tree, user: &str) -> Option<security::sasl::DigestSecret> {
+    controller::admin::digest_secret(tree, &takeover::recorded_kafka_chroot(tree).ok()??, user)
+}

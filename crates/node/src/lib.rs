@@ -47,6 +47,7 @@ pub use check::{check_authentication, check_directories};
 pub use controller::ClusterLevel;
 pub use data_dirs::{DirectoryError, number_in};
 pub use ensemble::{DataSummary, Preloaded, Timeline, TimelineCause};
+pub use kafka_chroot::stored_digest_secret;
 pub use migration::{Export, directories_of};
 pub use new_hosts::fence::{fence_old_server, unfence_old_server};
 pub use new_hosts::{OldEnsemble, follow_until_promoted};

@@ -19,6 +19,9 @@ pub struct AccessSettings {
     /// Whether nodes alone may write the znodes of Kafka's metadata: with an authorizer, a client listener that authenticates, or
     /// `zookeeper.set.acl`.
     pub protects_znodes: bool,
+    /// Whether the node's ZooKeeper port accepts stored users with DIGEST-MD5. It follows from keys of both protocols, so only the
+    /// configuration that the node starts with has it.
+    pub offers_digest_md5: bool,
     /// `allow.everyone.if.no.acl.found`
     pub allow_everyone_if_no_acl_found: bool,
     /// `super.users`: principals that bypass ACLs and may act as a node.
@@ -68,6 +71,7 @@ impl AccessSettings {
         Ok(AccessSettings {
             has_authorizer,
             protects_znodes,
+            offers_digest_md5: false,
             allow_everyone_if_no_acl_found,
             super_users,
             mapping,

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use jute::{AuthPacket, ErrorCode, OpCode};
 use security::Proof;
 use security::sasl::gssapi::GssapiServer;
-use security::sasl::{DigestMd5Server, RANDOM_BYTES, SaslError, Step};
+use security::sasl::{DigestMd5Server, DigestSecret, RANDOM_BYTES, SaslError, Step};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -52,11 +52,18 @@ impl Login {
     fn step(&mut self, message: &[u8], frontend: &Frontend) -> Result<Step, SaslError> {
         match self {
             Login::Digest(server) => {
-                server.step(message, frontend.config.logins.as_ref().ok_or(SaslError::Over)?)
+                let passwords = frontend.config.logins.as_ref().ok_or(SaslError::Over)?;
+                server.step_with(message, passwords, &|name| stored_secret(frontend, name))
             }
             Login::Gssapi(server) => server.step(message),
         }
     }
+}
+
+/// The secret of a user that is stored in the tree, if such users may authenticate.
+pub(crate) fn stored_secret(frontend: &Frontend, name: &str) -> Option<DigestSecret> {
+    let find = frontend.config.stored_users?;
+    frontend.ensemble.read(|view| find(view.tree(), name))
 }
 
 impl Authentication {
@@ -127,7 +134,7 @@ impl Authentication {
         let message = message.unwrap_or_default();
         let Some(mut login) = self.login.take().or_else(|| Login::begin(message, frontend).map(Box::new))
         else {
-            tracing::info!(%remote, "a client attempted SASL authentication, but no JAAS file is configured (java.security.auth.login.config)");
+            tracing::info!(%remote, "a client attempted SASL authentication, but it is not enabled (authProvider.N, java.security.auth.login.config)");
             // As in ZooKeeper, the session continues unauthenticated.
             return Read::Auth { identities: Vec::new(), body: Body::Token(None) };
         };

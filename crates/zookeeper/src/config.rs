@@ -6,11 +6,15 @@
 use crate::four_letter::Whitelist;
 use crate::throttle::ConnectionThrottle;
 use net::TlsOptions;
+use security::sasl::DigestSecret;
 use security::sasl::gssapi::Kerberos;
 use security::{Passwords, SubjectRules};
 
 /// The default of ZooKeeper's `clientPort`.
 pub const DEFAULT_CLIENT_PORT: u16 = 2181;
+
+/// Finds the secret of a user that is stored in the tree.
+pub type StoredUsers = fn(&tree::Tree, &str) -> Option<DigestSecret>;
 
 /// The front end's settings. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, Debug)]
@@ -64,6 +68,8 @@ pub struct ZooKeeperConfig {
     pub ensemble_names: Option<Vec<String>>,
     /// The users for SASL password authentication, from the `Server` section of the JAAS file. `None` disables it.
     pub logins: Option<Passwords>,
+    /// The users of `zoolog user create`, if they may authenticate too. Those in `logins` take precedence.
+    pub stored_users: Option<StoredUsers>,
     /// The Kerberos settings, if that section specifies a keytab.
     pub kerberos: Option<Kerberos>,
     /// `allowSaslFailedClients`: whether a client stays connected after failed SASL authentication.
@@ -138,6 +144,7 @@ impl Default for ZooKeeperConfig {
             digest_enabled: true,
             ensemble_names: None,
             logins: None,
+            stored_users: None,
             kerberos: None,
             keeps_failed_logins: false,
             required_schemes: Vec::new(),

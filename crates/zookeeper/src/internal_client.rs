@@ -153,6 +153,17 @@ impl InternalConnector {
         pass
     }
 
+    /// Adds SASL to the credentials of a user whose password the Kafka front end has verified, if that user is stored and could
+    /// authenticate on the ZooKeeper port too.
+    pub fn add_stored_user(&self, pass: &mut Credentials, name: &str) {
+        let is_in_file = self.frontend.config.logins.as_ref().is_some_and(|known| known.get(name).is_some());
+        let is_stored = !is_in_file && crate::authentication::stored_secret(&self.frontend, name).is_some();
+        if let Some(sasl) = is_stored.then(|| self.verified_user(name)).flatten() {
+            pass.identities.extend(sasl.identities);
+            pass.schemes.extend(sasl.schemes);
+        }
+    }
+
     /// The credentials of a user whom the caller has authenticated, as if with SASL.
     pub fn verified_user(&self, name: &str) -> Option<Credentials> {
         let subject = self.frontend.config.subjects.subject(&Proof::Sasl { name: name.to_owned() }).ok()?;

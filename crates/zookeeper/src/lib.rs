@@ -41,7 +41,7 @@ mod writes;
 
 pub use client_port::ClientPort;
 pub use commands::Commands;
-pub use config::{DEFAULT_CLIENT_PORT, QuorumView, SecurePort, ZooKeeperConfig};
+pub use config::{DEFAULT_CLIENT_PORT, QuorumView, SecurePort, StoredUsers, ZooKeeperConfig};
 pub use four_letter::{Whitelist, four_letter_commands, java_date, open_files};
 pub use frontend::{InProcess, RunningFrontend, VERSION, open, open_without_ports};
 pub use internal_client::{

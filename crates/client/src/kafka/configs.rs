@@ -116,9 +116,19 @@ impl BrokerClient<'_> {
         of: Resource<'_>,
         include_documentation: bool,
     ) -> Result<Vec<Setting>, Error> {
+        self.selected_settings(of, None, include_documentation).await
+    }
+
+    /// The same for these keys, or for all.
+    pub(crate) async fn selected_settings(
+        &self,
+        of: Resource<'_>,
+        keys: Option<&[&str]>,
+        include_documentation: bool,
+    ) -> Result<Vec<Setting>, Error> {
         let (resource_type, resource_name) = of.on_wire();
-        let resources =
-            vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
+        let configuration_keys = keys.map(|keys| keys.iter().map(|key| Str::from(*key)).collect());
+        let resources = vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys }];
         let request = DescribeConfigsRequest { resources, include_documentation, ..Default::default() };
         let found = only(self.call(&request).await?.results, of)?;
         of.check(found.error_code, found.error_message.as_ref())?;

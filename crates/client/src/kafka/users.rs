@@ -1,14 +1,15 @@
 //! Lists, sets and deletes SCRAM credentials (KIP-554).
 //!
-//! Invariant: only the salted password is sent.
+//! Invariant: only the salted password is sent, and the weaker secret of DIGEST-MD5 only to a cluster that offers that mechanism.
 use super::{BrokerClient, check, only};
 use crate::Error;
 use base::{Random as _, SystemRandom};
 use kafka_wire::messages::alter_user_scram_credentials::{ScramCredentialDeletion, ScramCredentialUpsertion};
+use kafka_wire::messages::describe_user_scram_credentials::UserName;
 use kafka_wire::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use kafka_wire::{Bytes, ErrorCode};
-use security::sasl::ScramMechanism;
 use security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential};
+use security::sasl::{DigestSecret, ScramMechanism};
 
 /// The credential of one user for one mechanism.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -57,12 +58,19 @@ impl BrokerClient<'_> {
         SystemRandom.fill(&mut random);
         // A salt in any other format than that of unknown users would reveal that this user exists.
         let salt = ScramCredential::mock_salt(*mechanism, name, &random);
+        let describe =
+            DescribeUserScramCredentialsRequest { users: Some(vec![UserName { name: name.into() }]) };
+        let digest_md5_secret = match self.call(&describe).await?.offers_digest_md5 {
+            true => Bytes::copy_from_slice(DigestSecret::new(name, password).expose()),
+            false => Bytes::new(),
+        };
         let upsertions = vec![ScramCredentialUpsertion {
             name: name.into(),
             mechanism: mechanism.code(),
             iterations: iterations.cast_signed(),
             salted_password: mechanism.salted_password(password, &salt, *iterations).into(),
             salt: Bytes::from(salt),
+            digest_md5_secret,
         }];
         self.alter_user(name, AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() }).await
     }

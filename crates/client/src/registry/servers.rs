@@ -71,16 +71,21 @@ impl Servers {
     /// Returns `None` if the brokers have no registry, or do not show their settings to this client.
     pub(super) async fn discover(kafka: &Kafka, properties: &Properties) -> Result<Option<Servers>, Error> {
         let (mut urls, mut failure, mut has_response) = (Vec::new(), None, false);
+        // A request for only these keys needs no permission.
+        let keys = ["schema.registry.listeners", "schema.registry.url"];
         for broker in kafka.cluster_with(&[]).await?.brokers.into_iter().take(DISCOVERED_MAX) {
             let client = kafka.clone().with_timeout(DISCOVERY_TIMEOUT);
-            let settings =
-                match client.at(broker.address.clone()).settings(Resource::Broker(broker.id), false).await {
-                    Ok(settings) => settings,
-                    Err(error) => {
-                        failure = Some(error).filter(Error::is_retriable);
-                        continue;
-                    }
-                };
+            let settings = match client
+                .at(broker.address.clone())
+                .selected_settings(Resource::Broker(broker.id), Some(&keys), false)
+                .await
+            {
+                Ok(settings) => settings,
+                Err(error) => {
+                    failure = Some(error).filter(Error::is_retriable);
+                    continue;
+                }
+            };
             has_response = true;
             let value =
                 |key| settings.iter().find(|it| it.key == key)?.value.as_deref().filter(|it| !it.is_empty());

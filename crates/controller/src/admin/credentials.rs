@@ -5,16 +5,17 @@
 //! Tested in `crates/kafka/tests/it/credentials.rs`.
 use super::AdminError;
 use super::configs::notification;
+use crate::config::ConfigMap;
 use crate::controller::Controller;
 use crate::fenced_writes::set_if_unchanged;
 use crate::layout::{self, ConfigEntity, UsersSecret};
 use crate::reconcile::create_protected;
 use base::Random;
-use ensemble::{Coordinator, CoordinatorError, Write};
-use security::sasl::ScramMechanism;
+use ensemble::{Chroot, Coordinator, CoordinatorError, Write};
 use security::sasl::scram::ScramCredential;
+use security::sasl::{DigestSecret, ScramMechanism};
 use std::fmt::Write as _;
-use tree::{AclList, TreeError};
+use tree::{AclList, Tree, TreeError};
 
 /// The length in bytes of the secret from which unknown users' salts are derived.
 const SECRET_BYTES: usize = 32;
@@ -22,8 +23,25 @@ const SECRET_BYTES: usize = 32;
 /// A change of a user's credentials: the mechanism with its new credential, or with none.
 pub type CredentialChange = (ScramMechanism, Option<ScramCredential>);
 
+/// The DIGEST-MD5 secret of a stored user. The ZooKeeper port reads it from the tree, so that it needs no running broker.
+pub fn digest_secret(tree: &Tree, chroot: &Chroot, user: &str) -> Option<DigestSecret> {
+    let path = layout::config_path(&format!("users/{}", layout::sanitized(user)));
+    let data = tree.get(&chroot.full(&path))?.data()?;
+    let ConfigEntity { config, .. } = layout::decode("settings", &path, data).ok()?;
+    DigestSecret::parse(config.get(DigestSecret::KEY)?, &scram_credentials(&config))
+}
+
+fn scram_credentials(config: &ConfigMap) -> String {
+    ScramMechanism::ALL.map(|mechanism| config.get(mechanism.name()).map_or("", String::as_str)).join(";")
+}
+
 impl Controller {
-    /// Changes credentials of a user, all of them or none.
+    /// Whether users get a DIGEST-MD5 secret beside their SCRAM credentials.
+    pub fn offers_digest_md5(&self) -> bool {
+        self.shared.options.config.access.offers_digest_md5
+    }
+
+    /// Changes credentials of a user, all of them or none. The user's DIGEST-MD5 secret is replaced with `digest` or removed.
     ///
     /// # Errors
     /// [`AdminError::UnknownCredential`] if a credential to be deleted does not exist.
@@ -31,6 +49,7 @@ impl Controller {
         &self,
         user: &str,
         changes: &[CredentialChange],
+        digest: Option<DigestSecret>,
         timeout_ms: u64,
     ) -> Result<(), AdminError> {
         let coordinator = self.coordinator()?;
@@ -62,6 +81,12 @@ impl Controller {
                     return Err(AdminError::UnknownCredential);
                 }
             }
+            match digest.filter(|_| self.offers_digest_md5()) {
+                Some(secret) => {
+                    config.insert(DigestSecret::KEY.to_owned(), secret.to_text(&scram_credentials(&config)))
+                }
+                None => config.remove(DigestSecret::KEY),
+            };
             let data = layout::encode(&ConfigEntity { version: 1, config });
             let mut writes = match stat {
                 Some(stat) => {

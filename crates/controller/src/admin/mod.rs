@@ -21,8 +21,8 @@ mod tokens;
 mod topics;
 
 pub use configs::{ConfigChanges, ConfigResource};
-pub use credentials::CredentialChange;
 pub(crate) use credentials::protect_user_znodes;
+pub use credentials::{CredentialChange, digest_secret};
 pub use elections::{ElectionKind, ElectionResult};
 pub use features::FeatureUpdate;
 pub use names::{collide, validate_topic_name};

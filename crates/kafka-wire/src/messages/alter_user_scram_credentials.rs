@@ -20,6 +20,7 @@ messages! {
         iterations: i32 [0+];
         salt: Bytes [0+];
         salted_password: Bytes [0+];
+        digest_md5_secret: Bytes [0+] tag 10000 [0+];
     }
 
     AlterUserScramCredentialsResponse [0] flexible [0+] {

@@ -17,6 +17,7 @@ messages! {
         error_code: ErrorCode [0+];
         error_message: Option<Str> [0+] null[0+];
         results: Vec<DescribeUserScramCredentialsResult> [0+];
+        offers_digest_md5: bool [0+] tag 10000 [0+];
     }
 
     DescribeUserScramCredentialsResult {

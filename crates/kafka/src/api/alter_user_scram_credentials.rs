@@ -1,7 +1,7 @@
 //! AlterUserScramCredentials: changes SCRAM credentials (KIP-554). The client sends salted passwords, and the broker derives the
 //! keys.
 //!
-//! The changes for one user are atomic.
+//! The changes for one user are atomic. Zoolog's client adds the secret for ZooKeeper's DIGEST-MD5 in a tagged field.
 use super::{Call, keep_first};
 use crate::errors::Failure;
 use controller::admin::CredentialChange;
@@ -11,8 +11,8 @@ use kafka_wire::messages::alter_user_scram_credentials::{
 };
 use kafka_wire::messages::{AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse};
 use kafka_wire::{ErrorCode, Str};
-use security::sasl::ScramMechanism;
 use security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential};
+use security::sasl::{DigestSecret, ScramMechanism};
 use std::collections::HashMap;
 
 /// How long to wait for a change to become visible on this node.
@@ -24,6 +24,7 @@ const IN_FLIGHT_MAX: usize = 16;
 #[derive(Default)]
 struct Wanted {
     changes: Vec<CredentialChange>,
+    digest: Option<DigestSecret>,
     failure: Option<Failure>,
 }
 
@@ -52,20 +53,21 @@ pub(super) async fn handle(
 ) -> AlterUserScramCredentialsResponse {
     let deletions = request.deletions.into_iter().map(|deletion| {
         let change = mechanism(deletion.mechanism).map(|mechanism| (mechanism, None));
-        (deletion.name, change)
+        (deletion.name, change, None)
     });
     let upsertions = request.upsertions.into_iter().map(|wanted| {
         let change = credential(&wanted);
-        (wanted.name, change)
+        (wanted.name, change, DigestSecret::from_bytes(&wanted.digest_md5_secret))
     });
     let mut users: Vec<(Str, Wanted)> = Vec::new();
     let mut places: HashMap<Str, usize> = HashMap::new();
-    for (name, change) in deletions.chain(upsertions) {
+    for (name, change, digest) in deletions.chain(upsertions) {
         let place = *places.entry(name.clone()).or_insert(users.len());
         if place == users.len() {
             users.push((name, Wanted::default()));
         }
         users[place].1.add(change);
+        users[place].1.digest = digest;
     }
     let altered = futures_util::stream::iter(users).map(|(user, wanted)| async move {
         let failure = alter(call, &user, wanted).await.err();
@@ -103,7 +105,12 @@ async fn alter(call: &Call<'_>, user: &str, wanted: Wanted) -> Result<(), Failur
     if let Some(failure) = wanted.failure {
         return Err(failure);
     }
-    Ok(call.frontend.node.controller.alter_credentials(user, &wanted.changes, TIMEOUT_MS).await?)
+    Ok(call
+        .frontend
+        .node
+        .controller
+        .alter_credentials(user, &wanted.changes, wanted.digest, TIMEOUT_MS)
+        .await?)
 }
 
 fn mechanism(code: i8) -> Result<ScramMechanism, Failure> {

@@ -1,5 +1,5 @@
 //! DescribeConfigs: every setting of a resource, with the source of its value.
-use super::config_resources::{self, BROKER_LOGGER};
+use super::config_resources::{self, BROKER, BROKER_LOGGER};
 use super::{Call, broker_loggers, keep_first};
 use crate::errors::Failure;
 use controller::config::ConfigEntry;
@@ -12,6 +12,9 @@ use security::authorizer::AclOperation;
 
 /// The maximum number of entries in one response, enough for more than ten thousand topics.
 const ENTRIES_MAX: usize = 500_000;
+
+/// The broker settings that tell where the schema registry is. Like the brokers' addresses, they need no permission.
+const PUBLIC_KEYS: [&str; 2] = ["schema.registry.listeners", "schema.registry.url"];
 
 pub(super) async fn handle(call: &Call<'_>, mut request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     keep_first(&mut request.resources, |resource| (resource.resource_type, resource.resource_name.clone()));
@@ -53,15 +56,16 @@ fn entries(
         let reason = format!("The response would exceed {ENTRIES_MAX} settings; request fewer resources.");
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, reason));
     }
-    let permissions = call.permissions();
-    config_resources::check(
-        &permissions,
-        AclOperation::DescribeConfigs,
-        wanted.resource_type,
-        &wanted.resource_name,
-    )?;
     let keys: Option<Vec<&str>> =
         wanted.configuration_keys.as_ref().map(|keys| keys.iter().map(|key| &**key).collect());
+    let is_public = wanted.resource_type == BROKER
+        && keys
+            .as_ref()
+            .is_some_and(|keys| !keys.is_empty() && keys.iter().all(|key| PUBLIC_KEYS.contains(key)));
+    if !is_public {
+        let (kind, name) = (wanted.resource_type, &wanted.resource_name);
+        config_resources::check(&call.permissions(), AclOperation::DescribeConfigs, kind, name)?;
+    }
     let name = &*wanted.resource_name;
     let entries = match wanted.resource_type {
         BROKER_LOGGER => broker_loggers::describe(call, name, keys.as_deref())?,

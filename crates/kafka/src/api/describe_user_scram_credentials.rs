@@ -25,7 +25,8 @@ pub(super) async fn handle(
         }
         false => of_users(&view.access, named),
     };
-    DescribeUserScramCredentialsResponse { results, ..Default::default() }
+    let offers_digest_md5 = call.frontend.node.controller.offers_digest_md5();
+    DescribeUserScramCredentialsResponse { results, offers_digest_md5, ..Default::default() }
 }
 
 pub(super) fn refused(

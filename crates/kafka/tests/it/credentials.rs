@@ -24,6 +24,7 @@ fn upsertion(name: &str, mechanism: i8, iterations: i32) -> ScramCredentialUpser
         iterations,
         salt: Bytes::from_static(b"salt"),
         salted_password: Bytes::from_static(&SALTED_PENCIL),
+        ..Default::default()
     }
 }
 

@@ -257,7 +257,7 @@ pub enum IneffectiveAcl {
     Pattern(#[from] BadPattern),
     /// No topic can have the name or the prefix.
     #[error(
-        "{0:?} would match no topic; topic names have only letters, digits, '.', '_' and '-', and * is a wildcard only as a whole literal name"
+        "{0:?} would match no topic; topic names have only letters, digits, '.', '_' and '-'. * is a wildcard only as a whole name; use a prefixed pattern"
     )]
     Topic(String),
     /// No client can have the principal.

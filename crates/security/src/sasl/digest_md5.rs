@@ -2,7 +2,9 @@
 //!
 //! MD5 is broken for many other purposes. Here, security depends on the password resisting an offline attack by an eavesdropper.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use md5::{Digest, Md5};
+use sha2::Sha256;
 use subtle::ConstantTimeEq;
 
 use super::{Login, RANDOM_BYTES, SaslError, Step, nonce};
@@ -18,6 +20,54 @@ const QUORUM_REALM: &str = "zk-quorum-sasl-md5";
 const QUORUM_DIGEST_URI: &str = "zookeeper-quorum/zk-quorum-sasl-md5";
 /// A nonce is used once, so this is always the count.
 const NONCE_COUNT: &str = "00000001";
+
+/// What a server needs to verify a user: the MD5 hash of the name, the realm and the password.
+///
+/// It is weaker than a SCRAM credential: it has no salt and no iterations, and whoever has it can authenticate.
+#[derive(Clone, Copy)]
+pub struct DigestSecret([u8; 16]);
+
+impl DigestSecret {
+    /// Its key in a user's configuration, beside those of the SCRAM credentials.
+    pub const KEY: &str = NAME;
+
+    /// The secret of a ZooKeeper client.
+    pub fn new(name: &str, password: &str) -> DigestSecret {
+        DigestSecret::in_realm(name, REALM, password)
+    }
+
+    fn in_realm(name: &str, realm: &str, password: &str) -> DigestSecret {
+        DigestSecret(
+            Md5::digest([&hashed_form(name), realm.as_bytes(), &hashed_form(password)].join(&b':')).into(),
+        )
+    }
+
+    /// `None` if the length is wrong.
+    pub fn from_bytes(bytes: &[u8]) -> Option<DigestSecret> {
+        bytes.try_into().ok().map(DigestSecret)
+    }
+
+    /// The hash.
+    pub fn expose(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// The stored form. It is valid only beside the same SCRAM credentials, so a password change by a tool or an older node that
+    /// does not know this secret revokes it too.
+    pub fn to_text(&self, scram_credentials: &str) -> String {
+        format!("secret={}{}", BASE64_STANDARD.encode(self.0), binding(scram_credentials))
+    }
+
+    /// Parses the stored form; `None` if it is invalid or belongs to other SCRAM credentials.
+    pub fn parse(text: &str, scram_credentials: &str) -> Option<DigestSecret> {
+        let secret = text.strip_prefix("secret=")?.strip_suffix(&binding(scram_credentials))?;
+        DigestSecret::from_bytes(&BASE64_STANDARD.decode(secret).ok()?)
+    }
+}
+
+fn binding(scram_credentials: &str) -> String {
+    format!(",scram_sha256={}", BASE64_STANDARD.encode(Sha256::digest(scram_credentials)))
+}
 
 /// One authentication exchange with a ZooKeeper client.
 #[derive(Debug)]
@@ -41,6 +91,23 @@ impl DigestMd5Server {
     /// # Errors
     /// Any of [`SaslError`] but [`SaslError::ServerNotProven`]. The exchange is over then.
     pub fn step(&mut self, message: &[u8], passwords: &Passwords) -> Result<Step, SaslError> {
+        self.step_with(message, passwords, &|_| None)
+    }
+
+    /// Like [`DigestMd5Server::step`], with the secrets of users that `passwords` does not list.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn step_with(
+        &mut self,
+        message: &[u8],
+        passwords: &Passwords,
+        stored: &dyn Fn(&str) -> Option<DigestSecret>,
+    ) -> Result<Step, SaslError> {
+        let secret_of = |name: &str| match passwords.get(name) {
+            Some(password) => Some(DigestSecret::new(name, password.expose())),
+            None => stored(name),
+        };
         match std::mem::replace(&mut self.0, State::Over) {
             State::First { nonce } if message.is_empty() => {
                 let challenge =
@@ -49,7 +116,7 @@ impl DigestMd5Server {
                 Ok(Step::Continue(challenge.into_bytes()))
             }
             State::First { .. } => Err(malformed("the initial response must be empty")),
-            State::Final { nonce } => Response::parse(message)?.check(&nonce, passwords).map(Step::Done),
+            State::Final { nonce } => Response::parse(message)?.check(&nonce, &secret_of).map(Step::Done),
             State::Over => Err(SaslError::Over),
         }
     }
@@ -74,7 +141,7 @@ impl QuorumDigestResponse {
         let nonce = Response::parse(challenge)?.nonce.and_then(|nonce| String::from_utf8(nonce).ok());
         let nonce = nonce.ok_or_else(|| malformed("the server's nonce is missing"))?;
         let (proof, rspauth) = proofs(
-            [name, QUORUM_REALM, password.expose()],
+            DigestSecret::in_realm(name, QUORUM_REALM, password.expose()),
             &nonce,
             cnonce.as_bytes(),
             QUORUM_DIGEST_URI.as_bytes(),
@@ -96,14 +163,13 @@ impl QuorumDigestResponse {
 
 /// The client's proof, and the server's final message.
 fn proofs(
-    [name, realm, password]: [&str; 3],
+    secret: DigestSecret,
     nonce: &str,
     cnonce: &[u8],
     uri: &[u8],
     authzid: Option<Vec<u8>>,
 ) -> (String, String) {
-    let user = [&hashed_form(name), realm.as_bytes(), &hashed_form(password)].join(&b':');
-    let mut session = [&Md5::digest(user)[..], nonce.as_bytes(), cnonce].join(&b':');
+    let mut session = [secret.expose(), nonce.as_bytes(), cnonce].join(&b':');
     if let Some(id) = authzid {
         session.push(b':');
         session.extend(id);
@@ -177,7 +243,11 @@ impl Response {
         Ok(response)
     }
 
-    fn check(self, nonce: &str, passwords: &Passwords) -> Result<Login, SaslError> {
+    fn check(
+        self,
+        nonce: &str,
+        secret_of: &dyn Fn(&str) -> Option<DigestSecret>,
+    ) -> Result<Login, SaslError> {
         let needed = |part: Option<Vec<u8>>, reason| {
             part.filter(|part| !part.is_empty()).ok_or_else(|| malformed(reason))
         };
@@ -213,9 +283,9 @@ impl Response {
             username.iter().map(|byte| char::from(*byte)).collect()
         };
 
-        let known = passwords.get(&name);
-        let password = known.map_or("", |password| password.expose());
-        let (expected, rspauth) = proofs([&name, REALM, password], nonce, &cnonce, &uri, self.authzid);
+        let known = secret_of(&name);
+        let secret = known.unwrap_or_else(|| DigestSecret::new(&name, ""));
+        let (expected, rspauth) = proofs(secret, nonce, &cnonce, &uri, self.authzid);
         let fits: bool = expected.as_bytes().ct_eq(&proof).into();
         if !fits || known.is_none() {
             return Err(SaslError::InvalidCredentials(NAME));

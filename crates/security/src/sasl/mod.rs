@@ -21,7 +21,7 @@ use std::str::FromStr;
 use crate::jwt::BadToken;
 use crate::subject::Proof;
 pub use client::SaslClient;
-pub use digest_md5::{DigestMd5Server, QuorumDigestResponse};
+pub use digest_md5::{DigestMd5Server, DigestSecret, QuorumDigestResponse};
 pub use scram::ScramMechanism;
 pub use server::{Accounts, SaslServer};
 

@@ -120,7 +120,12 @@ pub(crate) fn acl_binding(name: &str, principal: &str, host: &str, codes: [i8; 4
 impl fmt::Display for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_scram = |key: &&String| SCRAM_MECHANISMS.iter().any(|(_, name)| key == name);
-        let keys = || self.configs.values().flat_map(ConfigMap::keys);
+        let keys = || {
+            self.configs
+                .values()
+                .flat_map(ConfigMap::keys)
+                .filter(|key| *key != security::sasl::DigestSecret::KEY)
+        };
         let credentials = keys().filter(is_scram).count();
         write!(
             f,

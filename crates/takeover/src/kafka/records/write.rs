@@ -30,7 +30,8 @@ pub(in crate::kafka) fn encode(cluster: &Cluster) -> Decoded<Vec<Vec<u8>>> {
         all.extend(topic.partitions.iter().map(|(index, state)| partition(*index, id, state)));
     }
     for (entity, config) in &cluster.configs {
-        for (key, value) in config {
+        // Kafka has no use for the secret of ZooKeeper's DIGEST-MD5.
+        for (key, value) in config.iter().filter(|(key, _)| *key != security::sasl::DigestSecret::KEY) {
             all.push(
                 setting(entity, key, value).ok_or_else(|| format!("invalid {key} in /config/{entity}"))?,
             );
