@@ -1,5 +1,9 @@
 """`lock`."""
 
+import os
+import signal
+from pathlib import Path
+
 import pytest
 
 from harness.command import Zoolog
@@ -31,6 +35,27 @@ def test_the_command_is_stopped_if_the_lock_is_deleted(zoolog, kazoo, name):
         holder.line()
         kazoo.delete(f"/{name}", recursive=True)
         assert (holder.line(), holder.process.wait(60)) == ("stopped", 1)
+
+
+def is_running(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
+def test_the_command_and_its_subprocesses_are_killed_with_lock(zoolog, name):
+    with zoolog.start("lock", f"/{name}", "--", "sh", "-c", 'trap "" TERM; sleep 100 & echo $$ $!; wait') as holder:
+        pids = holder.line().split()
+        assert all(map(is_running, pids))
+        holder.process.kill()
+        wait_until(lambda: not any(map(is_running, pids)), what="the command to end")
+
+
+def test_a_command_that_exits_may_leave_a_daemon(zoolog, name):
+    pid = int(zoolog("lock", f"/{name}", "--", "sh", "-c", "sleep 100 >/dev/null 2>&1 & echo $!"))
+    assert is_running(pid)
+    os.kill(pid, signal.SIGKILL)
 
 
 @pytest.mark.long

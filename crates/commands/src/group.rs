@@ -58,9 +58,9 @@ enum Action {
 struct Seek {
     /// The group
     group: String,
-    /// The new position: start, end, an offset, -10, @2026-03-01T08:30, @-15m
-    #[arg(allow_negative_numbers = true, value_parser = Position::parse)]
-    place: Position,
+    /// The new position: start, end, an offset, +1 to skip one record, -10 for the last ten, @2026-03-01T08:30, @-15m
+    #[arg(allow_negative_numbers = true, value_parser = Place::parse)]
+    place: Place,
     /// The topics [default: all with committed offsets]
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
@@ -70,6 +70,24 @@ struct Seek {
     /// Shows the new offsets without committing them
     #[arg(long)]
     dry_run: bool,
+}
+
+/// Where `seek` moves a group.
+#[derive(Clone, Copy, Debug)]
+enum Place {
+    At(Position),
+    /// This many offsets after the committed one.
+    Forward(i64),
+}
+
+impl Place {
+    fn parse(text: &str) -> Result<Place, String> {
+        match text.parse() {
+            Ok(count) if text.starts_with('+') => Ok(Place::Forward(count)),
+            Err(_) if text.starts_with('+') => Err("expected a number of offsets after the +".to_owned()),
+            _ => Position::parse(text).map(Place::At),
+        }
+    }
 }
 
 impl Groups {
@@ -263,6 +281,12 @@ async fn ends_of(kafka: &Kafka, topic: &str) -> Result<BTreeMap<i32, i64>, clien
     kafka.offsets(topic, &led, OffsetSpec::End, Isolation::Uncommitted).await
 }
 
+fn no_offset(group: &str, place: &str) -> Failure {
+    Failure::Failed(format!(
+        "the group {group} has no committed offset in {place} to move forward from; specify an offset"
+    ))
+}
+
 impl Seek {
     async fn run(self, kafka: &Kafka) -> Result<Value, Failure> {
         let Seek { group, place, mut topics, partition: chosen, dry_run } = self;
@@ -287,11 +311,25 @@ impl Seek {
         let mut after = BTreeMap::new();
         for topic in topics {
             let partitions = position::partitions(kafka, &topic, &chosen).await?;
-            for (partition, rest) in place.find(kafka, &topic, &partitions, Isolation::Uncommitted).await? {
-                after.insert(
-                    (topic.clone(), partition),
-                    Committed { offset: rest.start, ..Committed::default() },
-                );
+            let position = if let Place::At(position) = place { position } else { Position::START };
+            for (partition, rest) in position.find(kafka, &topic, &partitions, Isolation::Uncommitted).await?
+            {
+                let key = (topic.clone(), partition);
+                let offset = match (place, before.get(&key).copied().flatten()) {
+                    (Place::At(_), _) => rest.start,
+                    // It never moves backwards, even from an offset beyond the end.
+                    (Place::Forward(count), Some(from)) => {
+                        from.saturating_add(count).min(rest.end).max(rest.start).max(from)
+                    }
+                    (Place::Forward(_), None) if chosen.is_empty() => continue,
+                    (Place::Forward(_), None) => {
+                        return Err(no_offset(&group, &format!("{topic}-{partition}")));
+                    }
+                };
+                after.insert(key, Committed { offset, ..Committed::default() });
+            }
+            if matches!(place, Place::Forward(_)) && !after.keys().any(|key| key.0 == topic) {
+                return Err(no_offset(&group, &topic));
             }
         }
         if !dry_run && is_share {

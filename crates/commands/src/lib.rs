@@ -28,6 +28,7 @@ mod link;
 mod link_report;
 mod link_verify;
 mod lock;
+mod lock_watchdog;
 mod loss;
 mod migration;
 mod node;

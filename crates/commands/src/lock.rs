@@ -1,9 +1,10 @@
 //! `lock`: runs a command while holding a lock, with ZooKeeper's recipe of ephemeral sequential znodes.
 //!
 //! Invariants: the lock is released only after the command has exited. If no server confirms the lock for half of the
-//! session timeout, the command is stopped, before the session can expire.
+//! session timeout, the command is stopped, before the session can expire. If this process is killed, so is the command.
 use crate::acl;
 use crate::failure::Failure;
+use crate::lock_watchdog::Watchdog;
 use crate::output::note;
 use crate::target::{Context, SECONDS_MAX};
 use crate::znodes::{create_parents, parse_path};
@@ -185,6 +186,21 @@ impl Lock {
         if has_group {
             command.process_group(0);
         }
+        let watchdog = Watchdog::start(&mut command, has_group).map_err(failed)?;
+        let result = self.supervise(command, has_group, session, signals, znode).await;
+        watchdog.cancel();
+        result
+    }
+
+    /// Runs the command until it exits, or is stopped because the lock is lost.
+    async fn supervise(
+        &self,
+        mut command: Command,
+        has_group: bool,
+        session: &mut Session,
+        signals: &mut Signals,
+        znode: &str,
+    ) -> Result<(), Failure> {
         let mut exits = unix::signal(SignalKind::child()).map_err(failed)?;
         let mut child = command.spawn().map_err(|error| {
             note(&format!("{} cannot be started: {error}", self.command[0].display()));

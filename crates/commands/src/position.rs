@@ -22,6 +22,9 @@ impl Position {
         let parsed = match (text, text.parse::<i64>()) {
             ("start" | "earliest" | "beginning", _) => Some(Position::START),
             ("end" | "latest", _) => Some(Position::BeforeEnd(0)),
+            _ if text.starts_with('+') => {
+                return Err("+N is relative to a committed offset, so only `group seek` accepts it; omit the + for an offset".to_owned());
+            }
             (_, Ok(count)) if text.starts_with('-') => count.checked_neg().map(Position::BeforeEnd),
             (_, Ok(offset)) => Some(Position::Offset(offset)),
             _ => text.strip_prefix('@').map(parse_time).transpose()?.map(Position::Time),
