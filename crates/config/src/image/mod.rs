@@ -7,11 +7,12 @@
 mod container;
 mod joining;
 mod kafka;
+mod log_dir;
 mod zookeeper;
 
 use crate::keys::is_known;
 use crate::sources::{ConfigSources, Variable};
-use container::{Container, VOLUME, unescape};
+use container::{Container, unescape};
 use net::Address;
 use std::path::{Path, PathBuf};
 
@@ -24,6 +25,8 @@ pub struct Reading {
     pub cluster_id: Option<String>,
     /// `KAFKA_ZOOKEEPER_CONNECT`.
     outside: Option<String>,
+    /// The default log directories that contain data.
+    used_log_dirs: Vec<String>,
 }
 
 /// Reads the variables of this process, and finds the cluster that they name. The arguments are those of the command line.
@@ -41,6 +44,7 @@ pub async fn read(
     reading.given.files.extend_from_slice(files);
     reading.given.overrides = overrides.to_vec();
     reading.given.join.extend_from_slice(join);
+    log_dir::check(&reading.used_log_dirs, &reading.given)?;
     Ok(reading)
 }
 
@@ -56,7 +60,9 @@ impl Container<'_> {
         }
         self.read_java_options(given);
         if !is_zookeeper || is_kafka {
-            given.defaults.push(("log.dir".to_owned(), self.path(VOLUME)));
+            reading.used_log_dirs = log_dir::used(self);
+            let dir = reading.used_log_dirs.first().cloned().unwrap_or_else(|| log_dir::for_new_node(self));
+            given.defaults.push(("log.dir".to_owned(), dir));
         }
         match (is_zookeeper, is_kafka) {
             (true, false) => given.is_no_broker = true,

@@ -212,3 +212,39 @@ fn a_password_file_has_a_size_limit() {
         error.is_some_and(|it| it.contains("KAFKA_SSL_KEY_CREDENTIALS") && it.contains("exceeds the limit"))
     );
 }
+
+#[test]
+fn the_default_directories_of_apache_kafka_are_used_if_they_are_mounted() {
+    const VOLUME: &str = "var/lib/kafka/data";
+    for dir in ["tmp/kafka-logs", "tmp/kraft-combined-logs"] {
+        let (data, empty) = (format!("{dir}/meta.properties"), format!("{dir}/lost+found/x"));
+        let own = format!("{VOLUME}/meta.properties");
+        for (files, expected) in [(vec![&data], dir), (vec![&empty], dir), (vec![&empty, &own], VOLUME)] {
+            for variables in ["", "KAFKA_NUM_PARTITIONS=3"] {
+                let files: Vec<_> =
+                    files.iter().map(|name| (name.as_str(), "version=1\nnode.id=1\n")).collect();
+                let (root, config) = node(&files, variables);
+                assert_eq!(config.log_dirs, [root.path().join(expected)], "{files:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn data_in_two_default_directories_stops_the_start_unless_one_is_configured() {
+    let check = |file: &str, variables: &str| {
+        let data = ["tmp/kafka-logs/meta.properties", "var/lib/kafka/data/meta.properties"];
+        let (_root, read) = reading(
+            &[(data[0], ""), (data[1], ""), ("mnt/shared/config/server.properties", file)],
+            variables,
+        );
+        let read = read.expect("it is read");
+        log_dir::check(&read.used_log_dirs, &read.given)
+    };
+    let error = check("", "").expect_err("either would hide the other's data");
+    assert!(
+        ["tmp/kafka-logs", "kafka/data", "KAFKA_LOG_DIRS"].iter().all(|it| error.contains(it)),
+        "{error}"
+    );
+    assert_eq!((check("log.dirs=/d", ""), check("", "KAFKA_LOG_DIRS=/d")), (Ok(()), Ok(())));
+}
