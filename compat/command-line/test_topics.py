@@ -152,6 +152,20 @@ def test_a_group_is_shown_moved_and_deleted(zoolog, servers, name, kind):
     zoolog.fails(3, "group", "delete", name, "--yes")
 
 
+def test_a_group_moves_forward_from_its_committed_offset(zoolog, name):
+    zoolog("topic", "create", name, "-p", 2)
+    zoolog("write", name, "-p", 0, *"abcde")
+    assert "no committed offset" in zoolog.fails(1, "group", "seek", name, "+1", name)
+    zoolog("group", "seek", name, 2, name, "-p", 0)
+    assert zoolog.json("group", "seek", name, "+1") == [{"topic": name, "partition": 0, "from": 2, "to": 3}]
+    assert "no committed offset" in zoolog.fails(1, "group", "seek", name, "+1", name, "-p", "0,1")
+    assert zoolog.json("group", "seek", name, "+9", name, "-p", 0) == [{"topic": name, "partition": 0, "from": 3, "to": 5}]
+    for words in (("read", name, "-o", "+1"), ("topic", "delete-records", name, "--before", "+1", "-p", 0, "--yes")):
+        assert "only `group seek`" in zoolog.fails(2, *words)
+    assert "internal topic" in zoolog.fails(1, "topic", "delete", name, "__consumer_offsets", "--yes")
+    assert zoolog.json("group", "show", name)["partitions"][0]["end"] == 5
+
+
 def test_settings_change_while_the_nodes_run(zoolog):
     node = zoolog.json("status", "--wait")["brokers"][0]
 

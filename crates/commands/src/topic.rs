@@ -133,6 +133,9 @@ impl Topics {
             Action::Delete { topics, confirmation } => {
                 let cluster =
                     kafka.cluster_with(&topics.iter().map(String::as_str).collect::<Vec<_>>()).await?;
+                if let Some(reason) = cluster.topics.iter().find_map(|topic| topic.deletion_refusal()) {
+                    return Err(Failure::Failed(reason));
+                }
                 if !confirmation.yes {
                     let mut losses = Vec::new();
                     for topic in &cluster.topics {

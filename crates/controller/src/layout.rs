@@ -69,7 +69,7 @@ pub const SHARED_ROOTS: [(&str, &[&str]); 5] = [
         &["balance", "delete_topics", "node_states", "preferred_replica_election", "reassign_partitions"],
     ),
     ("/brokers", &["ids", "remote", "seqid", "topics"]),
-    ("/cluster", &["id", "incarnations", "level", "link"]),
+    ("/cluster", &["id", "incarnations", "level", "link", "schema_ids"]),
     ("/config", &["brokers", "changes", "client-metrics", "clients", "groups", "ips", "topics", "users"]),
     (FEATURES, &[]),
 ];
@@ -127,6 +127,8 @@ pub const CLUSTER_ID: &str = "/cluster/id";
 pub const CLUSTER_LEVEL: &str = "/cluster/level";
 /// Parent of the records of each broker's last registration, by which a clean shutdown is recognized.
 pub const INCARNATIONS: &str = "/cluster/incarnations";
+/// Parent of the highest schema ID of each context of the schema registry.
+pub const SCHEMA_IDS: &str = "/cluster/schema_ids";
 /// The cluster link.
 pub const LINK: &str = "/cluster/link";
 /// Parent of the entries of linked topics.

@@ -26,12 +26,23 @@ const UNSUPPORTED: [&str; 6] = [
 const OUTLINES_MAX: usize = 1_000;
 const SPELLINGS_MAX: usize = 16;
 
+/// The IDs above which a new one is chosen, besides those in the state.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct IdFloor {
+    /// The highest ID that the tree records for the request's context. It is higher than the state's if the topic has lost records.
+    pub(crate) recorded: i32,
+    /// Applies to a context without IDs.
+    pub(crate) of_new_context: i32,
+}
+
 /// The effect of a request.
 #[derive(Default)]
 pub(crate) struct Change {
     /// Keys and values.
     pub(crate) records: Vec<(String, Option<String>)>,
     pub(crate) response: String,
+    /// The context and the ID of the version that it stores.
+    pub(crate) id: Option<(String, i32)>,
     /// Whether it stores a Protobuf edition, which nodes before 0.3.0 cannot parse.
     pub(crate) has_edition: bool,
 }
@@ -79,8 +90,7 @@ fn check_unreferenced(state: &State, version: &Version, counts: impl Fn(&Version
 }
 
 impl Catalog<'_> {
-    /// A context without IDs starts above `id_floor`.
-    pub(crate) fn change(&self, request: &Request, id_floor: i32) -> Result<Change> {
+    pub(crate) fn change(&self, request: &Request, id_floor: IdFloor) -> Result<Change> {
         let (mut change, subject) = (Change::default(), &request.subject);
         if !matches!(
             request.operation,
@@ -114,7 +124,7 @@ impl Catalog<'_> {
         Ok(())
     }
 
-    fn register(&self, request: &Request, id_floor: i32, change: &mut Change) -> Result<String> {
+    fn register(&self, request: &Request, id_floor: IdFloor, change: &mut Change) -> Result<String> {
         let (mut candidate, subject) = (self.candidate(request, None)?, &request.subject);
         let all = self.versions(subject, true).unwrap_or_default();
         let (deleted, live): (Vec<_>, Vec<_>) = all.iter().cloned().partition(|it| it.is_deleted());
@@ -368,7 +378,7 @@ fn successor(number: i32, what: &str) -> Result<i32> {
 }
 
 /// Checks the ID of an imported version, or chooses one.
-fn assign_id(state: &State, new: &Version, id_floor: i32) -> Result<i32> {
+fn assign_id(state: &State, new: &Version, id_floor: IdFloor) -> Result<i32> {
     let (context, id) = (new.context(), new.id);
     let holder = |id| state.identified(context, id).next();
     let is_free = holder(SchemaId::Guid(new.guid)).is_none_or(|it| it.has_same_schema(new));
@@ -382,8 +392,9 @@ fn assign_id(state: &State, new: &Version, id_floor: i32) -> Result<i32> {
     }
     let mut equal = state.identified(context, SchemaId::Guid(new.guid)).map(|it| it.id);
     let known = equal.find(|id| holder(SchemaId::Id(*id)).is_some_and(|it| it.has_same_schema(new)));
-    let highest = state.contexts.get(context).copied().filter(|it| *it > 0).unwrap_or(id_floor);
-    known.map_or_else(|| successor(highest, "schema IDs"), Ok)
+    let highest =
+        state.contexts.get(context).copied().filter(|it| *it > 0).unwrap_or(id_floor.of_new_context);
+    known.map_or_else(|| successor(highest.max(id_floor.recorded), "schema IDs"), Ok)
 }
 
 /// Adds the records of a new version. `deleted` are the soft-deleted versions of its subject.
@@ -391,10 +402,11 @@ fn store(
     state: &State,
     new: &mut Version,
     deleted: &[Arc<Version>],
-    id_floor: i32,
+    id_floor: IdFloor,
     change: &mut Change,
 ) -> Result<()> {
     new.id = assign_id(state, new, id_floor)?;
+    change.id = Some((new.context().to_owned(), new.id));
     if let Some(old) = state.version(&new.subject, new.number) {
         require!(
             old.is_deleted(),

@@ -68,6 +68,7 @@ impl Registry {
 
     async fn follow(self: Arc<Self>) {
         let (mut requested, mut last_read) = (self.follower.requested.subscribe(), Instant::now());
+        let mut recorded = Position::default();
         loop {
             let ticket = *requested.borrow_and_update();
             let is_awaited = ticket > *self.follower.fulfilled.borrow();
@@ -80,12 +81,36 @@ impl Registry {
                     "a request to catch up is fulfilled out of order"
                 );
                 self.follower.fulfilled.send_replace(ticket);
+                self.record_ids(&mut recorded).await;
             } else if is_awaited {
                 sleep(RETRY_BACKOFF).await;
                 continue;
             }
             let _is_due = timeout(POLL_INTERVAL, requested.changed()).await;
         }
+    }
+
+    /// Records the IDs that no leader of this cluster has recorded: those of earlier releases, other registries and cluster links.
+    /// `recorded` is the position up to which that is done.
+    async fn record_ids(&self, recorded: &mut Position) {
+        let (position, contexts) = {
+            let state = self.state.read();
+            if state.position == *recorded {
+                return;
+            }
+            (state.position, state.contexts.clone())
+        };
+        for (context, id) in contexts.iter().filter(|(_, id)| **id > 0) {
+            if let Err(error) = self.record_id(context, *id).await {
+                tracing::debug!(
+                    context,
+                    error = error.message,
+                    "cannot record the highest schema ID; retrying"
+                );
+                return;
+            }
+        }
+        *recorded = position;
     }
 
     async fn confirm_leader(&self) -> Result<()> {

@@ -2,9 +2,10 @@
 //!
 //! Invariant: a change is appended only at the offset up to which it was planned, in the same leader epoch. It is acknowledged
 //! after fsync and commit. Tested in `compat/schemas`.
-use crate::changes::Change;
+use crate::changes::{Change, IdFloor};
 use crate::error::require;
 use crate::peers::lost;
+use crate::request::Operation;
 use crate::{Code, Error, Registry, Request, Result, TOPIC, failover};
 use broker::{Cursor, Partition, RequiredRole, Source, TopicKey};
 use controller::ClusterLevel;
@@ -13,6 +14,7 @@ use controller::view::OFFSETS_TOPIC;
 use kafka_wire::messages::schema_registry::{RegistryCall, RegistryResult};
 use kafka_wire::{ErrorCode, Uuid};
 use log::BatchBuilder;
+use schemas::subject;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -120,7 +122,15 @@ impl Registry {
             return Err(Error::unavailable("its leader has not read all of it"));
         }
         let (is_deletion, body_bytes) = (request.method == "DELETE", request.body.len());
-        let id_floor = failover::id_floor(&self.cluster.controller.view());
+        let controller = &self.cluster.controller;
+        let recorded = match request.operation {
+            Operation::Register => controller.highest_schema_id(subject::split(&request.subject).0).await,
+            _ => Ok(0),
+        };
+        let id_floor = IdFloor {
+            recorded: recorded.map_err(Error::unavailable)?,
+            of_new_context: failover::id_floor(&controller.view()),
+        };
         let change = self
             .with_catalog(true, body_bytes, STEP_TIMEOUT, move |catalog| catalog.change(&request, id_floor))
             .await?;
@@ -143,6 +153,9 @@ impl Registry {
             NOT_PERMITTED,
             "Another schema registry is using {TOPIC}: the group {group} has members. Send changes to that registry, or stop it."
         );
+        if let Some((context, id)) = &change.id {
+            self.record_id(context, *id).await?;
+        }
         let last_offset = self.append(&partition, end, &change, call).await?;
         match partition.wait_for_commit(last_offset, call.leader_epoch, STEP_TIMEOUT).await {
             Ok(()) => Ok(change.response),
@@ -154,6 +167,13 @@ impl Registry {
             }
             Err(error) => Err(lost(call, error)),
         }
+    }
+
+    /// Records in the tree that an ID is in use, so that it is not issued again if the topic is deleted or lost.
+    pub(crate) async fn record_id(&self, context: &str, id: i32) -> Result<()> {
+        let recorded =
+            tokio::time::timeout(STEP_TIMEOUT, self.cluster.controller.record_schema_id(context, id)).await;
+        recorded.map_err(|_| Error::unavailable("the quorum does not respond"))?.map_err(Error::unavailable)
     }
 
     /// Appends and fsyncs a change, and returns its last offset.

@@ -11,6 +11,7 @@
 //!
 //! - The state contains only committed records.
 //! - Only the partition's leader writes, and only if its state includes the whole log. So an ID is assigned once.
+//! - The tree records an ID before a client receives it, so that it is not assigned again if the topic is deleted.
 //! - A node reports that something does not exist only after it has caught up with the current leader.
 //! - Schemas are parsed on blocking threads, within reserved memory, and never under the lock of the state.
 //!

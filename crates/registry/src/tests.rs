@@ -58,7 +58,7 @@ impl Fixture {
         if let Some(response) = catalog.query(&request, access)? {
             return Ok(response);
         }
-        let change = catalog.change(&request, 0)?;
+        let change = catalog.change(&request, crate::changes::IdFloor::default())?;
         self.log.extend(change.records);
         Ok(change.response)
     }

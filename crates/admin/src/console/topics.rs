@@ -3,7 +3,7 @@ use super::RequestContext;
 use super::brokers::{Brokers, PartitionTarget};
 use super::paging::Paging;
 use super::partitions::{Health, State};
-use super::problem::{CallResult, about};
+use super::problem::{CallResult, Problem, about};
 use client::kafka::list_offsets::{EARLIEST, LATEST, Offsets};
 use client::kafka::{Size, Sizes, Topic};
 use serde::Deserialize;
@@ -147,6 +147,9 @@ pub(super) async fn create(
 
 pub(super) async fn delete(context: &RequestContext<'_>, Named { name, .. }: Named) -> CallResult {
     let brokers = context.brokers()?;
+    if let Some(reason) = brokers.topic(&name).await.ok().and_then(|topic| topic.deletion_refusal()) {
+        return Err(Problem::bad(reason));
+    }
     brokers.local().delete_topic(&name).await.map_err(about(&name))?;
     Ok(json!({}))
 }

@@ -38,6 +38,19 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
 }
 
+impl Topic {
+    /// Why the command line and the console do not delete the topic, if they don't. Brokers do not mark `_schemas` as internal.
+    pub fn deletion_refusal(&self) -> Option<String> {
+        let remedy = match &*self.name {
+            "_schemas" => "; records cannot be decoded without their schemas. Delete subjects instead",
+            "__consumer_offsets" | "__share_group_state" => "; delete groups instead",
+            _ if self.is_internal => "",
+            _ => return None,
+        };
+        Some(format!("{} is an internal topic and cannot be deleted{remedy}", self.name))
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Partition {
     /// Its number.

@@ -16,6 +16,7 @@ mod producer_ids;
 mod quotas;
 mod reassignments;
 mod restored_topics;
+mod schema_ids;
 mod shutdown;
 mod tokens;
 mod topics;

@@ -212,6 +212,7 @@ async fn records_are_paged_without_gaps_searched_and_followed() {
     );
     let listed = browser.get("topics", json!({ "search": "ORD" })).await;
     assert_eq!((&listed["total"], &listed["rows"][0]["records"]), (&json!(1), &json!(71)));
+    assert_eq!(browser.status("topic/delete", json!({ "name": "__consumer_offsets" })).await, 400);
     browser.get("topic/delete", json!({ "name": "orders" })).await;
     until(|| async { browser.status("topic", json!({ "name": "orders" })).await == 404 }).await;
     running.stop().await;

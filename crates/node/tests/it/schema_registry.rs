@@ -5,6 +5,7 @@ use node::ClusterLevel;
 use serde_json::{Value, json};
 use testkit::node::{open_ensemble, serve_all};
 use testkit::until;
+use tree::{AuthId, Op, Request};
 
 /// Registers a schema through node 1. The other nodes have no registry listener, and support `level`.
 async fn register(level: ClusterLevel, schema: Value) -> Result<Value, RegistryError> {
@@ -56,4 +57,45 @@ async fn editions_are_rejected_until_all_nodes_can_parse_them() {
     let schema = json!({ "schemaType": "PROTOBUF", "schema": "edition = \"2023\";" });
     let error = register(ClusterLevel::ELIGIBLE_LEADERS, schema).await.expect_err("an old node").to_string();
     assert!(error.contains("level 4"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_is_not_issued_again_after_the_topic_was_deleted() {
+    let opened = open_ensemble(1, |settings| {
+        settings.admin.push(AdminConfig::for_schema_registry(Some("127.0.0.1".to_owned()), 0));
+    });
+    let cluster = serve_all(opened.await).await;
+    let (node, controller) = (&cluster[0].node, cluster[0].node.controller().expect("a broker"));
+    let registry = Registry::new(&node.places().schema_registry[0], &Default::default()).expect("a URL");
+    let register = async |subject: &str, schema: &str| {
+        let (path, body) =
+            (format!("/subjects/{subject}/versions"), json!({ "schema": json!(schema).to_string() }));
+        registry.request::<Value>("POST", &path, Some(&body)).await.expect("an ID")["id"].clone()
+    };
+    let delete_topic = async || {
+        let request = Request::Op(Op::Put { path: "/admin/delete_topics/_schemas".into(), data: None });
+        node.ensemble().write(None, &[AuthId::superuser()], request).await.expect("a deletion request");
+        until(|| async {
+            controller.view().topic("_schemas").is_none() && controller.view().deleting.is_empty()
+        })
+        .await;
+    };
+    assert_eq!(
+        [register("a", "int").await, register("b", "long").await, register(":.other:a", "int").await],
+        [1, 2, 1]
+    );
+    delete_topic().await;
+    assert_eq!([register("a", "string").await, register(":.other:a", "string").await], [3, 2]);
+    registry.request::<Value>("GET", "/schemas/ids/1", None).await.expect_err("no other schema has this ID");
+
+    // Earlier releases and cluster links write the topic without recording the ID.
+    let request = Request::Op(Op::Remove { path: "/cluster/schema_ids/%2E".into() });
+    node.ensemble().write(None, &[AuthId::superuser()], request).await.expect("the recorded ID");
+    registry
+        .request::<Value>("PUT", "/config", Some(&json!({ "compatibility": "NONE" })))
+        .await
+        .expect("a change");
+    until(|| async { controller.highest_schema_id(".").await.is_ok_and(|id| id == 3) }).await;
+    delete_topic().await;
+    assert_eq!(register("a", "bytes").await, 4);
 }
