@@ -32,6 +32,22 @@ impl Drop for Context {
     }
 }
 
+/// Why Kafka's Java client cannot read a frame that liblz4 can (`Lz4BlockOutputStream.FLG`). Only producers are held to this, because
+/// stored batches must stay readable.
+pub(crate) fn unsupported_feature(frame: &[u8]) -> Option<&'static str> {
+    const INDEPENDENT_BLOCKS: u8 = 1 << 5;
+    const DICTIONARY_ID: u8 = 1;
+    match frame {
+        [0x04, 0x22, 0x4d, 0x18, flags, ..] if flags & INDEPENDENT_BLOCKS == 0 => Some(
+            "Kafka's consumers cannot read an lz4 frame with linked blocks; compress with independent blocks",
+        ),
+        [0x04, 0x22, 0x4d, 0x18, flags, ..] if flags & DICTIONARY_ID != 0 => {
+            Some("Kafka's consumers cannot read an lz4 frame with a dictionary ID")
+        }
+        _ => None,
+    }
+}
+
 /// Decompresses the first frame. As in Kafka, any data after it is ignored.
 pub(crate) struct Lz4Reader<'a> {
     rest: &'a [u8],
@@ -73,9 +89,36 @@ impl Read for Lz4Reader<'_> {
 
 #[cfg(test)]
 mod tests {
-    use crate::Codec;
+    use crate::{Batch, BatchBuilder, BatchError, BatchHeader, Codec, LogConfig, Rules, Scratch, validate};
     use lz4::{BlockMode, BlockSize, EncoderBuilder};
     use std::io::Write;
+
+    /// A batch of one record, in a frame that `edit` may change.
+    fn batch(value_bytes: usize, mode: BlockMode, edit: fn(&mut Vec<u8>)) -> Batch {
+        let mut builder = BatchBuilder::new(0);
+        builder.append(0, None, Some(&vec![7; value_bytes]), &[]).expect("a record");
+        let plain = builder.build().expect("a batch");
+        let mut encoder = EncoderBuilder::new().block_mode(mode).build(Vec::new()).expect("an encoder");
+        encoder.write_all(plain.body()).expect("compresses");
+        let (mut frame, _) = encoder.finish();
+        edit(&mut frame);
+        Batch::assemble(BatchHeader { attributes: Codec::Lz4.number(), ..*plain.header() }, frame.into())
+    }
+
+    #[test]
+    fn producers_are_held_to_kafkas_decoder_but_stored_batches_stay_readable() {
+        let check = |batch: &Batch| validate(&batch.to_bytes(), &Rules::new(&LogConfig::default(), 0));
+        let is_rejected = |batch: &Batch, feature: &str| matches!(check(batch), Err(BatchError::Undecodable(reason)) if reason.contains(feature));
+        for value_bytes in [10, 200_000] {
+            check(&batch(value_bytes, BlockMode::Independent, |_| {})).expect("independent blocks");
+            let linked = batch(value_bytes, BlockMode::Linked, |_| {});
+            assert!(is_rejected(&linked, "linked blocks"));
+            let mut scratch = Scratch::new();
+            let record = linked.records(&mut scratch).expect("records").next().expect("one").expect("valid");
+            assert_eq!(record.value.map(<[u8]>::len), Some(value_bytes));
+        }
+        assert!(is_rejected(&batch(10, BlockMode::Independent, |frame| frame[4] |= 1), "dictionary"));
+    }
 
     #[test]
     fn context_is_reusable_after_valid_and_corrupt_frames() {

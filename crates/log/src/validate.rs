@@ -9,6 +9,7 @@ use crate::builder::{BatchBuilder, BuildError};
 use crate::compression::{Codec, Compression};
 use crate::config::{LogConfig, TimestampType};
 use crate::header::{BatchHeader, HEADER_SIZE, HeaderFault, NO_TIMESTAMP};
+use crate::lz4_reader;
 use crate::records::{self, RecordFault, Records, ScannedRecord, Scratch};
 use bytes::Bytes;
 use thiserror::Error;
@@ -107,6 +108,11 @@ pub fn validate(bytes: &Bytes, rules: &Rules) -> Result<Batch, BatchError> {
             header.crc,
             batch.computed_crc()
         )));
+    }
+    if batch.header().codec() == Some(Codec::Lz4)
+        && let Some(reason) = lz4_reader::unsupported_feature(batch.body())
+    {
+        return Err(BatchError::Undecodable(reason.to_owned()));
     }
     let mut check = RecordCheck::new(batch.header(), rules);
     records::scan(batch.header(), batch.body(), |index, record| check.visit(index, record))
