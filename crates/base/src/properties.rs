@@ -36,6 +36,9 @@ pub enum PropertiesError {
     /// The file is larger than [`FILE_BYTES_MAX`].
     #[error("is larger than {FILE_BYTES_MAX} bytes, the limit for a properties file")]
     TooLarge,
+    /// Only a part of the file is UTF-8.
+    #[error(transparent)]
+    Encoding(#[from] MixedEncoding),
     /// A `\u` is not followed by four hexadecimal digits.
     #[error("line {line}: `\\u` needs four hexadecimal digits after it; write `\\\\u` for a plain backslash")]
     BadUnicodeEscape {
@@ -48,6 +51,24 @@ pub enum PropertiesError {
         /// The line that the entry starts at, from 1.
         line: u32,
     },
+}
+
+/// A text file has both UTF-8 characters and bytes that are not UTF-8, so any encoding would change some of its text.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "line {invalid_line} is not valid UTF-8, but line {utf8_line} contains UTF-8; save the whole file as UTF-8"
+)]
+pub struct MixedEncoding {
+    /// The first line with an invalid byte, from 1.
+    pub invalid_line: usize,
+    /// The first line with a UTF-8 character outside ASCII, from 1.
+    pub utf8_line: usize,
+}
+
+impl From<MixedEncoding> for io::Error {
+    fn from(error: MixedEncoding) -> io::Error {
+        io::Error::new(io::ErrorKind::InvalidData, error)
+    }
 }
 
 impl Properties {
@@ -69,7 +90,7 @@ impl Properties {
             return Err(PropertiesError::TooLarge);
         }
         let mut entries = Vec::new();
-        for logical in logical_lines(&text_of(bytes)) {
+        for logical in logical_lines(&text_of(bytes)?) {
             entries.push(logical.into_property()?);
         }
         Ok(Properties { entries })
@@ -148,9 +169,9 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Properties {
     }
 }
 
-/// Decodes a text file as UTF-8, as UTF-16 (which Windows editors and shells write), or else as Latin-1. A byte-order mark is
-/// removed.
-pub fn text_of(bytes: &[u8]) -> String {
+/// Decodes a text file as UTF-8, as UTF-16 (which Windows editors and shells write), or as Latin-1 if it has no UTF-8
+/// character outside ASCII. A byte-order mark is removed.
+pub fn text_of(bytes: &[u8]) -> Result<String, MixedEncoding> {
     let text = match (bytes, std::str::from_utf8(bytes)) {
         ([0xff, 0xfe, ..], _) => from_utf16(bytes, u16::from_le_bytes),
         ([0xfe, 0xff, ..], _) => from_utf16(bytes, u16::from_be_bytes),
@@ -158,9 +179,26 @@ pub fn text_of(bytes: &[u8]) -> String {
         ([1..=0xff, 0, ..], _) => from_utf16(bytes, u16::from_le_bytes),
         ([0, 1..=0xff, ..], _) => from_utf16(bytes, u16::from_be_bytes),
         (_, Ok(text)) => text.to_owned(),
-        (_, Err(_)) => bytes.iter().copied().map(char::from).collect(),
+        (_, Err(error)) => from_latin1(bytes, error.valid_up_to())?,
     };
-    text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text)
+    Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
+}
+
+/// Decodes text whose first byte that is not UTF-8 is at `invalid_at`.
+fn from_latin1(bytes: &[u8], invalid_at: usize) -> Result<String, MixedEncoding> {
+    let latin1 = |bytes: &[u8]| bytes.iter().copied().map(char::from).collect::<String>();
+    let line_at = |position: usize| natural_lines(&latin1(&bytes[..position])).count();
+    let mut start = 0;
+    for chunk in bytes.utf8_chunks() {
+        if let Some(index) = chunk.valid().find(|c: char| !c.is_ascii()) {
+            return Err(MixedEncoding {
+                invalid_line: line_at(invalid_at),
+                utf8_line: line_at(start + index),
+            });
+        }
+        start += chunk.valid().len() + chunk.invalid().len();
+    }
+    Ok(latin1(bytes))
 }
 
 fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {

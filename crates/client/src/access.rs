@@ -144,7 +144,8 @@ fn jaas_login(properties: &Properties, section: &str) -> Result<Option<(String, 
     let content =
         SystemDisk.read_file(Path::new(path), FILE_BYTES_MAX).map_err(|error| refuse(error.to_string()))?;
     let property = |name: &str| properties.get(name).map(str::to_owned);
-    let file = JaasFile::parse_sections(&text_of(&content), &|name| name == section, &property)
+    let text = text_of(&content).map_err(|error| refuse(error.to_string()))?;
+    let file = JaasFile::parse_sections(&text, &|name| name == section, &property)
         .map_err(|error| refuse(error.to_string()))?;
     Ok(file.section(section).and_then(|modules| modules.iter().find_map(login_of)))
 }
@@ -197,7 +198,7 @@ pub(crate) fn tls(properties: &Properties, prefix: &str) -> Result<Arc<TlsClient
 fn read_text(key: &str, path: &str) -> Result<String, Error> {
     let content = SystemDisk.read_file(Path::new(path), FILE_BYTES_MAX);
     content
-        .map(|it| text_of(&it))
+        .and_then(|it| Ok(text_of(&it)?))
         .map_err(|error| Error::Settings(format!("{key}: {path} cannot be read: {error}")))
 }
 

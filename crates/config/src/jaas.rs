@@ -55,7 +55,7 @@ impl Loading {
         let location = entry.value.trim().trim_start_matches('=');
         let path =
             Path::new(Some(location.trim_start_matches("file:")).filter(|path| !path.is_empty())?).to_owned();
-        let text = disk.read_file(&path, FILE_BYTES_MAX).map(|content| text_of(&content));
+        let text = disk.read_file(&path, FILE_BYTES_MAX).and_then(|content| Ok(text_of(&content)?));
         let is_referenced =
             |name: &String| text.as_ref().is_ok_and(|text| text.contains(&format!("${{{name}}}")));
         let mut properties = std::mem::take(&mut self.java_properties);

@@ -395,7 +395,7 @@ fn read_myid(disk: &dyn Disk, path: &Path) -> Result<Option<i32>, String> {
         return Ok(None);
     }
     let content = disk.read_file(path, MYID_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))?;
-    let text = text_of(&content);
+    let text = text_of(&content).map_err(|error| error.to_string())?;
     let line = text.lines().next().unwrap_or_default().trim();
     // The placeholder that Debian's package installs.
     if line.starts_with("replace this text with") {

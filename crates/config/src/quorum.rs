@@ -278,13 +278,15 @@ fn read_password(disk: &dyn Disk, store: &str, password: Option<&Password>) -> R
     match password {
         None => Ok(Secret::default()),
         Some(Password::Text(text)) => Ok(text.clone()),
-        Some(Password::File(path)) => match disk.read_file(path, FILE_BYTES_MAX) {
-            Ok(content) => Ok(text_of(&content).lines().next().unwrap_or_default().into()),
-            Err(error) => {
-                let key = format!("ssl.quorum.{}.passwordPath", store.replace("store", "Store"));
-                Err(format!("{key}: cannot read the password from {}: {error}", path.display()))
+        Some(Password::File(path)) => {
+            match disk.read_file(path, FILE_BYTES_MAX).and_then(|it| Ok(text_of(&it)?)) {
+                Ok(text) => Ok(text.lines().next().unwrap_or_default().into()),
+                Err(error) => {
+                    let key = format!("ssl.quorum.{}.passwordPath", store.replace("store", "Store"));
+                    Err(format!("{key}: cannot read the password from {}: {error}", path.display()))
+                }
             }
-        },
+        }
     }
 }
 

@@ -174,9 +174,24 @@ fn files_that_windows_writes_are_read() {
         assert_eq!((properties.get("tickTime"), properties.get("name")), (Some("2000"), Some("Zoë 𝄞")));
         assert_eq!(properties.entry("tickTime").map(|entry| entry.line), Some(2));
     }
-    assert_eq!(text_of(&[0xff, 0xfe, b'a', 0, b'b']), "a", "half a character at the end is none");
+    assert_eq!(text_of(&[0xff, 0xfe, b'a', 0, b'b']).unwrap(), "a", "half a character at the end is none");
     assert_eq!(
-        (text_of(b""), text_of(b"1"), text_of(b"caf\xe9")),
+        (text_of(b"").unwrap(), text_of(b"1").unwrap(), text_of(b"caf\xe9").unwrap()),
         (String::new(), "1".to_owned(), "café".to_owned())
     );
+}
+
+#[test]
+fn a_file_in_two_encodings_is_rejected_with_both_lines() {
+    let cases: [(&[u8], usize, usize); 4] = [
+        (b"# gr\xf6\xdfer\nlog.dirs=/srv/d\xc3\xa4ten\n", 1, 2),
+        (b"a=1\r\npassword=\xe2\x82\xac\r\n\r\n\xe9", 4, 2),
+        (b"a=\xe9\xc3\xa4", 1, 1),
+        (b"\xef\xbb\xbfa=1\rb=\xe9", 2, 1),
+    ];
+    for (bytes, invalid_line, utf8_line) in cases {
+        assert_eq!(text_of(bytes), Err(MixedEncoding { invalid_line, utf8_line }));
+        let error = Properties::parse(bytes).expect_err("no encoding fits").to_string();
+        assert!(error.starts_with(&format!("line {invalid_line} is not valid UTF-8")), "{error}");
+    }
 }

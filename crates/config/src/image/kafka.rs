@@ -37,7 +37,8 @@ pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Resu
         given.variables.push(match (among(&STORES), among(&PASSWORDS)) {
             (Some(key), _) => Variable::new(name, key, &secret),
             (_, Some(key)) => {
-                let text = SystemDisk.read_file(Path::new(&secret), FILE_BYTES_MAX).map(|it| text_of(&it));
+                let text =
+                    SystemDisk.read_file(Path::new(&secret), FILE_BYTES_MAX).and_then(|it| Ok(text_of(&it)?));
                 let text = text.map_err(|error| format!("{name}: {secret} cannot be read: {error}"))?;
                 Variable::new(name, key, text.trim_end_matches(['\r', '\n']))
             }

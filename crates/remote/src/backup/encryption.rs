@@ -52,7 +52,7 @@ impl BackupKeys {
         let invalid = |reason: String| format!("{SETTING}: {path:?} {reason}; {advice}");
         let text = SystemDisk
             .read_file(path.trim().as_ref(), FILE_BYTES_MAX)
-            .map(|content| text_of(&content))
+            .and_then(|content| Ok(text_of(&content)?))
             .map_err(|error| invalid(format!("cannot be read: {error}")))?;
         let (mut keys, mut lost) = (Vec::new(), Vec::new());
         for (number, line) in (1..).zip(text.lines().map(str::trim)) {
