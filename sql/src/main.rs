@@ -86,6 +86,7 @@ struct Cli {
 }
 
 fn main() -> ExitCode {
+    base::use_built_in_name_services();
     let cli = Cli::parse();
     let ended = std::thread::Builder::new().stack_size(process_limits::STACK_BYTES).spawn(move || run(cli));
     match ended.context("cannot start a thread").map(|thread| thread.join()) {

@@ -60,6 +60,7 @@ pub(crate) fn world() -> (World, Arc<StoppableClock>) {
         random: Arc::<Sequence>::default(),
         workers: Workers::Tasks,
         problems: base::Problems::default(),
+        memory: base::MemoryBudget::default(),
     };
     (world, clock)
 }

@@ -56,6 +56,7 @@ pub fn open(Port { mut config, listener, oidc }: Port, sources: Sources) -> io::
         let router = Arc::new(RegistryRouter::new(state.clone()));
         let accepting = state.sources.broker_runtime.spawn(base::boxed(listener.serve(
             state.config.time_limit,
+            state.sources.world.memory.clone(),
             Arc::new(move |connection, request| Box::pin(router.clone().dispatch(connection, request))),
         )));
         return Ok(RunningAdmin { address, state, accepting, sampling: None });
@@ -67,6 +68,7 @@ pub fn open(Port { mut config, listener, oidc }: Port, sources: Sources) -> io::
         .then(|| state.sources.broker_runtime.spawn(base::boxed(router.clone().sample())));
     let accepting = base::spawn(listener.serve(
         state.config.time_limit,
+        state.sources.world.memory.clone(),
         Arc::new(move |connection, request| Box::pin(router.clone().dispatch(connection, request))),
     ));
     Ok(RunningAdmin { address, state, accepting, sampling })

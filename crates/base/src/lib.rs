@@ -13,7 +13,10 @@ mod file_lock;
 mod histogram;
 pub mod lock;
 pub mod marks;
+mod memory_budget;
+mod memory_limit;
 mod meters;
+mod name_service;
 pub mod page_cache;
 mod pipeline;
 mod problems;
@@ -38,7 +41,9 @@ pub use disk::{Disk, File, OpenMode, Space, SystemDisk};
 pub use fd_cache::FdCacheDisk;
 pub use histogram::Histogram;
 pub use lock::{Mutex, RwLock};
+pub use memory_budget::{Account, Charge, MemoryBudget, OverBudget, Threshold};
 pub use meters::{Counter, Sizes, Tally};
+pub use name_service::use_built_in_name_services;
 pub use problems::{Problem, Problems};
 pub use random::{Random, SystemRandom};
 pub use task::{boxed, spawn};
@@ -57,6 +62,8 @@ pub struct World {
     pub workers: Workers,
     /// The conditions that the node reports to its operator.
     pub problems: Problems,
+    /// The memory for queued requests, responses and watch events.
+    pub memory: MemoryBudget,
 }
 
 impl World {
@@ -68,6 +75,7 @@ impl World {
             random: Arc::new(SystemRandom),
             workers: Workers::Threads,
             problems: Problems::default(),
+            memory: MemoryBudget::new(MemoryBudget::bytes_of_process()),
         }
     }
 }

@@ -3,9 +3,9 @@
 //! The system allocator returns such memory to the kernel as soon as it is freed. The page faults of the next read then
 //! cost more than encrypting it.
 //!
-//! Invariants: unused buffers take at most 64 MiB in the whole process. A buffer is at most a quarter larger than
-//! its read, and shows only the bytes of that read.
-use crate::{Mutex, Workers};
+//! Invariants: unused buffers take at most 64 MiB in the whole process, and less under a low memory limit.
+//! A buffer is at most a quarter larger than its read, and shows only the bytes of that read.
+use crate::{MemoryBudget, Mutex, Workers};
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::ops::RangeInclusive;
@@ -53,6 +53,10 @@ pub async fn free_idle(workers: Workers) {
 /// The capacity of the buffer for a read, unless that size is not reused. There are four capacities for each power of two.
 fn reused_capacity(length: usize) -> Option<usize> {
     REUSED_BYTES.contains(&length).then(|| length.next_multiple_of(length.next_power_of_two() / 8))
+}
+
+fn unused_bytes_max() -> usize {
+    UNUSED_BYTES_MAX.min(MemoryBudget::bytes_of_process() / 4)
 }
 
 struct Pool(Mutex<Unused>);
@@ -117,7 +121,7 @@ impl Pool {
         let mut unused = self.0.lock();
         unused.bytes += buffer.capacity();
         unused.buffers.push_back(buffer);
-        while unused.bytes > UNUSED_BYTES_MAX {
+        while unused.bytes > unused_bytes_max() {
             evicted.push(unused.remove(0));
         }
         drop(unused);
@@ -197,7 +201,7 @@ mod tests {
         let lengths = (0..300).map(|step| step * step * 101).chain([MIB + 1, 32 << 10, 8 * MIB]);
         drop(lengths.map(|length| read(&POOL, length, b"")).collect::<Vec<_>>());
         let unused = POOL.0.lock();
-        assert!((UNUSED_BYTES_MAX - 8 * MIB..=UNUSED_BYTES_MAX).contains(&unused.bytes));
+        assert!((unused_bytes_max() - 8 * MIB..=unused_bytes_max()).contains(&unused.bytes));
         assert_eq!(unused.bytes, unused.buffers.iter().map(Vec::capacity).sum::<usize>());
     }
 

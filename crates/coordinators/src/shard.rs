@@ -411,13 +411,17 @@ impl<M: Machine> Shard<M> {
                 batch.append(now.wall, Some(&encoded.key), encoded.value.as_deref(), header.as_slice());
             appended.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
         }
-        let count = i64::from(batch.count());
+        let (count, bytes) = (i64::from(batch.count()), batch.size());
         let appended = match effects.within {
             None => self.partition.append_own(batch),
             Some(OpenTransaction { producer_id, producer_epoch, guard }) => {
                 self.partition.append_own_transactional(batch, producer_id, producer_epoch, guard)
             }
         };
+        if let Err(ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) = appended {
+            let (topic, limit) = (self.partition.topic(), self.partition.log().config().max_message_bytes);
+            tracing::warn!(id = %key, %topic, bytes, limit, "rejected an update that exceeds max.message.bytes of the coordinator's topic");
+        }
         let last_offset = appended.map_err(coordinators_error)?;
         let producer_id = effects.within.map(|within| within.producer_id);
         for (offset, record) in (last_offset + 1 - count..).zip(effects.records.drain(..)) {

@@ -42,6 +42,12 @@ impl Decoder {
         len.saturating_mul(MEMORY_PER_BYTE).saturating_add(FREE_MEMORY)
     }
 
+    /// Lowers the memory limit of a message that has not been read yet.
+    pub fn limit_memory(&mut self, bytes: usize) {
+        self.memory_limit = self.memory_limit.min(bytes);
+        self.memory_left = self.memory_left.min(bytes);
+    }
+
     /// Bytes that are not read yet.
     pub fn remaining(&self) -> usize {
         self.buf.len() - self.pos

@@ -138,6 +138,22 @@ impl Frames {
         self.partial.as_ref().map(|partial| partial.size)
     }
 
+    /// Frees the space that is reserved for the rest of a partial frame, while that frame must wait.
+    pub fn release_room(&mut self) {
+        if let Some(Partial { bytes, .. }) = &mut self.partial {
+            *bytes = bytes.as_slice().to_vec();
+        }
+    }
+
+    /// Reverts [`Frames::release_room`].
+    pub fn restore_room(&mut self) {
+        if let Some(Partial { bytes, size }) = &mut self.partial {
+            let mut room = (self.take)((*size + ahead(*size)).min(self.upfront));
+            room.extend_from_slice(bytes);
+            *bytes = room;
+        }
+    }
+
     /// What has arrived of the frame whose end has not; empty between frames.
     pub fn partial_start(&self) -> &[u8] {
         let partial = self.partial.as_ref();
@@ -177,7 +193,7 @@ impl Frames {
                 let missing = (*size + ahead(*size)).saturating_sub(bytes.len());
                 if bytes.len() == bytes.capacity() {
                     // Growing by doubling: a byte is moved about once, and no more is reserved than has arrived.
-                    bytes.reserve(missing.min(bytes.len().max(CHUNK_BYTES)));
+                    bytes.reserve_exact(missing.min(bytes.len().max(CHUNK_BYTES)));
                 }
                 let room = missing.min(bytes.capacity() - bytes.len());
                 read(&mut limited(bytes, room))

@@ -1,23 +1,27 @@
-//! The memory budget for the requests and responses of all connections.
+//! How Kafka connections use the node's [`MemoryBudget`].
 //!
 //! Invariants: a request larger than [`FREE_BYTES`] is read only after its share is granted, in FIFO order. Dropping the share
 //! releases it. A connection that holds a share but sends too slowly is closed when others are waiting. Clients and nodes use
 //! separate pools, because a produce request holds its share until the replica fetches that it waits for have made progress.
-//! Responses are counted but never rejected: the more bytes are queued for slow readers, the less the next fetch may return.
+//! A response counts while its socket does not accept it. The more of the budget is in use, the less the next fetch may return, and
+//! requests that can return much wait while it is exhausted. Tested in `compat/faults/test_memory_budget.py`.
+use base::{Account, Charge, MemoryBudget, OverBudget, Threshold};
+use kafka_wire::Request;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use std::sync::atomic::Ordering::Relaxed;
+use tokio::sync::{Mutex, MutexGuard, Notify, OwnedSemaphorePermit, Semaphore};
 
-/// A request up to this size needs no share.
+/// A request up to this size needs no share, and a response is not counted.
 const FREE_BYTES: usize = 16 << 10;
-/// The total request memory if `queued.max.request.bytes` sets no limit.
-const REQUEST_BYTES_DEFAULT: usize = 256 << 20;
-/// With this many response bytes queued, fetches are limited to [`FETCH_BYTES_MIN`].
-const RESPONSE_BYTES_MAX: usize = 256 << 20;
-/// One fetch gets this fraction of the remaining budget, so that a few slow readers cannot exhaust it.
+/// Each pool for requests is this fraction of the budget, unless `queued.max.request.bytes` sets its size.
+const POOL_SHARE: usize = 4;
+/// One fetch gets this fraction of what is left of half the budget, so that a few slow readers cannot exhaust it.
 const FETCH_SHARE: usize = 4;
+const FETCH_BYTES_MAX: usize = 64 << 20;
 /// The size that every fetch may return, so that all consumers make progress.
 const FETCH_BYTES_MIN: usize = 64 << 10;
+/// DescribeConfigs requests for more resources are handled one at a time, because building a response takes several times its size.
+const CONFIG_RESOURCES_MAX: usize = 100;
 
 /// The pool from which a request takes its memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,36 +33,61 @@ pub(crate) enum MemoryPool {
 }
 
 /// The memory budget of one front end.
-#[derive(Debug)]
 pub(crate) struct Budget {
+    memory: MemoryBudget,
     clients: Arc<Semaphore>,
     nodes: Arc<Semaphore>,
     request_bytes: u32,
-    responses: AtomicUsize,
+    /// Whether the pools are part of the budget. Configured ones are in addition to it.
+    counts_requests: bool,
+    bulk_turn: Mutex<()>,
 }
 
 /// A request's share of the budget, released on drop.
-#[derive(Debug)]
 pub(crate) struct RequestShare {
-    _permit: Option<OwnedSemaphorePermit>,
+    permit: OwnedSemaphorePermit,
+    counted_in: Option<MemoryBudget>,
 }
 
-/// A response that counts against the budget until it is dropped.
-#[derive(Debug)]
-pub(crate) struct ResponseShare<'a> {
+/// The memory of the responses that a connection's socket has not accepted.
+pub(crate) struct Backlog<'a> {
     budget: &'a Budget,
-    bytes: usize,
+    is_node: bool,
+    /// The charge, and the notification that the budget closes the connection.
+    charge: Option<(Charge, Arc<Notify>)>,
 }
 
 impl Budget {
-    /// Creates a budget with `queued.max.request.bytes` for each pool, or the default if that is not positive. A single request
-    /// may always be as large as `socket.request.max.bytes`.
-    pub(crate) fn new(queued_max_request_bytes: i64, socket_request_max_bytes: usize) -> Budget {
+    /// Creates a budget with `queued.max.request.bytes` for each pool if that is positive, but at least
+    /// `socket.request.max.bytes`.
+    pub(crate) fn new(
+        memory: MemoryBudget,
+        queued_max_request_bytes: i64,
+        socket_request_max_bytes: usize,
+    ) -> Budget {
         let configured = usize::try_from(queued_max_request_bytes).ok().filter(|bytes| *bytes > 0);
-        let total = configured.unwrap_or(REQUEST_BYTES_DEFAULT).max(socket_request_max_bytes);
+        let total =
+            configured.map_or(memory.limit() / POOL_SHARE, |bytes| bytes.max(socket_request_max_bytes));
         let request_bytes = u32::try_from(total.min(Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX);
         let memory_pool = || Arc::new(Semaphore::new(request_bytes as usize));
-        Budget { clients: memory_pool(), nodes: memory_pool(), request_bytes, responses: AtomicUsize::new(0) }
+        Budget {
+            clients: memory_pool(),
+            nodes: memory_pool(),
+            request_bytes,
+            memory,
+            counts_requests: configured.is_none(),
+            bulk_turn: Mutex::new(()),
+        }
+    }
+
+    /// The size of the whole budget.
+    pub(crate) fn limit(&self) -> usize {
+        self.memory.limit()
+    }
+
+    /// The size above which a client's request is rejected. A smaller one that exceeds its pool is admitted alone.
+    pub(crate) fn request_bytes_max(&self) -> usize {
+        (self.limit() / 2).max(self.request_bytes as usize)
     }
 
     /// Whether a request of this size needs a share.
@@ -68,16 +97,22 @@ impl Budget {
 
     /// Waits for a request's share.
     pub(crate) async fn request(&self, memory_pool: MemoryPool, size: usize) -> RequestShare {
-        // The semaphore is never closed, so this always yields a permit.
-        RequestShare {
-            _permit: self.memory_pool(memory_pool).clone().acquire_many_owned(self.charge(size)).await.ok(),
-        }
+        let permit = self.memory_pool(memory_pool).clone().acquire_many_owned(self.charge(size)).await;
+        self.share(permit.expect("the semaphore is never closed"))
     }
 
     /// Acquires a request's share if it is available and no other request is waiting.
     pub(crate) fn request_at_once(&self, memory_pool: MemoryPool, size: usize) -> Option<RequestShare> {
         let permit = self.memory_pool(memory_pool).clone().try_acquire_many_owned(self.charge(size)).ok()?;
-        Some(RequestShare { _permit: Some(permit) })
+        Some(self.share(permit))
+    }
+
+    fn share(&self, permit: OwnedSemaphorePermit) -> RequestShare {
+        let counted_in = self.counts_requests.then(|| self.memory.clone());
+        if let Some(memory) = &counted_in {
+            memory.requests(Account::Broker).fetch_add(permit.num_permits(), Relaxed);
+        }
+        RequestShare { permit, counted_in }
     }
 
     /// Whether the pool is exhausted. This includes the case that a request is waiting, because a waiter takes all remaining
@@ -98,31 +133,110 @@ impl Budget {
         u32::try_from(size).unwrap_or(u32::MAX).min(self.request_bytes)
     }
 
-    /// Counts a response of this size against the budget.
-    pub(crate) fn response(&self, bytes: usize) -> ResponseShare<'_> {
-        self.responses.fetch_add(bytes, Relaxed);
-        ResponseShare { budget: self, bytes }
+    /// Whether ordinary work must wait for memory.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.memory.is_exhausted(Account::Broker, Threshold::High)
+    }
+
+    /// Whether a request needs [`Budget::admit`] before it is handled.
+    #[inline]
+    pub(crate) fn delays(&self, request: &Request) -> bool {
+        is_bulk(request) || threshold(request).is_some_and(|it| self.memory.is_exhausted(Account::Broker, it))
+    }
+
+    /// Waits until the budget has room for the response to a request. Keep the result until that response is encoded.
+    pub(crate) async fn admit(&self, request: &Request) -> Option<MutexGuard<'_, ()>> {
+        let turn = if is_bulk(request) { Some(self.bulk_turn.lock().await) } else { None };
+        while threshold(request).is_some_and(|it| self.memory.is_exhausted(Account::Broker, it)) {
+            tokio::time::sleep(MemoryBudget::RETRY_INTERVAL).await;
+        }
+        turn
+    }
+
+    /// An empty backlog for the connection of a client or another node.
+    pub(crate) fn backlog(&self, is_node: bool) -> Backlog<'_> {
+        Backlog { budget: self, is_node, charge: None }
     }
 
     /// The maximum number of bytes that a fetch may currently return.
     pub(crate) fn fetch_bytes(&self) -> usize {
-        let left = RESPONSE_BYTES_MAX.saturating_sub(self.responses.load(Relaxed));
-        (left / FETCH_SHARE).max(FETCH_BYTES_MIN)
+        let left = (self.limit() / 2).saturating_sub(self.memory.used());
+        (left / FETCH_SHARE).clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX)
     }
 }
 
-impl ResponseShare<'_> {
-    /// Records that this many bytes were sent.
-    pub(crate) fn sent(&mut self, bytes: usize) {
-        let bytes = bytes.min(self.bytes);
-        self.bytes -= bytes;
-        self.budget.responses.fetch_sub(bytes, Relaxed);
+fn is_bulk(request: &Request) -> bool {
+    matches!(request, Request::DescribeConfigs(request) if request.resources.len() > CONFIG_RESOURCES_MAX)
+}
+
+/// The use of the budget above which a request waits. Writes, heartbeats and replication never wait.
+fn threshold(request: &Request) -> Option<Threshold> {
+    match request {
+        Request::Fetch(fetch) if fetch.replica_id >= 0 || fetch.replica_state.replica_id >= 0 => None,
+        Request::Metadata(metadata) if metadata.topics.is_none() => Some(Threshold::Low),
+        Request::Fetch(_) | Request::ShareFetch(_) | Request::Metadata(_) | Request::OffsetFetch(_) => {
+            Some(Threshold::High)
+        }
+        Request::ConsumerGroupDescribe(_)
+        | Request::DescribeAcls(_)
+        | Request::DescribeClientQuotas(_)
+        | Request::DescribeConfigs(_)
+        | Request::DescribeDelegationToken(_)
+        | Request::DescribeGroups(_)
+        | Request::DescribeLogDirs(_)
+        | Request::DescribeProducers(_)
+        | Request::DescribeShareGroupOffsets(_)
+        | Request::DescribeTopicPartitions(_)
+        | Request::DescribeTransactions(_)
+        | Request::DescribeUserScramCredentials(_)
+        | Request::ListConfigResources(_)
+        | Request::ListGroups(_)
+        | Request::ListPartitionReassignments(_)
+        | Request::ListTransactions(_)
+        | Request::ShareGroupDescribe(_)
+        | Request::StreamsGroupDescribe(_) => Some(Threshold::Low),
+        _ => None,
     }
 }
 
-impl Drop for ResponseShare<'_> {
+impl Drop for RequestShare {
     fn drop(&mut self) {
-        self.budget.responses.fetch_sub(self.bytes, Relaxed);
+        if let Some(memory) = &self.counted_in {
+            memory.requests(Account::Broker).fetch_sub(self.permit.num_permits(), Relaxed);
+        }
+    }
+}
+
+impl Backlog<'_> {
+    /// Records how much memory the unsent responses hold.
+    pub(crate) fn set(&mut self, bytes: usize) {
+        let bytes = if bytes > FREE_BYTES { bytes } else { 0 };
+        if bytes == 0 && self.charge.is_none() {
+            return;
+        }
+        let memory = &self.budget.memory;
+        let (charge, _) = self.charge.get_or_insert_with(|| {
+            let closed = Arc::new(Notify::new());
+            let notify = closed.clone();
+            (memory.charge(Account::Broker, self.is_node, move |_| notify.notify_one()), closed)
+        });
+        if charge.set(bytes) {
+            memory.enforce();
+        }
+    }
+
+    /// Records that the peer has read something.
+    pub(crate) fn note_progress(&self) {
+        if let Some((charge, _)) = &self.charge {
+            charge.note_progress();
+        }
+    }
+
+    /// Completes if the budget closes the connection. Cancellation safe.
+    pub(crate) async fn closed(&self) -> OverBudget {
+        let Some((charge, closed)) = &self.charge else { return std::future::pending().await };
+        closed.notified().await;
+        charge.over_budget()
     }
 }
 
@@ -132,7 +246,7 @@ mod tests {
 
     #[tokio::test]
     async fn requests_wait_in_order_and_release_their_memory() {
-        let budget = Budget::new(100_000, 60_000);
+        let budget = Budget::new(MemoryBudget::default(), 100_000, 60_000);
         let first = budget.request(MemoryPool::Clients, 60_000).await;
         let waiting = budget.request(MemoryPool::Clients, 60_000);
         tokio::pin!(waiting);
@@ -159,15 +273,33 @@ mod tests {
         .await
     }
 
-    #[test]
-    fn slow_readers_shrink_fetches_but_never_to_zero() {
-        let budget = Budget::new(-1, 100 << 20);
-        assert_eq!(budget.fetch_bytes(), RESPONSE_BYTES_MAX / FETCH_SHARE);
-        let mut slow = budget.response(RESPONSE_BYTES_MAX);
+    #[tokio::test]
+    async fn slow_readers_and_large_requests_shrink_fetches_but_never_to_zero() {
+        let memory = MemoryBudget::new(64 << 20);
+        let budget = Budget::new(memory.clone(), -1, 100 << 20);
+        assert_eq!((budget.fetch_bytes(), budget.request_bytes_max()), (8 << 20, 32 << 20));
+        let mut slow = budget.backlog(false);
+        slow.set(40 << 20);
         assert_eq!(budget.fetch_bytes(), FETCH_BYTES_MIN);
-        slow.sent(RESPONSE_BYTES_MAX / 2);
-        assert_eq!(budget.fetch_bytes(), RESPONSE_BYTES_MAX / 2 / FETCH_SHARE);
-        drop(slow);
-        assert_eq!(budget.responses.load(Relaxed), 0);
+        slow.set(8 << 20);
+        let request = budget.request(MemoryPool::Clients, 8 << 20).await;
+        assert_eq!(budget.fetch_bytes(), 4 << 20);
+        drop((slow, request));
+        assert_eq!(memory.used(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_listing_waits_until_a_stalled_reader_is_closed_and_a_produce_request_does_not() {
+        let budget = Budget::new(MemoryBudget::new(64 << 20), -1, 100 << 20);
+        let mut stalled = budget.backlog(false);
+        stalled.set(60 << 20);
+        let listing = Request::ListGroups(Default::default());
+        assert!(budget.delays(&listing) && !budget.delays(&Request::Produce(Default::default())));
+        tokio::select! {
+            _ = budget.admit(&listing) => panic!("the memory is still in use"),
+            reason = stalled.closed() => assert!(reason.to_string().contains("memory budget of 67108864 bytes")),
+        }
+        drop(stalled);
+        assert!(!budget.delays(&listing));
     }
 }

@@ -143,6 +143,9 @@ pub(crate) async fn with_client(
     peer: &Peer,
     Inbound { header, request }: Inbound,
 ) -> Result<(Outcome, Duration), EncodeError> {
+    // Boxed, because few requests wait.
+    let _turn =
+        if frontend.budget.delays(&request) { Box::pin(frontend.budget.admit(&request)).await } else { None };
     let (meter, begun_ms) = (Meter::of(&request), frontend.node.world.clock.monotonic_ms());
     let is_timed = frontend.quotas.times(&request, || frontend.permissions(peer, header.api));
     let serve = if frontend.node.forwarder.has_link() { api::linked::serve } else { api::serve };

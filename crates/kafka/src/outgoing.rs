@@ -2,9 +2,9 @@
 //!
 //! Over TLS, file pieces are read one write at a time, so that the bytes are still in the CPU's cache when they are encrypted.
 //!
-//! Invariants: memory and files are released as soon as they are sent. Only memory counts against the budget. Nothing is sent
+//! Invariants: memory and files are released as soon as they are sent. Only memory counts against the budget, until the whole
+//! response is sent, because its pieces can share one allocation. Nothing is sent
 //! from a file that was truncated in the meantime, because the range may then contain other data.
-use crate::budget::{Budget, ResponseShare};
 use broker::FileRanges;
 use bytes::Buf;
 use kafka_wire::{FileRange, Piece};
@@ -48,18 +48,24 @@ pub(crate) enum SendError {
 }
 
 /// The unsent part of a response.
-pub(crate) struct Outgoing<'a> {
-    share: ResponseShare<'a>,
+pub(crate) struct Outgoing {
+    /// The size of the pieces in memory, including those that were sent.
+    memory: usize,
     pieces: Vec<Piece>,
     /// The index of the first unsent piece.
     next: usize,
 }
 
-impl<'a> Outgoing<'a> {
+impl Outgoing {
     /// A response of these pieces.
-    pub(crate) fn new(budget: &'a Budget, pieces: Vec<Piece>) -> Outgoing<'a> {
-        let share = budget.response(pieces.iter().map(Piece::memory).sum());
-        Outgoing { share, pieces, next: 0 }
+    pub(crate) fn new(pieces: Vec<Piece>) -> Outgoing {
+        Outgoing { memory: pieces.iter().map(Piece::memory).sum(), pieces, next: 0 }
+    }
+
+    /// The memory that responses hold while `stream` does not accept them, including what is encrypted but unsent.
+    pub(crate) fn memory_of<'a>(unsent: impl IntoIterator<Item = &'a Outgoing>, stream: &Stream) -> usize {
+        let memory = unsent.into_iter().map(|outgoing| outgoing.memory).reduce(|sum, bytes| sum + bytes);
+        memory.map_or(0, |bytes| bytes + stream.tls().map_or(0, |_| TlsStream::WRITE_BYTES))
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -150,10 +156,9 @@ impl<'a> Outgoing<'a> {
 
     /// Records that the next `sent` bytes were sent.
     fn advance(&mut self, sent: usize) {
-        let (mut left, mut memory) = (sent, 0);
+        let mut left = sent;
         while let Some(piece) = self.pieces.get_mut(self.next) {
             let size = length(piece);
-            memory += piece.memory().min(left);
             if left < size {
                 match piece {
                     Piece::Memory(bytes) => bytes.advance(left),
@@ -167,7 +172,6 @@ impl<'a> Outgoing<'a> {
             left -= size;
             self.drop_first();
         }
-        self.share.sent(memory);
     }
 
     /// Releases the piece that has been sent.
@@ -320,7 +324,7 @@ mod tests {
     }
 
     /// Sends the whole response and returns how often the socket was full.
-    async fn send_all(outgoing: &mut Outgoing<'_>, stream: &Stream) -> Result<usize, SendError> {
+    async fn send_all(outgoing: &mut Outgoing, stream: &Stream) -> Result<usize, SendError> {
         let mut full = 0;
         while !outgoing.is_done() {
             match outgoing.send_to(stream) {
@@ -359,15 +363,9 @@ mod tests {
             &pattern(5000, 6),
         ]
         .concat();
-        let budget = Budget::new(-1, 1 << 20);
-        let room = budget.fetch_bytes();
-        let mut outgoing = Outgoing::new(&budget, pieces);
-        assert_eq!(
-            room - budget.fetch_bytes(),
-            20_000 / 4,
-            "only memory is counted, of which fetches get a quarter"
-        );
+        let mut outgoing = Outgoing::new(pieces);
         let (sender, mut reader) = connection().await;
+        assert_eq!(Outgoing::memory_of([&outgoing], &sender), 20_000, "only memory is counted");
         let reading = async {
             let mut got = Vec::new();
             let mut room = vec![0; 30_000];
@@ -383,11 +381,10 @@ mod tests {
         assert!(sent.expect("all is sent") > 10, "the socket takes it in parts");
         assert!(got == expected);
         assert_eq!((Arc::strong_count(&a), Arc::strong_count(&b)), (1, 1), "what is gone is let go");
-        assert_eq!(budget.fetch_bytes(), room);
     }
 
     /// Sends the rest of a response over a connection without a socket. Returns the outcome and what arrived.
-    async fn send_copied(outgoing: &mut Outgoing<'_>) -> (Result<usize, SendError>, Vec<u8>) {
+    async fn send_copied(outgoing: &mut Outgoing) -> (Result<usize, SendError>, Vec<u8>) {
         let [sender, reader] = Stream::pair();
         let sending = async {
             let outcome = send_all(outgoing, &sender).await;
@@ -417,13 +414,11 @@ mod tests {
         let expected =
             [&b"head"[..], &bytes[17..700_017], &bytes[3..8], &large[..], &bytes[600_000..], &b"tail"[..]]
                 .concat();
-        let budget = Budget::new(-1, 1 << 20);
-        let room = budget.fetch_bytes();
-        let mut outgoing = Outgoing::new(&budget, pieces);
+        let mut outgoing = Outgoing::new(pieces);
         let (outcome, got) = send_copied(&mut outgoing).await;
         outcome.expect("all is sent");
         assert!(got == expected);
-        assert_eq!((Arc::strong_count(&file), budget.fetch_bytes()), (1, room));
+        assert_eq!(Arc::strong_count(&file), 1);
     }
 
     #[tokio::test]
@@ -433,8 +428,7 @@ mod tests {
         shortened.file.set_len(200_000).expect("cut");
         replaced.is_intact.store(false, Ordering::Relaxed);
         for (file, sent) in [(&shortened, TlsStream::WRITE_BYTES), (&replaced, 0)] {
-            let budget = Budget::new(-1, 1 << 20);
-            let mut outgoing = Outgoing::new(&budget, vec![range(file, 0, bytes.len())]);
+            let mut outgoing = Outgoing::new(vec![range(file, 0, bytes.len())]);
             let (outcome, got) = send_copied(&mut outgoing).await;
             assert!(matches!(outcome, Err(SendError::Cut { .. })), "{outcome:?}");
             assert!(got[..] == bytes[..sent]);
@@ -446,8 +440,7 @@ mod tests {
         let bytes = pattern(4_000_000, 9);
         let (shortened, replaced) = (stored(&bytes), stored(&bytes));
         for file in [&shortened, &replaced] {
-            let budget = Budget::new(-1, 1 << 20);
-            let mut outgoing = Outgoing::new(&budget, vec![range(file, 0, bytes.len())]);
+            let mut outgoing = Outgoing::new(vec![range(file, 0, bytes.len())]);
             let (sender, mut reader) = connection().await;
             let sent = outgoing.send_to(&sender).expect_err("the socket takes a part only");
             assert!(matches!(sent, SendError::Io(full) if full.kind() == io::ErrorKind::WouldBlock));

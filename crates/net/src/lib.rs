@@ -19,6 +19,7 @@ pub use calls::{
 };
 pub use listening::Sockets;
 pub use memory::MemoryStream;
+pub use send_buffer::limit_unsent_bytes;
 pub use stream::{Reader, Stream, Writer, move_socket};
 pub use tls::{
     CertificateExpiries, ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions,

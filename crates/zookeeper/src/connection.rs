@@ -4,12 +4,14 @@
 //!
 //! - All output goes through one buffer under a briefly held mutex, in the order in which the tree produces it. Output after the
 //!   close is dropped.
-//! - A client that does not read costs at most [`OUTPUT_BYTES_MAX`] plus one reply.
+//! - A client that does not read costs at most [`OUTPUT_BYTES_MAX`] plus one reply, and that counts against the node's memory
+//!   budget (`charge`).
 //! - An idle connection is parked: only this struct, its session and its socket remain, and [`crate::idle`] polls the socket. Any
 //!   input or output unparks it.
 //! - Started requests wait in `request_queue` in the order in which they were sent (docs/compatibility/zookeeper.md, 3.6). A
 //!   write's completion responds to the write and then serves the reads after it, so they see the tree after that write and
 //!   before the connection's next one.
+mod charge;
 mod request_queue;
 mod work;
 
@@ -355,6 +357,8 @@ impl Connection {
         let fit = all.iter().map(AuthId::size).sum::<usize>() <= IDENTITIES_BYTES_MAX;
         if fit {
             outbox.identities = Arc::new(all);
+        } else {
+            tracing::warn!(remote = %self.remote(), limit = IDENTITIES_BYTES_MAX, "the identities of a connection exceed their size limit");
         }
         fit
     }
@@ -393,12 +397,20 @@ impl Connection {
         let Some(work) = &mut outbox.work else { return empty };
         work.unattended = false;
         work.taken = work.buffer.len();
+        if work.charge.is_some() {
+            Connection::count_taken_output(work);
+        }
         if work.buffer.is_empty() { empty } else { std::mem::replace(&mut work.buffer, empty) }
     }
 
     /// Records how much of the taken output is still unwritten.
     pub(crate) fn note_unwritten(&self, bytes: usize) {
-        self.outbox.lock().work().taken = bytes;
+        let mut outbox = self.outbox.lock();
+        let work = outbox.work();
+        if let Some(charge) = work.charge.as_ref().filter(|_| bytes < work.taken) {
+            charge.note_progress();
+        }
+        work.taken = bytes;
     }
 
     /// Whether so much output is unwritten that no further request should be executed.
@@ -494,7 +506,7 @@ impl Connection {
         let mut outbox = self.outbox.lock();
         outbox.work().draining = false;
         if outbox.unwritten() > FORCED_OUTPUT_BYTES_MAX {
-            tracing::warn!(remote = %self.remote(), "a client is not reading its responses; closing its connection");
+            tracing::warn!(remote = %self.remote(), limit = FORCED_OUTPUT_BYTES_MAX, "a client is not reading its responses; closing its connection");
             outbox.cut();
         }
         if !outbox.may_drain() {
@@ -543,7 +555,12 @@ impl Connection {
             return;
         }
         body(&mut outbox.work().buffer);
+        let has_grown = self.count_output(outbox.work());
         outbox.stats.sent += 1;
+        drop(outbox);
+        if has_grown {
+            self.frontend.world.memory.enforce();
+        }
         self.frontend.stats.sent.fetch_add(1, Relaxed);
     }
 
@@ -567,9 +584,13 @@ impl Connection {
         let before = work.buffer.len();
         reply::put_reply(&mut work.buffer, self.has_long_xids.load(Relaxed), info.xid, zxid, err, body);
         let size = (work.buffer.len() - before) as u64;
+        let has_grown = self.count_output(work);
         outbox.stats.sent += 1;
         outbox.stats.record_reply(&reply_info);
         drop(outbox);
+        if has_grown {
+            self.frontend.world.memory.enforce();
+        }
         let stats = &self.frontend.stats;
         stats.sent.fetch_add(1, Relaxed);
         stats.response_bytes.fetch_add(size, Relaxed);
@@ -656,14 +677,18 @@ impl Subscriber for Connection {
         let before = work.buffer.len();
         reply::put_event(&mut work.buffer, self.has_long_xids.load(Relaxed), event);
         let size = work.buffer.len() - before;
+        let has_grown = self.count_output(work);
         outbox.stats.sent += 1;
         if outbox.unwritten() > OUTPUT_BYTES_MAX {
             outbox.cut();
-            tracing::warn!(remote = %self.remote(), "a client is not reading its watch events; closing its connection");
+            tracing::warn!(remote = %self.remote(), limit = OUTPUT_BYTES_MAX, "a client is not reading its watch events; closing its connection");
         }
         self.frontend.stats.sent.fetch_add(1, Relaxed);
         self.frontend.stats.watch_bytes.fetch_add(size as u64, Relaxed);
         self.call(outbox);
+        if has_grown {
+            self.frontend.world.memory.enforce();
+        }
     }
 
     fn closed(&self, reason: Closed) {

@@ -100,6 +100,17 @@ impl Frames {
         &self.buffer
     }
 
+    /// The size of the next frame, if it is larger than a read buffer and has not fully arrived.
+    pub(crate) fn partial_large_frame(&self) -> Option<usize> {
+        let size = usize::try_from(self.announced()?).ok()?;
+        (size > PIECE_BYTES.1 && self.buffer.len() < LENGTH_BYTES + size).then_some(size)
+    }
+
+    /// Moves the buffered bytes out of the allocation of a large frame, which they would keep alive.
+    pub(crate) fn shrink(&mut self) {
+        self.buffer = BytesMut::from(&self.buffer[..]);
+    }
+
     fn announced(&self) -> Option<i32> {
         self.first_four().map(i32::from_be_bytes)
     }

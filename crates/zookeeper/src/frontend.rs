@@ -16,7 +16,7 @@ use crate::serving::{self, Served};
 use crate::startup_listener::StartupListener;
 use crate::stats::ServerStats;
 use crate::throttle::Throttle;
-use base::{Mutex, World};
+use base::{Account, Mutex, World};
 use ensemble::{Ensemble, FollowerCounts, Identities, Mode};
 use hashbrown::{DefaultHashBuilder, HashTable};
 use net::{Stream, TlsMode};
@@ -42,8 +42,11 @@ pub const VERSION: &str =
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long a stopping front end waits for its connections to flush their output.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Above this many bytes of outstanding requests in total, connections with an outstanding request are not read.
+/// Above this many bytes of outstanding requests in total, connections with an outstanding request are not read. The limit is
+/// at most an eighth of the memory budget.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
+/// The kernel may hold this fraction of the memory budget for each client that does not read.
+const UNSENT_SHARE: usize = 256;
 
 /// A server's role in the ensemble, in ZooKeeper's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +96,7 @@ pub(crate) struct Frontend {
     /// Notified whenever a connection closes while the front end is stopping.
     left: Notify,
     outstanding: AtomicUsize,
-    request_bytes: AtomicUsize,
+    request_bytes_max: usize,
     /// The bytes that are available to requests above `jute.maxbuffer`.
     pub(crate) large_request_bytes: Arc<Semaphore>,
     /// The maximum number of outstanding requests.
@@ -186,6 +189,7 @@ fn start(
             world.clock.monotonic_ms(),
         ),
         large_request_bytes: Arc::new(Semaphore::new(config.largest_request() as usize)),
+        request_bytes_max: REQUEST_BYTES_MAX.min(world.memory.limit() / 8),
         config,
         world,
         ensemble,
@@ -198,7 +202,6 @@ fn start(
         stop: Notify::new(),
         left: Notify::new(),
         outstanding: AtomicUsize::new(0),
-        request_bytes: AtomicUsize::new(0),
         outstanding_max,
     });
     if frontend.config.audits {
@@ -332,6 +335,7 @@ impl Frontend {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%remote, %error, "cannot set TCP_NODELAY");
         }
+        net::limit_unsent_bytes(&stream, self.world.memory.limit() / UNSENT_SHARE);
         let Some(connection) = self.register(remote) else {
             self.stats.connections_rejected.fetch_add(1, Relaxed);
             return;
@@ -350,9 +354,14 @@ impl Frontend {
         });
     }
 
+    /// The connection with this ID, unless it has closed.
+    pub(crate) fn connection(&self, id: u64) -> Option<Arc<Connection>> {
+        self.register.lock().get(id).cloned()
+    }
+
     /// Unparks a connection. Does nothing if it is not parked.
     pub(crate) fn resume(self: &Arc<Self>, id: u64) {
-        let Some(connection) = self.register.lock().get(id).cloned() else { return };
+        let Some(connection) = self.connection(id) else { return };
         let Some((session, stream)) = connection.unpark() else { return };
         let frontend = self.clone();
         base::spawn(async move {
@@ -395,6 +404,7 @@ impl Frontend {
     }
 
     fn unregister(&self, connection: &Connection) {
+        connection.release_output();
         let mut register = self.register.lock();
         register.remove(connection.id());
         let address = connection.remote().ip();
@@ -483,16 +493,20 @@ impl Frontend {
         self.ensemble.standing().0 == Mode::Observer
     }
 
+    fn request_bytes(&self) -> &AtomicUsize {
+        self.world.memory.requests(Account::Coordination)
+    }
+
     /// Counts received requests and their total size.
     pub(crate) fn requests_arrived(&self, count: usize, bytes: usize) {
         self.outstanding.fetch_add(count, Relaxed);
-        self.request_bytes.fetch_add(bytes, Relaxed);
+        self.request_bytes().fetch_add(bytes, Relaxed);
     }
 
     /// Records that a request was completed or abandoned.
     pub(crate) fn request_done(&self, bytes: usize) {
         self.outstanding.fetch_sub(1, Relaxed);
-        self.request_bytes.fetch_sub(bytes, Relaxed);
+        self.request_bytes().fetch_sub(bytes, Relaxed);
     }
 
     /// The number of received requests without a response.
@@ -526,6 +540,6 @@ impl Frontend {
     /// Whether a connection with outstanding requests should stop being read. `count` requests of `bytes` are not counted yet.
     pub(crate) fn is_over_request_limit(&self, count: usize, bytes: usize) -> bool {
         self.outstanding() + count > self.outstanding_max.load(Relaxed)
-            || self.request_bytes.load(Relaxed) + bytes > REQUEST_BYTES_MAX
+            || self.request_bytes().load(Relaxed) + bytes > self.request_bytes_max
     }
 }

@@ -15,10 +15,14 @@ use std::cell::Cell;
 use tree::{Acl, AuthId, EventKind, NodeRef, Options, Perms, SessionId, Stat, Tree, Zxid};
 
 /// The maximum response size. A request for more closes its connection. Clients reject far smaller responses (`jute.maxbuffer`).
+/// This limit and the next are at most half and a quarter of the memory budget.
 const REPLY_BYTES_MAX: usize = 256 << 20;
 /// The maximum size of a multiRead response, as in ZooKeeper since 3.9.7 (`zookeeper.multiRead.maxResponseBytes`). A short
 /// request can list a large znode many times.
-pub(crate) const MULTI_READ_BYTES_MAX: usize = 64 << 20;
+const MULTI_READ_BYTES_MAX: usize = 64 << 20;
+/// A read of more data or children than this waits while the memory budget is exhausted.
+const LARGE_DATA_BYTES: usize = 64 << 10;
+const LARGE_CHILD_COUNT: usize = 1_000;
 
 /// Serves one connection's reads from one view of the tree.
 pub(crate) struct Reader<'a> {
@@ -35,6 +39,20 @@ pub(crate) fn drain(connection: &Connection, view: &ReadView<'_>) {
     let Some(mut reader) = Reader::new(connection, view) else { return };
     while let Some((info, read)) = connection.next_read() {
         reader.respond(&info, read);
+    }
+}
+
+/// Whether the response to a read may need much memory.
+pub(crate) fn may_be_large(read: &Read, tree: &Tree) -> bool {
+    match read {
+        Read::GetData { path, .. } => {
+            tree.get(path).is_some_and(|node| node.data().is_some_and(|data| data.len() > LARGE_DATA_BYTES))
+        }
+        Read::GetChildren { path, .. } => {
+            tree.get(path).is_some_and(|node| node.child_count() > LARGE_CHILD_COUNT)
+        }
+        Read::GetEphemerals { .. } | Read::Multi(_) | Read::Keeper(..) => true,
+        _ => false,
     }
 }
 
@@ -117,18 +135,26 @@ impl<'a> Reader<'a> {
         self.connection.respond(info, self.view.last_zxid().0, 0, |out| {
             let start = out.len();
             body(out);
-            too_long.set(is_too_long(out, start));
+            too_long.set(out.len() - start > self.reply_bytes_max());
         });
         if too_long.get() {
             tracing::warn!(
                 remote = %self.connection.remote(),
                 op = info.op.map_or("unknown", OpCode::name),
-                limit = REPLY_BYTES_MAX,
-                "a response exceeds the size limit; closing the connection"
+                limit = self.reply_bytes_max(),
+                "a response exceeds the size limit, which is at most half of the memory budget; closing the connection"
             );
             self.connection.drop_now();
         }
         Ok(())
+    }
+
+    fn reply_bytes_max(&self) -> usize {
+        REPLY_BYTES_MAX.min(self.connection.frontend().world.memory.limit() / 2)
+    }
+
+    fn multi_read_bytes_max(&self) -> usize {
+        MULTI_READ_BYTES_MAX.min(self.connection.frontend().world.memory.limit() / 4)
     }
 
     fn refuse(&self, info: &RequestInfo, refused: &Refused) {
@@ -212,7 +238,7 @@ impl<'a> Reader<'a> {
         self.watch_if(watch, path, WatchKind::Children);
         self.count_read(path, || node.children().map(str::len).sum());
         self.put(info, |out| {
-            put_children(out, node);
+            put_children(out, node, self.reply_bytes_max());
             if with_stat {
                 put_stat(out, &node.stat());
             }
@@ -231,7 +257,7 @@ impl<'a> Reader<'a> {
             let start = out.len();
             put_count(paths.len(), out);
             for path in &paths {
-                if is_too_long(out, start) {
+                if out.len() - start > self.reply_bytes_max() {
                     return;
                 }
                 put_text(path, out);
@@ -251,7 +277,7 @@ impl<'a> Reader<'a> {
 
     /// multiRead: every operation has its own result (docs/compatibility/zookeeper.md, 3.4).
     fn multi(&self, info: &RequestInfo, ops: &[MultiOp]) -> Result<(), ErrorCode> {
-        let mut results = BytesMut::new();
+        let (mut results, limit) = (BytesMut::new(), self.multi_read_bytes_max());
         for op in ops {
             let (path, is_children) = match op {
                 MultiOp::GetData(request) => (&request.path, false),
@@ -265,7 +291,7 @@ impl<'a> Reader<'a> {
                     put_multi_header(&mut results, op.op_code().code(), 0);
                     if is_children {
                         self.count_read(path, || node.children().map(str::len).sum());
-                        put_children(&mut results, node);
+                        put_children(&mut results, node, limit);
                     } else {
                         self.count_read(path, || node.data().map_or(0, <[u8]>::len));
                         put_buffer(node.data(), &mut results);
@@ -273,8 +299,8 @@ impl<'a> Reader<'a> {
                     }
                 }
             }
-            if results.len() > MULTI_READ_BYTES_MAX {
-                return Err(ErrorCode::BadArguments);
+            if results.len() > limit {
+                return Err(too_large(limit));
             }
         }
         put_multi_end(&mut results);
@@ -283,7 +309,14 @@ impl<'a> Reader<'a> {
 
     #[inline(never)]
     fn keeper(&self, info: &RequestInfo, op: OpCode, body: Bytes) -> Result<(), ErrorCode> {
-        let response = keeper::reads::execute(self.view.tree(), &self.identities, self.options, op, body)?;
+        let response = keeper::reads::execute(
+            self.view.tree(),
+            &self.identities,
+            self.options,
+            self.multi_read_bytes_max(),
+            op,
+            body,
+        )?;
         for (path, kind) in &response.watches {
             self.view.watch(self.watcher, path, *kind);
         }
@@ -336,16 +369,23 @@ pub(crate) fn permitted<'a>(
     if tree::permits(node.acl(), identities, perms, options) { Ok(node) } else { Err(ErrorCode::NoAuth) }
 }
 
-fn is_too_long(out: &BytesMut, start: usize) -> bool {
-    out.len() - start > REPLY_BYTES_MAX
+/// The error for a read of several znodes whose response exceeds `limit` bytes. The protocol has no message for it.
+#[cold]
+pub(crate) fn too_large(limit: usize) -> ErrorCode {
+    tracing::warn!(
+        limit,
+        "rejected a read of several znodes: its response exceeds the size limit, which is at most a quarter of the memory budget"
+    );
+    ErrorCode::BadArguments
 }
 
-fn put_children(out: &mut BytesMut, node: NodeRef<'_>) {
+/// Stops early after more than `limit` bytes.
+fn put_children(out: &mut BytesMut, node: NodeRef<'_>, limit: usize) {
     let start = out.len();
     let children = node.children();
     put_count(children.len(), out);
     for name in children {
-        if is_too_long(out, start) {
+        if out.len() - start > limit {
             return;
         }
         put_text(name, out);

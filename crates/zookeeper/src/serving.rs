@@ -2,7 +2,8 @@
 //!
 //! Invariants: a connection's requests take effect in the order in which they were sent (docs/compatibility/zookeeper.md, 3.6). A
 //! read with no pending request before it is served immediately, and everything else is queued. A connection is not read while it
-//! has too much pending work. An idle connection holds no buffer, and after a while it is parked: its task ends until there is
+//! has too much pending work. While the memory budget is exhausted, large requests and reads with large responses wait.
+//! An idle connection holds no buffer, and after a while it is parked: its task ends until there is
 //! input or output.
 use crate::authentication::Authentication;
 use crate::connection::{Connection, Ending};
@@ -14,6 +15,7 @@ use crate::reconfig;
 use crate::reply::Shape;
 use crate::request::{self, Action, Call, Refused, Write};
 use crate::writes;
+use base::{Account, Charge, MemoryBudget, Threshold};
 use bytes::{Buf, BytesMut};
 use ensemble::Session;
 use jute::{ErrorCode, OpCode};
@@ -166,7 +168,15 @@ async fn deliver(connection: &Connection, stream: Stream, mut unwritten: BytesMu
                     return Ok::<(), io::Error>(());
                 }
             } else {
-                stream.writable().await?;
+                connection.note_unwritten(unwritten.len());
+                tokio::select! {
+                    biased;
+                    ready = stream.writable() => ready?,
+                    () = connection.woken(false) => {}
+                }
+                if connection.ending() == Ending::Now {
+                    return Err(io::ErrorKind::ConnectionAborted.into());
+                }
             }
         }
     };
@@ -237,6 +247,10 @@ struct Serving {
     unwritten: BytesMut,
     throttled: bool,
     large: Option<Box<LargeRequest>>,
+    /// Whether the next step waits for the memory budget.
+    lacks_memory: bool,
+    /// The memory of a frame that is larger than a read buffer, until it is parsed.
+    input: Option<Box<Charge>>,
 }
 
 /// Whether there is more to do immediately.
@@ -282,6 +296,8 @@ impl Serving {
             unwritten: BytesMut::new(),
             throttled: false,
             large: None,
+            lacks_memory: false,
+            input: None,
         }
     }
 
@@ -306,10 +322,33 @@ impl Serving {
                 return Ok(Pause::Park);
             }
             match self.large {
+                _ if std::mem::take(&mut self.lacks_memory) => Box::pin(self.wait_for_memory()).await,
                 None => self.wait().await?,
                 Some(_) => Box::pin(self.wait_with_large_request()).await?,
             }
         }
+    }
+
+    /// Waits until the memory budget is checked again. Pings cannot be served meanwhile, so the client counts as alive.
+    async fn wait_for_memory(&mut self) {
+        self.connection.record_received(0);
+        let _in_time = tokio::time::timeout(MemoryBudget::RETRY_INTERVAL, self.connection.woken(false)).await;
+    }
+
+    fn is_memory_exhausted(&self) -> bool {
+        self.connection.frontend().world.memory.is_exhausted(Account::Coordination, Threshold::High)
+    }
+
+    /// Reserves the memory for a frame before the rest of it is read. Returns false if it must wait.
+    #[cold]
+    fn reserve_input(&mut self, bytes: usize) -> bool {
+        if self.is_memory_exhausted() {
+            return false;
+        }
+        // A larger frame is rejected, or admitted as a large request, as soon as it is parsed.
+        let bytes = bytes.min(self.connection.frontend().config.jute_max_buffer as usize);
+        self.input.insert(Box::new(self.connection.new_charge())).set(bytes);
+        true
     }
 
     /// Like [`Serving::wait`], but also lets the large request advance.
@@ -412,6 +451,9 @@ impl Serving {
         if count == 0 {
             return parsed.map(|()| Progress::None);
         }
+        if self.input.take().is_some() {
+            self.frames.shrink();
+        }
         // Count them even if a frame was rejected, because closing the connection subtracts them.
         self.connection.requests_arrived(count, self.call_bytes - bytes);
         parsed.map(|()| Progress::Some)
@@ -435,7 +477,11 @@ impl Serving {
                 Err(bad) => {
                     let limit = keeper::frame_limit(&self.connection);
                     let bytes = u32::try_from(bad.length).ok().filter(|bytes| *bytes <= limit);
-                    let bytes = bytes.ok_or_else(|| invalid(BadLength { max: limit, ..bad }))?;
+                    let Some(bytes) = bytes else {
+                        let bad = BadLength { max: limit, ..bad };
+                        tracing::warn!(remote = %self.connection.remote(), "closing a ZooKeeper client connection: {bad}");
+                        return Err(invalid(bad));
+                    };
                     self.large = Some(Box::new(LargeRequest::new(&self.connection, bytes)));
                     break;
                 }
@@ -500,10 +546,15 @@ impl Serving {
         if self.connection.is_output_full() {
             return false;
         }
-        let connection = self.connection.clone();
+        let (connection, is_exhausted) = (self.connection.clone(), self.is_memory_exhausted());
+        self.lacks_memory = false;
         connection.frontend().ensemble.read(|view| {
             let Some(mut reader) = Reader::new(&connection, view) else { return };
-            while matches!(self.calls.front(), Some(Call { action: Action::Read(_), .. })) {
+            while let Some(Call { action: Action::Read(read), .. }) = self.calls.front() {
+                if is_exhausted && reads::may_be_large(read, view.tree()) {
+                    self.lacks_memory = true;
+                    return;
+                }
                 let Some(Call { info, action: Action::Read(read) }) = self.pop_call() else { return };
                 reader.respond(&info, read);
                 if connection.is_output_full() {
@@ -511,7 +562,7 @@ impl Serving {
                 }
             }
         });
-        true
+        !self.lacks_memory
     }
 
     /// Submits the write at the head of the queue. Returns false if it must wait.
@@ -574,6 +625,15 @@ impl Serving {
             return Ok(());
         }
         let reads = self.has_room();
+        if let Some(input) = &self.input {
+            input.set_paused(!reads);
+        } else if reads
+            && let Some(bytes) = self.frames.partial_large_frame()
+            && !self.reserve_input(bytes)
+        {
+            self.lacks_memory = true;
+            return Ok(());
+        }
         if self.throttled == reads {
             self.throttled = !reads;
             self.connection.set_throttled(self.throttled);
@@ -610,6 +670,9 @@ impl Serving {
             }
             Ok(count) => {
                 self.connection.record_received(count);
+                if let Some(input) = &self.input {
+                    input.note_progress();
+                }
                 Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),

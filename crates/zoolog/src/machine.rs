@@ -1,11 +1,12 @@
-//! What the process asks of the machine itself: more open files, which signals it was started to ignore.
-#![allow(unsafe_code, reason = "sigaction and pre_exec have no safe form")]
+//! What the process asks of the machine itself: more open files, less idle memory, which signals it was started to ignore.
+#![allow(unsafe_code, reason = "sigaction, mallopt and pre_exec have no safe form")]
 use base::{Descriptors, FdCacheDisk, World};
 use std::ptr;
 use std::sync::Arc;
 
 /// The real `World`, for a process that may have any number of partitions.
 pub(crate) fn world() -> World {
+    free_large_buffers_at_once();
     match Descriptors::raise() {
         Ok(descriptors) => {
             let disk = FdCacheDisk::new(descriptors.for_files());
@@ -14,6 +15,19 @@ pub(crate) fn world() -> World {
         Err(error) => {
             tracing::warn!(%error, "cannot raise the open file limit (ulimit -n); many connections or partitions may exhaust it");
             World::system()
+        }
+    }
+}
+
+/// Under a memory limit below 1 GiB, makes the allocator map each large buffer separately. Otherwise every thread's arena keeps its own
+/// peak, and together they take several times the memory budget. With more memory, reusing the buffers is worth that.
+fn free_large_buffers_at_once() {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    if base::MemoryBudget::bytes_of_process() < base::MemoryBudget::BYTES_MAX / 4 {
+        // SAFETY: the calls take no pointer, and lock the allocator. The first one ends the automatic tuning of both thresholds.
+        unsafe {
+            libc::mallopt(libc::M_MMAP_THRESHOLD, 256 << 10);
+            libc::mallopt(libc::M_TRIM_THRESHOLD, 2 << 20);
         }
     }
 }

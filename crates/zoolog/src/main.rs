@@ -49,6 +49,7 @@ const FAILED: u8 = 1;
 const USAGE: u8 = 2;
 
 fn main() -> ExitCode {
+    base::use_built_in_name_services();
     let cli = Cli::read();
     if std::env::args_os().len() <= 1 && !no_arguments::starts_a_node() {
         return ExitCode::from(USAGE);

@@ -1,6 +1,7 @@
 //! The HTTP/1 server core: listener, TLS, limits and response helpers. It imports nothing else from this crate.
 //!
 //! Invariant: a client, however slow, uses a bounded number of connections, bytes and seconds.
+mod charge;
 mod connections;
 mod response;
 mod server;

@@ -1,7 +1,9 @@
 //! Accepts connections within the limits and passes their requests to a handler.
+use super::charge::Responses;
 use super::connections::{Connections, Limits};
 use super::response::Response;
 use super::transport;
+use base::MemoryBudget;
 use futures_util::future::BoxFuture;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -86,7 +88,7 @@ impl Listener {
     }
 
     /// Serves until the future is dropped, which closes all connections.
-    pub(crate) async fn serve(self, idle_timeout: Duration, handler: Handler) {
+    pub(crate) async fn serve(self, idle_timeout: Duration, memory: MemoryBudget, handler: Handler) {
         let mut connections = Connections::new(self.limits);
         loop {
             let (socket, remote) = match self.sockets.accept().await {
@@ -101,10 +103,17 @@ impl Listener {
                 tracing::debug!(%remote, limit = self.limits.per_address, "too many HTTP connections from this address");
                 continue;
             }
-            let (tls_mode, handler) = (self.tls_mode.clone(), handler.clone());
+            let (tls_mode, handler, memory) = (self.tls_mode.clone(), handler.clone(), memory.clone());
             connections.spawn(remote.ip(), async move {
-                if let Err(error) = serve_connection(socket, remote, tls_mode, idle_timeout, handler).await {
-                    tracing::debug!(%remote, %error, "HTTP connection closed");
+                let (responses, mut closed) = Responses::new(memory);
+                tokio::select! {
+                    biased;
+                    Some(reason) = closed.recv() => tracing::warn!(%remote, "closing an HTTP connection: {reason}"),
+                    served = serve_connection(socket, remote, tls_mode, idle_timeout, &responses, handler) => {
+                        if let Err(error) = served {
+                            tracing::debug!(%remote, %error, "HTTP connection closed");
+                        }
+                    }
                 }
             });
         }
@@ -116,6 +125,7 @@ async fn serve_connection(
     remote: SocketAddr,
     tls_mode: TlsMode,
     idle_timeout: Duration,
+    responses: &Responses,
     handler: Handler,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
@@ -128,7 +138,7 @@ async fn serve_connection(
             request.extensions_mut().insert(certified.clone());
         }
         let response = handler(connection, request);
-        async move { Ok::<_, Infallible>(response.await) }
+        async move { Ok::<_, Infallible>(responses.count(response.await).await) }
     });
     let (theirs, ours) = tokio::io::duplex(transport::PIECE_BYTES);
     let http = http1::Builder::new()
@@ -144,5 +154,6 @@ async fn serve_connection(
         }
         Ok(())
     };
-    tokio::try_join!(transport::carry(stream, ours, idle_timeout), serving).map(|_| ())
+    tokio::try_join!(transport::carry(stream, ours, idle_timeout, || responses.note_progress()), serving)
+        .map(|_| ())
 }

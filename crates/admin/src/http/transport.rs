@@ -9,8 +9,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 /// The buffer size between the socket and HTTP in each direction. A client must read this much within the timeout.
 pub(crate) const PIECE_BYTES: usize = 32 << 10;
 
-/// Copies data until the HTTP side is dropped and all its output is sent.
-pub(crate) async fn carry(stream: Stream, http: DuplexStream, time_limit: Duration) -> io::Result<()> {
+/// Copies data until the HTTP side is dropped and all its output is sent. Calls `on_sent` whenever the socket has accepted a piece.
+pub(crate) async fn carry(
+    stream: Stream,
+    http: DuplexStream,
+    time_limit: Duration,
+    on_sent: impl Fn(),
+) -> io::Result<()> {
     let (responses, requests) = tokio::io::split(http);
     let receiving = async {
         // Pending response data is still sent, however this ends.
@@ -18,7 +23,7 @@ pub(crate) async fn carry(stream: Stream, http: DuplexStream, time_limit: Durati
         std::future::pending().await
     };
     tokio::select! {
-        sent = send(&stream, responses, time_limit) => sent,
+        sent = send(&stream, responses, time_limit, on_sent) => sent,
         never = receiving => never,
     }
 }
@@ -40,10 +45,12 @@ async fn send(
     stream: &Stream,
     mut responses: ReadHalf<DuplexStream>,
     time_limit: Duration,
+    on_sent: impl Fn(),
 ) -> io::Result<()> {
     let mut piece = Vec::with_capacity(PIECE_BYTES);
     while responses.read_buf(&mut piece).await? > 0 {
         tokio::time::timeout(time_limit, write_all(stream, &piece)).await??;
+        on_sent();
         piece.clear();
     }
     tokio::time::timeout(time_limit, stream.finish()).await?
@@ -77,7 +84,8 @@ mod tests {
         let (socket, _) = listener.accept().await.expect("accepted");
         let (mut http, ours) = tokio::io::duplex(PIECE_BYTES);
         let serving = async { while http.write_all(&[0; PIECE_BYTES]).await.is_ok() {} };
-        let (carried, ()) = tokio::join!(carry(socket.into(), ours, Duration::from_millis(50)), serving);
+        let (carried, ()) =
+            tokio::join!(carry(socket.into(), ours, Duration::from_millis(50), || {}), serving);
         assert_eq!(carried.expect_err("it is given up").kind(), io::ErrorKind::TimedOut);
     }
 }

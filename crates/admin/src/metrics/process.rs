@@ -22,6 +22,13 @@ pub(super) fn put(out: &mut Exposition, world: &World, begun_ms: u64) {
     out.one(Kind::Counter, "process_cpu_seconds_total", seconds);
     let resident = number_after(&read(disk, "/proc/self/status"), "VmRSS:").unwrap_or(0) * KIB;
     out.one(Kind::Gauge, "process_resident_memory_bytes", resident);
+    out.one(Kind::Gauge, "zoolog_memory_budget_bytes", world.memory.limit());
+    out.one(Kind::Gauge, "zoolog_memory_budget_used_bytes", world.memory.used());
+    out.one(
+        Kind::Counter,
+        "zoolog_memory_budget_closed_connections_total",
+        world.memory.closed_connections(),
+    );
     out.one(Kind::Gauge, "process_open_fds", zookeeper::open_files(disk));
     let most = number_after(&read(disk, "/proc/self/limits"), "Max open files").unwrap_or(0);
     out.one(Kind::Gauge, "process_max_fds", most);

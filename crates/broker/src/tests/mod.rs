@@ -187,6 +187,7 @@ impl DiskFaults {
             random: Arc::new(SystemRandom),
             workers,
             problems: base::Problems::default(),
+            memory: base::MemoryBudget::default(),
         }
     }
 }

@@ -12,10 +12,16 @@ use security::authorizer::AclOperation;
 
 /// The maximum number of entries in one response, enough for more than ten thousand topics.
 const ENTRIES_MAX: usize = 500_000;
+/// The approximate memory of an entry while the response is built. All entries must fit into the memory budget.
+const ENTRY_BYTES: usize = 400;
+
+fn entries_max(call: &Call<'_>) -> usize {
+    ENTRIES_MAX.min(call.frontend.budget.limit() / ENTRY_BYTES)
+}
 
 pub(super) async fn handle(call: &Call<'_>, mut request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     keep_first(&mut request.resources, |resource| (resource.resource_type, resource.resource_name.clone()));
-    let mut left = ENTRIES_MAX;
+    let mut left = entries_max(call);
     let shown =
         DescribeOptions { synonyms: request.include_synonyms, documentation: request.include_documentation };
     let results = request.resources.into_iter().map(|resource| match entries(call, &resource, &mut left) {
@@ -50,7 +56,8 @@ fn entries(
     left: &mut usize,
 ) -> Result<Vec<ConfigEntry>, Failure> {
     if *left == 0 {
-        let reason = format!("The response would exceed {ENTRIES_MAX} settings; request fewer resources.");
+        let reason =
+            format!("The response would exceed {} settings; request fewer resources.", entries_max(call));
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, reason));
     }
     let permissions = call.permissions();

@@ -225,6 +225,9 @@ pub(crate) enum BadRequest {
 /// response. Duplicates get a single result.
 const BATCH_MAX: usize = 100_000;
 
+/// The decoded arrays of a larger request may take at most half of the memory budget.
+const LARGE_FRAME_BYTES: usize = 64 << 10;
+
 /// The number of items in a request whose response can be much larger than the request.
 fn batch(request: &Request) -> usize {
     match request {
@@ -250,7 +253,11 @@ fn batch(request: &Request) -> usize {
 
 /// Decodes a request. For an ApiVersions request of an unknown version, the inner `Err` holds the response frame.
 pub(crate) fn decode(frame: Bytes) -> Result<Result<Inbound, Vec<Bytes>>, BadRequest> {
+    let is_large = frame.len() > LARGE_FRAME_BYTES;
     let (header, mut decoder) = kafka_wire::read_request(frame)?;
+    if is_large {
+        decoder.limit_memory(base::MemoryBudget::bytes_of_process() / 2);
+    }
     let RequestHeader { api, version, .. } = header;
     if api == ApiKey::ApiVersions && !ApiVersionsRequest::VERSIONS.contains(version) {
         let response = Response::from(api_versions::unsupported());

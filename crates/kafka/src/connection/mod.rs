@@ -23,7 +23,7 @@ use crate::login::{Admission, Login, LoginFault};
 use crate::meters::{Meter, Phase};
 use crate::outgoing::{Outgoing, SendError, file_ranges};
 use crate::quorum;
-use base::read_buffers;
+use base::{OverBudget, read_buffers};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::{Either, join};
@@ -75,6 +75,12 @@ enum Fault {
         "a request of {size} bytes arrived too slowly while other requests waited for memory (queued.max.request.bytes)"
     )]
     StallsOthers { size: usize },
+    #[error(
+        "a request of {size} bytes exceeds the {limit} bytes that the node's memory budget allows; raise the node's memory limit"
+    )]
+    TooLargeForBudget { size: usize, limit: usize },
+    #[error(transparent)]
+    OverBudget(#[from] OverBudget),
     #[error(transparent)]
     Unsent(#[from] SendError),
     #[error(transparent)]
@@ -235,7 +241,7 @@ impl Connection {
         }
         // Send the buffered responses, as far as the socket accepts them.
         let _rest = write(&self.acceptor, &self.stream, &mut self.held);
-        if self.stream.tls().is_some() {
+        if self.stream.tls().is_some() && !matches!(served, Err(Fault::OverBudget(_))) {
             // Send the TLS close notification, but do not let an unresponsive client delay shutdown.
             tokio::select! {
                 _finished = Box::pin(self.stream.finish()) => {}
@@ -397,8 +403,11 @@ impl Connection {
         loop {
             if !self.takes_share_at_once() {
                 self.flush().await?;
+                self.check_request_size()?;
+                self.frames.release_room();
                 // Boxed like the handlers, because most requests do not need to wait.
                 let Some(share) = Box::pin(self.share()).await else { return Ok(None) };
+                self.frames.restore_room();
                 self.arriving = Arriving { share: Some(share), begun_ms: None };
             }
             if let Some(frame) = self.frames.next_frame()? {
@@ -466,13 +475,25 @@ impl Connection {
             return true;
         }
         let memory_pool = self.memory_pool();
-        if memory_pool == MemoryPool::Clients && self.acceptor.frontend().is_none() {
+        if memory_pool == MemoryPool::Clients
+            && (self.acceptor.frontend().is_none() || self.check_request_size().is_err())
+        {
             return false;
         }
         let size = self.frames.partial_size().unwrap_or(0);
         let Some(share) = self.acceptor.budget.request_at_once(memory_pool, size) else { return false };
         self.arriving = Arriving { share: Some(share), begun_ms: None };
         true
+    }
+
+    /// Fails if the partial request is a client's and too large for the memory budget.
+    fn check_request_size(&self) -> Result<(), Fault> {
+        let (size, limit) =
+            (self.frames.partial_size().unwrap_or(0), self.acceptor.budget.request_bytes_max());
+        if size > limit && self.memory_pool() == MemoryPool::Clients {
+            return Err(Fault::TooLargeForBudget { size, limit });
+        }
+        Ok(())
     }
 
     /// Waits for the partial request's share; `None` if the connection must close first.
@@ -573,6 +594,9 @@ impl Connection {
             Fault::Idle | Fault::Io(_) => {
                 tracing::debug!(%remote, %fault, "Kafka client disconnected")
             }
+            Fault::OverBudget(_) | Fault::TooLargeForBudget { .. } => {
+                tracing::warn!(%remote, "closing a Kafka client connection: {fault}");
+            }
             Fault::Encode(_) => {
                 self.acceptor.counters.faults.fetch_add(1, Relaxed);
                 tracing::error!(%remote, %fault, "closing a connection");
@@ -595,7 +619,7 @@ fn write<'a>(
     if held.is_empty() {
         return Ok(None);
     }
-    let mut outgoing = Outgoing::new(&acceptor.budget, std::mem::take(held).pieces);
+    let mut outgoing = Outgoing::new(std::mem::take(held).pieces);
     let is_sent = send_at_once(&mut outgoing, stream)?;
     Ok((!is_sent).then(|| Box::pin(send_on(acceptor, stream, outgoing)) as Sending<'a>))
 }
@@ -609,7 +633,7 @@ async fn flush(acceptor: &Acceptor, stream: &Stream, held: &mut Held) -> Result<
 }
 
 /// Writes as much as the socket accepts, and returns whether that was everything.
-fn send_at_once(outgoing: &mut Outgoing<'_>, stream: &Stream) -> Result<bool, SendError> {
+fn send_at_once(outgoing: &mut Outgoing, stream: &Stream) -> Result<bool, SendError> {
     while !outgoing.is_done() {
         match outgoing.send_to(stream) {
             Ok(()) => {}
@@ -622,10 +646,17 @@ fn send_at_once(outgoing: &mut Outgoing<'_>, stream: &Stream) -> Result<bool, Se
 }
 
 /// Writes the remainder as the socket becomes writable.
-async fn send_on(acceptor: &Acceptor, stream: &Stream, mut outgoing: Outgoing<'_>) -> Result<(), Fault> {
+async fn send_on(acceptor: &Acceptor, stream: &Stream, mut outgoing: Outgoing) -> Result<(), Fault> {
+    let mut backlog = acceptor.budget.backlog(false);
+    backlog.set(Outgoing::memory_of([&outgoing], stream));
     loop {
         let writable = tokio::time::timeout(idle_time_limit(acceptor), stream.writable());
-        writable.await.map_err(|_| Fault::Idle)??;
+        tokio::select! {
+            biased;
+            reason = backlog.closed() => return Err(reason.into()),
+            writable = writable => writable.map_err(|_| Fault::Idle)??,
+        }
+        backlog.note_progress();
         if send_at_once(&mut outgoing, stream)? {
             return Ok(());
         }

@@ -1,7 +1,7 @@
 //! Serves the requests of another node concurrently: those to the ensemble, or the pipelined fetches of a follower.
 //!
 //! Invariants: handlers start in request order, and responses are sent in that order. Requests are read even while the socket accepts
-//! no more responses, because fetches carry acknowledgements.
+//! no more responses, because fetches carry acknowledgements, unless the memory budget is exhausted.
 use super::{Arrived, Connection, Fault, in_memory, send_at_once};
 use crate::acceptor::Refusal;
 use crate::exchange::{self, Outcome};
@@ -26,7 +26,8 @@ type Responding<'a> = BoxFuture<'a, Result<Vec<Piece>, EncodeError>>;
 enum Step {
     Responded(Result<Vec<Piece>, EncodeError>),
     Arrived(Option<Box<Arrived>>),
-    SocketReady,
+    Readable,
+    Writable,
 }
 
 impl Arrived {
@@ -101,21 +102,27 @@ impl Connection {
     ) -> Result<Option<Box<Arrived>>, Fault> {
         let acceptor = self.acceptor.clone();
         let (mut in_flight, mut unsent, mut next) = (FuturesOrdered::new(), VecDeque::new(), None);
+        let mut backlog = acceptor.budget.backlog(true);
         in_flight.push_back(start(self, first));
         loop {
             while let Some(outgoing) = unsent.front_mut()
                 && send_at_once(outgoing, &self.stream)?
             {
                 unsent.pop_front();
+                backlog.note_progress();
             }
+            backlog.set(Outgoing::memory_of(&unsent, &self.stream));
             let pending = in_flight.len() + unsent.len();
             self.has_pipelined_requests = pending > 0;
             if pending == 0 {
                 return Ok(next);
             }
-            let reads_on = next.is_none() && pending < requests_max;
+            let reads_on = next.is_none()
+                && pending < requests_max
+                && (unsent.is_empty() || !acceptor.budget.is_exhausted());
             let step = tokio::select! {
                 biased;
+                reason = backlog.closed() => return Err(reason.into()),
                 Some(response) = in_flight.next() => Step::Responded(response),
                 step = self.next_socket_step(reads_on, !unsent.is_empty()) => step?,
             };
@@ -129,7 +136,7 @@ impl Connection {
                         pieces.extend(response?);
                         count += 1;
                     }
-                    unsent.push_back(Outgoing::new(&acceptor.budget, pieces));
+                    unsent.push_back(Outgoing::new(pieces));
                     acceptor.counters.requests.fetch_add(count, Relaxed);
                 }
                 Step::Arrived(Some(arrived)) if accepts(self, &arrived) => {
@@ -138,7 +145,8 @@ impl Connection {
                 Step::Arrived(Some(arrived)) => next = Some(arrived),
                 // The peer disconnected or the node is stopping, so pending responses are dropped.
                 Step::Arrived(None) => return Ok(None),
-                Step::SocketReady => {}
+                Step::Readable => {}
+                Step::Writable => backlog.note_progress(),
             }
         }
     }
@@ -155,13 +163,13 @@ impl Connection {
         if reads && let Some(arrived) = self.next_request().now_or_never() {
             return Ok(Step::Arrived(arrived?.map(Box::new)));
         }
-        tokio::select! {
-            ready = tokio::time::timeout(self.idle_time_limit(), self.stream.writable()) => ready.map_err(|_| Fault::Idle)??,
-            ready = self.stream.readable(), if reads && self.has_share() => ready?,
-        }
+        let step = tokio::select! {
+            ready = tokio::time::timeout(self.idle_time_limit(), self.stream.writable()) => ready.map_err(|_| Fault::Idle)?.map(|()| Step::Writable)?,
+            ready = self.stream.readable(), if reads && self.has_share() => ready.map(|()| Step::Readable)?,
+        };
         // A socket that is always ready must not keep other tasks from running.
         tokio::task::yield_now().await;
-        Ok(Step::SocketReady)
+        Ok(step)
     }
 
     /// Lifts the default limit on the send buffer, which would allow a distant follower only that much per round trip.

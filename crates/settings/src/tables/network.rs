@@ -42,7 +42,7 @@ server_rows! { NETWORK, Kafka, Always, Acts;
     "max.request.partition.size.limit", Int, Some("2000"), AtLeast(1), ReadOnly,
         "The maximum number of partitions in one page of a metadata response.";
     "queued.max.request.bytes", Long, Some("-1"), Any, ReadOnly,
-        "How many bytes of requests may be queued before the broker stops reading; -1 sets no limit.";
+        "How many bytes of requests may be queued before the broker stops reading; -1 means a quarter of the memory budget.";
     "queued.max.requests", Int, Some("500"), AtLeast(1), ReadOnly,
         "How many requests may be queued before the broker stops reading.",
         Nothing("queued requests are limited by size; use queued.max.request.bytes");

@@ -1,6 +1,7 @@
 //! A connection's pending work: its request queue and its output. It is guarded by the connection's mutex, because several
 //! threads process it.
 use super::IN_FLIGHT_MAX;
+use super::charge::OutputCharge;
 use super::request_queue::RequestQueue;
 use bytes::{Buf as _, BytesMut};
 use net::Writer;
@@ -16,6 +17,7 @@ pub(super) struct Work {
     pub(super) buffer: BytesMut,
     /// Bytes that the connection's task has taken but not yet written.
     pub(super) taken: usize,
+    pub(super) charge: Option<Box<OutputCharge>>,
     pub(super) line: RequestQueue,
     pub(super) outstanding: usize,
     /// Whether a thread is serving the reads at the head of the queue, or is about to.

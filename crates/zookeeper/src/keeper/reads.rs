@@ -3,7 +3,7 @@
 //! Invariants: a request's time under the tree's lock and its response size are bounded. A request that exceeds a
 //! bound fails as a whole and sets no watch. Data and stats are returned only for znodes that grant READ.
 use super::malformed;
-use crate::reads::{MULTI_READ_BYTES_MAX, permitted};
+use crate::reads::{permitted, too_large};
 use crate::reply::{put_multi_end, put_multi_header, put_stat};
 use bytes::{Bytes, BytesMut};
 use ensemble::WatchKind;
@@ -27,10 +27,12 @@ pub(crate) fn execute(
     tree: &Tree,
     identities: &[AuthId],
     options: &Options,
+    bytes_max: usize,
     code: OpCode,
     mut body: Bytes,
 ) -> Result<Response, ErrorCode> {
-    let mut reader = KeeperReader { tree, identities, options, examined: 0, out: Response::default() };
+    let mut reader =
+        KeeperReader { tree, identities, options, bytes_max, examined: 0, out: Response::default() };
     if code != OpCode::MultiRead {
         reader.read(&KeeperOp::decode(code, &mut body).map_err(malformed)?)?;
         return Ok(reader.out);
@@ -55,6 +57,7 @@ struct KeeperReader<'a> {
     tree: &'a Tree,
     identities: &'a [AuthId],
     options: &'a Options,
+    bytes_max: usize,
     examined: usize,
     out: Response,
 }
@@ -172,7 +175,10 @@ impl<'a> KeeperReader<'a> {
     }
 
     fn check_limits(&self) -> Result<(), ErrorCode> {
-        let is_exceeded = self.examined > CHILDREN_MAX || self.out.body.len() > MULTI_READ_BYTES_MAX;
-        if is_exceeded { Err(ErrorCode::BadArguments) } else { Ok(()) }
+        if self.examined > CHILDREN_MAX {
+            tracing::warn!(limit = CHILDREN_MAX, "rejected a read that examines too many children");
+            return Err(ErrorCode::BadArguments);
+        }
+        if self.out.body.len() > self.bytes_max { Err(too_large(self.bytes_max)) } else { Ok(()) }
     }
 }

@@ -89,6 +89,7 @@ impl Process {
             random: Arc::new(SimRandom::new(start.rng.clone())),
             workers: Workers::Tasks,
             problems: base::Problems::default(),
+            memory: base::MemoryBudget::default(),
         };
         let nodes = start.nodes * (1 + usize::from(start.settings.has_two_clusters));
         let transport = SimPeers { network: start.network.clone(), run, nodes };

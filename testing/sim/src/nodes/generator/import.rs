@@ -153,6 +153,7 @@ impl Simulation {
                 random: Arc::new(random),
                 workers: Workers::Tasks,
                 problems: base::Problems::default(),
+                memory: base::MemoryBudget::default(),
             };
             let settings = settings(&Parts {
                 world: world.clone(),
