@@ -4,7 +4,7 @@ use crate::znodes::{ZnodeFeed, ZnodeFeedError, ZnodeProduced, ZnodeRecords};
 use bytes::Bytes;
 use controller::layout::OfflineReplicas;
 use controller::{Controller, IsrChange, ReplicaLog};
-use ensemble::{Identities, ZnodeProduceError, ZnodeReadError, ZnodeTopic};
+use ensemble::{Identities, ProducerSequence, ZnodeProduceError, ZnodeReadError, ZnodeTopic};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -74,16 +74,26 @@ impl ZnodeFeed for ZnodeTopic {
         ZnodeTopic::subscribe(self)
     }
 
-    fn produce<'a>(&'a self, records: ZnodeRecords, identities: &'a Identities) -> ZnodeProduced<'a> {
+    fn has_reached(&self, batch: ProducerSequence) -> bool {
+        ZnodeTopic::has_reached(self, batch)
+    }
+
+    fn produce<'a>(
+        &'a self,
+        records: ZnodeRecords,
+        identities: &'a Identities,
+        producer: Option<ProducerSequence>,
+    ) -> ZnodeProduced<'a> {
         Box::pin(async move {
             let paths: Vec<Arc<str>> = records.iter().map(|(path, _)| path.clone()).collect();
-            match ZnodeTopic::produce(self, records, identities).await {
+            match self.produce_once(records, identities, producer).await {
                 Ok(produced) => Ok(produced.base_offset),
                 Err(ZnodeProduceError::Refused { index, error }) => {
                     let path = paths.get(index).map_or("", |path| path);
                     Err(ZnodeFeedError::Refused { index, message: format!("{path}: {error}") })
                 }
                 Err(ZnodeProduceError::NotServing) => Err(ZnodeFeedError::NotServing),
+                Err(ZnodeProduceError::OutOfSequence) => Err(ZnodeFeedError::OutOfSequence),
             }
         })
     }

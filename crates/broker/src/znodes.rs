@@ -9,7 +9,7 @@ use crate::requests::{EpochEnd, FetchPartition, ListedOffset, ProducedPartition}
 use crate::waiters::Waiters;
 use base::Mutex;
 use bytes::Bytes;
-use ensemble::Identities;
+use ensemble::{Identities, ProducerSequence};
 use log::producer::BATCHES_KEPT;
 use log::{Batch, BatchHeader, LogConfig, Rules, Scratch};
 use std::collections::{HashMap, VecDeque};
@@ -36,6 +36,8 @@ pub enum ZnodeFeedError {
     Storage(String),
     /// The node does not currently accept writes.
     NotServing,
+    /// The batch is older than those that are remembered of its producer.
+    OutOfSequence,
     /// The tree rejected a record, and so the whole batch.
     Refused {
         /// The record's index in the batch.
@@ -83,11 +85,19 @@ pub trait ZnodeFeed: Send + Sync + 'static {
     fn size(&self) -> u64;
     /// Subscribes to the high watermark.
     fn subscribe(&self) -> watch::Receiver<i64>;
-    /// Writes the records as one transaction with the permissions of `identities`, and returns its zxid.
+    /// Writes the records as one transaction with the permissions of `identities`, and returns its zxid. The batch of an
+    /// idempotent `producer` is written only once, through whichever nodes it is sent.
     ///
     /// # Errors
-    /// `Refused` and `NotServing`.
-    fn produce<'a>(&'a self, records: ZnodeRecords, identities: &'a Identities) -> ZnodeProduced<'a>;
+    /// `Refused`, `NotServing` and `OutOfSequence`.
+    fn produce<'a>(
+        &'a self,
+        records: ZnodeRecords,
+        identities: &'a Identities,
+        producer: Option<ProducerSequence>,
+    ) -> ZnodeProduced<'a>;
+    /// Whether the log has this batch of an idempotent producer, or a later one.
+    fn has_reached(&self, batch: ProducerSequence) -> bool;
     /// The ensemble that owns the log. Without one, reverts of the znodes are not detected.
     fn ensemble(&self) -> Option<&ensemble::Ensemble> {
         None
@@ -106,8 +116,8 @@ pub struct Znodes {
     producers: Mutex<HashMap<(i64, i16), Producer>>,
 }
 
-/// The state of an idempotent producer, for deduplicating and ordering its batches. The znode log cannot store it, so it is local
-/// to this node and lost on restart.
+/// The state of an idempotent producer, for ordering the batches that it sends to this node. Retries that this node does not
+/// recognize are recognized by the quorum leader.
 #[derive(Default)]
 struct Producer {
     /// First sequence and base offset of the newest batches.
@@ -228,6 +238,9 @@ impl Znodes {
 
     /// Reads into the page cache; returns the next offset.
     pub(crate) fn load(&self, offset: i64, max_bytes: usize) -> Option<i64> {
+        if let Some(ensemble) = self.feed.ensemble() {
+            ensemble::ZnodeTopic::new(ensemble).load_unindexed(offset, max_bytes);
+        }
         let records: kafka_wire::Records =
             self.feed.read(&Identities::default(), offset, max_bytes, true).ok()?.into_iter().collect();
         crate::fetch::next_offset(&records)
@@ -291,7 +304,7 @@ impl Znodes {
         if let Some(known) = sent.as_ref().and_then(|header| self.recognize(header)) {
             return known;
         }
-        let result = self.feed.produce(decoded, identities).await;
+        let result = self.feed.produce(decoded, identities, sent.as_ref().map(sequence_of)).await;
         if let Some(header) = &sent {
             self.remember(header, &result);
         }
@@ -328,7 +341,10 @@ impl Znodes {
             let written = ProducedPartition::refused(ErrorCode::NONE, None);
             return Some(ProducedPartition { base_offset: *base_offset, ..written });
         }
-        if producer.due.is_some_and(|due| due != sequence) {
+        // The batch that was due may have been retried at another node.
+        let is_pending =
+            |due| !self.feed.has_reached(ProducerSequence { sequence: due, ..sequence_of(header) });
+        if producer.due.is_some_and(|due| due != sequence && is_pending(due)) {
             return Some(ProducedPartition::refused(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, None));
         }
         producer.due = Some(sequence);
@@ -347,7 +363,7 @@ impl Znodes {
                 }
                 producer.due = None;
             }
-            Err(ZnodeFeedError::Refused { .. }) => producer.due = None,
+            Err(ZnodeFeedError::Refused { .. } | ZnodeFeedError::OutOfSequence) => producer.due = None,
             Err(_) => {}
         }
     }
@@ -390,11 +406,16 @@ impl Znodes {
     }
 }
 
+fn sequence_of(header: &BatchHeader) -> ProducerSequence {
+    ProducerSequence { id: header.producer_id, epoch: header.producer_epoch, sequence: header.base_sequence }
+}
+
 fn error_code(error: ZnodeFeedError) -> ErrorCode {
     match error {
         ZnodeFeedError::OutOfRange => ErrorCode::OFFSET_OUT_OF_RANGE,
         ZnodeFeedError::Storage(_) => ErrorCode::KAFKA_STORAGE_ERROR,
         ZnodeFeedError::NotServing => ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        ZnodeFeedError::OutOfSequence => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
         ZnodeFeedError::Refused { .. } => ErrorCode::INVALID_RECORD,
     }
 }

@@ -392,7 +392,7 @@ impl Core {
         if !turn.leads(epoch) {
             return;
         }
-        let led = self.order.lead(&self.state, epoch, self.log.end());
+        let led = self.order.lead(&self.state, epoch, &self.log);
         drop(turn);
         if let Err(reason) = led {
             self.fail(reason);

@@ -93,5 +93,6 @@ pub use timeline::{
     TimelineChanges, Used, epoch_after_revert,
 };
 pub use topic::{ZnodeProduceError, ZnodeProduced, ZnodeRead, ZnodeReadError, ZnodeTopic};
+pub use tree::ProducerSequence;
 pub use voters::ReplicaProgress;
 pub use wire_stat::{stat_from_wire, stat_to_wire};

@@ -2,11 +2,12 @@
 use crate::client_policy::AccessDenied;
 use crate::ensemble::Ensemble;
 use crate::log::View;
-use crate::state::{OpResult, Refusal};
+use crate::state::Refusal;
 use bytes::Bytes;
+use log::ReadLimits;
 use std::sync::Arc;
 use tokio::sync::watch;
-use tree::{AuthId, Op, Refused, Request, TreeError, Zxid};
+use tree::{AuthId, Op, ProducerSequence, Refused, Request, TreeError};
 
 /// The topic's handle. Cheap to clone.
 #[derive(Clone)]
@@ -61,6 +62,9 @@ pub enum ZnodeProduceError {
     /// The node does not currently accept writes.
     #[error("the node is not currently accepting writes")]
     NotServing,
+    /// The batch is older than those that are remembered of its producer, so it may be a duplicate.
+    #[error("the producer has written later batches")]
+    OutOfSequence,
 }
 
 /// The position of an accepted batch.
@@ -94,18 +98,23 @@ impl ZnodeTopic {
     /// batch is returned even if it is larger. Only applied batches are returned, so that a consumer never sees a change before
     /// watchers can.
     ///
-    /// The bytes are unfiltered and for the server's own use. Clients read through [`ZnodeTopic::read_as`].
+    /// The bytes are unfiltered and for the server's own use, and a snapshot replaces everything before the log. Clients read through
+    /// [`ZnodeTopic::read_as`].
     pub fn read(
         &self,
         offset: i64,
         max_bytes: usize,
         at_least_one: bool,
     ) -> Result<ZnodeRead, ZnodeReadError> {
-        self.read_below(self.high_watermark(), offset, max_bytes, at_least_one)
+        self.read_below(
+            i64::MAX,
+            offset,
+            ReadLimits { max_bytes, at_least_one, until: self.high_watermark() },
+        )
     }
 
     /// Reads for a client with the identities `auth`, returning only what `getData` would. If nothing is filtered out, the log's
-    /// bytes are returned unchanged.
+    /// bytes are returned unchanged. The changes of the last day are not compacted.
     pub fn read_as(
         &self,
         auth: &[AuthId],
@@ -119,15 +128,33 @@ impl ZnodeTopic {
             (shared.applied_end, shared.is_public_from(offset), shared.secrecy.told_from)
         };
         let options = &core.config.tree;
+        let limits = ReadLimits { max_bytes, at_least_one, until: high_watermark };
         if is_public || options.skip_acl || tree::is_super(auth) {
-            return self.read_below(high_watermark, offset, max_bytes, at_least_one);
+            return self.read_below(0, offset, limits);
         }
-        let max_bytes = max_bytes.min(SCAN_BYTES_MAX);
-        let mut read = self.read_below(high_watermark, offset, max_bytes, at_least_one)?;
+        let indexed_from = || core.state.last_acls.lock().start();
+        let start = indexed_from();
+        let mut read = self.read_below(
+            start,
+            offset,
+            ReadLimits { max_bytes: max_bytes.min(SCAN_BYTES_MAX), ..limits },
+        )?;
         if let Some(shown) = self.filter(auth, &read.chunks, told_from)? {
             read.chunks = shown;
         }
+        if indexed_from() > start.max(offset) {
+            // The index may have dropped a deletion that restricts these records, so they are read again.
+            return self.read_as(auth, offset, max_bytes, at_least_one);
+        }
         Ok(read)
+    }
+
+    /// Reads into the page cache the archived changes that only super users get, because the ACL index does not cover them.
+    pub fn load_unindexed(&self, offset: i64, max_bytes: usize) {
+        if offset < self.ensemble.core.state.last_acls.lock().start() {
+            // The fetch that follows reports an error.
+            let _loaded = self.read_as(&[AuthId::superuser()], offset, max_bytes, true);
+        }
     }
 
     /// What a client may see of the first of some batches; `None` if it may see all of them unchanged.
@@ -157,14 +184,14 @@ impl ZnodeTopic {
         view.finish().map_err(failed)
     }
 
+    /// Reads below the high watermark `limits.until`. Archived changes are returned only from the offset `changes_from` on.
     fn read_below(
         &self,
-        high_watermark: i64,
+        changes_from: i64,
         offset: i64,
-        max_bytes: usize,
-        at_least_one: bool,
+        limits: ReadLimits,
     ) -> Result<ZnodeRead, ZnodeReadError> {
-        let log_start = self.log_start();
+        let (high_watermark, log_start) = (limits.until, self.log_start());
         let log = &self.ensemble.core.log;
         if (high_watermark + 1..=log.end()).contains(&offset) {
             // The consumer read from a node that is slightly ahead, and this node is about to apply those entries.
@@ -174,7 +201,7 @@ impl ZnodeTopic {
             return Err(ZnodeReadError::OutOfRange { offset, start: log_start, end: high_watermark });
         }
         let chunks = log
-            .read(offset, high_watermark, max_bytes, at_least_one)
+            .read_changes(changes_from, offset, limits)
             .map_err(|error| ZnodeReadError::Failed(error.to_string()))?;
         Ok(ZnodeRead { chunks, high_watermark, log_start })
     }
@@ -224,6 +251,24 @@ impl ZnodeTopic {
         records: Vec<(Arc<str>, Option<Bytes>)>,
         auth: &[AuthId],
     ) -> Result<ZnodeProduced, ZnodeProduceError> {
+        self.produce_once(records, auth, None).await
+    }
+
+    /// Whether this node's log has this batch of an idempotent producer, or a later one.
+    pub fn has_reached(&self, batch: ProducerSequence) -> bool {
+        let producer = self.ensemble.core.log.producer(batch.id, batch.epoch);
+        let last = producer.and_then(|producer| Some(producer.batches.back()?.first_sequence()));
+        last.is_some_and(|last| last == batch.sequence || batch.precedes(last))
+    }
+
+    /// Like [`ZnodeTopic::produce`]. If the batch of an idempotent `producer` was written before, through any node, the result is
+    /// that of the first time.
+    pub async fn produce_once(
+        &self,
+        records: Vec<(Arc<str>, Option<Bytes>)>,
+        auth: &[AuthId],
+        producer: Option<ProducerSequence>,
+    ) -> Result<ZnodeProduced, ZnodeProduceError> {
         let ops = records
             .into_iter()
             .map(|(path, value)| match value {
@@ -231,12 +276,25 @@ impl ZnodeTopic {
                 None => Op::Remove { path: (*path).into() },
             })
             .collect();
-        let response: Result<(Zxid, Vec<OpResult>), Refusal> =
-            self.ensemble.write(None, auth, Request::Multi(ops)).await;
-        match response {
-            Ok((zxid, _)) => Ok(ZnodeProduced { base_offset: zxid.0 }),
+        let request = match producer {
+            Some(producer) => Request::Produce { ops, producer },
+            None => Request::Multi(ops),
+        };
+        match self.ensemble.write(None, auth, request).await {
+            Ok((zxid, results)) => match producer.filter(|_| results.is_empty()) {
+                Some(duplicate) => self.find_original(duplicate),
+                None => Ok(ZnodeProduced { base_offset: zxid.0 }),
+            },
             Err(Refusal::Tree(Refused { error, index })) => Err(ZnodeProduceError::Refused { index, error }),
             Err(Refusal::SessionMoved | Refusal::NotServing) => Err(ZnodeProduceError::NotServing),
         }
+    }
+
+    fn find_original(&self, batch: ProducerSequence) -> Result<ZnodeProduced, ZnodeProduceError> {
+        let found = self.ensemble.core.log.find_original(batch).map_err(|error| {
+            tracing::warn!(%error, "cannot look up the retry of a producer in __znodes");
+            ZnodeProduceError::NotServing
+        })?;
+        found.map(|base_offset| ZnodeProduced { base_offset }).ok_or(ZnodeProduceError::OutOfSequence)
     }
 }

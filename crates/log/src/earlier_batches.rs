@@ -20,6 +20,21 @@ const VERIFIED_BYTES: usize = 32 << 20;
 const FIRST_RANGE: i64 = 64;
 
 impl Log {
+    /// The base offset of the recent batch that has the producer ID, the epoch and the first sequence number of `retry`.
+    ///
+    /// # Errors
+    /// An I/O error, or corruption that may hide that batch.
+    pub fn find_original(&self, retry: &BatchHeader) -> Result<Option<i64>, LogError> {
+        let producers = &mut self.writer.lock().producers;
+        if producers.needs_earlier_batches(retry) {
+            self.read_earlier_batches(producers, retry)?;
+        }
+        let entry = producers.entries().get(&retry.producer_id).filter(|it| it.epoch == retry.producer_epoch);
+        let original =
+            entry.and_then(|it| it.batches.iter().find(|it| it.first_sequence() == retry.base_sequence));
+        Ok(original.map(|batch| batch.first_offset()))
+    }
+
     /// Adds earlier batches to those that are kept for the producer of `retry`, back to its sequence number. The append lock must be held.
     ///
     /// # Errors

@@ -47,7 +47,8 @@ pub use pending::Pending;
 pub use prepare::{CONFIG_VERSION, COUNTER_PERMS, REMOVED_ZNODES_MAX, prepare};
 pub use quota::{NamespaceQuota, Usage, quotas_by_namespace};
 pub use request::{
-    ANY_VERSION, Context, Create, ExtensionOp, Op, Options, Plan, Planned, Prepared, Protection, Request,
+    ANY_VERSION, Context, Create, ExtensionOp, Op, Options, Plan, Planned, Prepared, ProducerSequence,
+    Protection, Request,
 };
 pub use snapshot::{Image, NodeImage, NodeView, SessionImage, Snapshot, View};
 pub use stat::{RawStat, Stat, next_version};

@@ -98,7 +98,7 @@ impl Draft<'_> {
             Request::Link { ops, .. } => self.link(ops),
             Request::Op(Op::Check { .. }) => Err(alone(TreeError::Unimplemented)),
             Request::Op(op) => self.op(op).map_err(alone),
-            Request::Multi(ops) => {
+            Request::Multi(ops) | Request::Produce { ops, .. } => {
                 self.changes.reserve(ops.len());
                 self.plan.reserve(ops.len());
                 for (index, op) in ops.iter().enumerate() {

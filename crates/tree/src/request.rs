@@ -70,6 +70,12 @@ pub enum Request {
     Op(Op),
     /// Several operations that are applied atomically, with one zxid.
     Multi(Vec<Op>),
+    /// The batch of an idempotent producer: a multi that the leader applies only once.
+    Produce {
+        /// One operation per record.
+        ops: Vec<Op>,
+        producer: ProducerSequence,
+    },
     OpenSession {
         /// Its ID, which must not be in use.
         id: SessionId,
@@ -105,6 +111,24 @@ pub enum Request {
         /// The log first jumps past this zxid, if it is not there yet.
         after: Zxid,
     },
+}
+
+/// Identifies a batch of an idempotent Kafka producer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ProducerSequence {
+    /// The producer ID.
+    pub id: i64,
+    /// The producer epoch.
+    pub epoch: i16,
+    /// The sequence number of the first record.
+    pub sequence: i32,
+}
+
+impl ProducerSequence {
+    /// Whether the producer sent this batch before the one with another sequence number. Those numbers wrap around to 0.
+    pub fn precedes(self, sequence: i32) -> bool {
+        (1..1 << 30).contains(&(sequence.wrapping_sub(self.sequence) & i32::MAX))
+    }
 }
 
 /// A node to create.

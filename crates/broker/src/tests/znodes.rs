@@ -101,7 +101,16 @@ impl ZnodeFeed for Feed {
         self.high_watermark.subscribe()
     }
 
-    fn produce<'a>(&'a self, records: ZnodeRecords, identities: &'a Identities) -> ZnodeProduced<'a> {
+    fn has_reached(&self, _: ensemble::ProducerSequence) -> bool {
+        false
+    }
+
+    fn produce<'a>(
+        &'a self,
+        records: ZnodeRecords,
+        identities: &'a Identities,
+        _: Option<ensemble::ProducerSequence>,
+    ) -> ZnodeProduced<'a> {
         Box::pin(async move {
             self.requesters.lock().push(identities.clone());
             if records.iter().any(|(path, _)| &**path == "/away") {

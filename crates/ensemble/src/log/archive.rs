@@ -1,6 +1,6 @@
-//! The archive: segments and snapshots of `__znodes` that only history requests need.
+//! The archive: segments and snapshots of `__znodes` that only history requests and lagging consumers need.
 //!
-//! A file is archived by a rename to `*.history`, which needs no space. Startup, replication and consumers
+//! A file is archived by a rename to `*.history`, which needs no space. Recovery and replication
 //! ignore such files, and so do earlier releases. The names carry all metadata, so there is no index to recover.
 //!
 //! Invariant: only segments that reach the start of the log without a gap count as history.

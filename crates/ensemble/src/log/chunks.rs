@@ -22,7 +22,18 @@ pub(crate) struct Chunks {
 
 impl Chunks {
     pub(crate) fn new(file: Arc<dyn File>) -> io::Result<Chunks> {
-        Ok(Chunks { length: file.length()?, file, position: 0 })
+        Chunks::at(file, 0)
+    }
+
+    /// Starts at the batch at `position`.
+    pub(crate) fn at(file: Arc<dyn File>, position: u64) -> io::Result<Chunks> {
+        let length = file.length()?;
+        Ok(Chunks { length, file, position: position.min(length) })
+    }
+
+    /// The position of the next chunk.
+    pub(crate) fn position(&self) -> u64 {
+        self.position
     }
 
     pub(crate) fn has_more(&self) -> bool {

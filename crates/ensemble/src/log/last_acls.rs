@@ -3,7 +3,8 @@
 //! The index is derived from the log when a filtered read first needs it, so it is the same on every node and
 //! after a restart, and costs nothing without such reads.
 //!
-//! Invariant: it covers each deletion from the start of the log up to `end`. Its size is bounded by that log.
+//! Invariant: it covers each deletion from `start` up to `end`. It has at most the log's deletions, or as many as the memory
+//! budget allows.
 //! Tested in `crates/ensemble/tests/suite/view.rs`.
 use crate::log::ZnodeLog;
 use crate::log::records::Fields;
@@ -17,6 +18,8 @@ use std::sync::Arc;
 /// How much of the log one call reads at most, and how much at a time.
 const STEP_BYTES: usize = 64 << 20;
 const CHUNK_BYTES: usize = 1 << 20;
+/// The index may have one entry for this many bytes of the memory budget. An entry takes about a quarter of them.
+const BUDGET_BYTES_PER_ENTRY: usize = 256;
 
 /// Paths are stored as keyed hashes. A collision can only hide a record.
 #[derive(Default)]
@@ -33,12 +36,21 @@ pub(crate) struct LastAcls {
 }
 
 impl LastAcls {
+    /// The offset below which the index knows nothing, so that no earlier change may be shown.
+    pub(crate) fn start(&self) -> i64 {
+        self.start
+    }
+
     /// Extends the index towards `end`, which must be committed. Returns whether it has reached that offset.
     pub(crate) fn extend(&mut self, log: &ZnodeLog, end: i64) -> io::Result<bool> {
         let (mut scratch, mut bytes) = (Scratch::new(), 0);
-        self.forget_before(quorum::LogView::start(log).offset);
+        self.forget_before(log.changes_start());
         while self.end < end && bytes < STEP_BYTES {
-            let Some(chunk) = log.read_unless_archived(self.end, end, CHUNK_BYTES)? else { break };
+            let chunk = match log.read_unless_archived(self.end, end, CHUNK_BYTES)? {
+                Some(chunk) => chunk,
+                None if self.end < log.changes_start() => break,
+                None => log.read_recent(self.end, CHUNK_BYTES)?.concat().into(),
+            };
             let before = self.end;
             bytes += chunk.len();
             for batch in log::CheckedBatches::new(chunk) {
@@ -50,8 +62,25 @@ impl LastAcls {
             if self.end <= before {
                 return Err(invalid(format!("the log is corrupt at offset {before}")));
             }
+            self.limit_size(log);
         }
         Ok(self.end >= end)
+    }
+
+    /// Gives up the oldest archived segment if the index is too large.
+    fn limit_size(&mut self, log: &ZnodeLog) {
+        let limit = log.world.memory.limit() / BUDGET_BYTES_PER_ENTRY;
+        if self.deletions.len() + self.changed.len() > limit
+            && let Some(start) = log.recent_segment_end(self.start)
+        {
+            tracing::warn!(
+                limit,
+                start,
+                "more znodes with ACLs were deleted in the last day than the memory budget can index; consumers of __znodes that \
+                 are not super users and lag behind the offset `start` can miss deletions"
+            );
+            self.forget_before(start);
+        }
     }
 
     fn forget_before(&mut self, start: i64) {

@@ -20,6 +20,7 @@ mod last_acls;
 mod lineage;
 mod origin;
 pub(crate) mod patches;
+mod recent_archive;
 mod records;
 mod snapshot;
 mod text;

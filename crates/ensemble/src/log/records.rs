@@ -10,8 +10,8 @@ use log::{Batch, BatchBuilder, Codec, EncodedHeaders, RecordView, Scratch};
 use std::borrow::Cow;
 use std::fmt::Write;
 use tree::{
-    Acl, AclList, Change, Changes, Image, NodeImage, NodeView, Owner, PasswordDigest, Perms, RawStat,
-    SessionId, SessionImage, Txn, ZnodePath, Zxid,
+    Acl, AclList, Change, Changes, Image, NodeImage, NodeView, Owner, PasswordDigest, Perms,
+    ProducerSequence, RawStat, SessionId, SessionImage, Txn, ZnodePath, Zxid,
 };
 
 /// Keys of session records begin with this.
@@ -64,11 +64,15 @@ pub(crate) fn encode_txn(
     acls: &[(usize, AclList)],
     epoch: i32,
     origin: Option<Origin>,
+    producer: Option<&ProducerSequence>,
     memory: &mut EncodeMemory,
 ) -> Result<Batch, BuildError> {
     let EncodeMemory { headers, session, origin: origin_text, records, block } = memory;
     let content: usize = txn.changes.iter().map(content_bytes).sum();
     let mut builder = BatchBuilder::new(txn.zxid.0).leader_epoch(epoch).with_memory(std::mem::take(records));
+    if let Some(producer) = producer {
+        builder = builder.producer(producer.id, producer.epoch, producer.sequence);
+    }
     builder.reserve(content + RECORD_FRAME_BYTES * txn.changes.len());
     if let Some(id) = txn.session.filter(|id| session.0 != Some(*id)) {
         session.0 = Some(id);
@@ -640,8 +644,8 @@ mod tests {
             |at: &usize| matches!(txn.changes[*at], Change::Create { .. } | Change::SetAcl { .. });
         let without: Vec<usize> = (0..txn.changes.len()).filter(|at| !carries_acl(at)).collect();
         let acls: Vec<_> = without.iter().map(|at| (*at, private.clone())).collect();
-        let batch =
-            encode_txn(&txn, &acls, 3, origin, &mut EncodeMemory::default()).expect("it can be encoded");
+        let batch = encode_txn(&txn, &acls, 3, origin, None, &mut EncodeMemory::default())
+            .expect("it can be encoded");
         assert_eq!(batch.header().base_offset, 41);
         assert_eq!(batch.header().last_offset(), txn.last_offset());
         assert_eq!(batch.header().partition_leader_epoch, 3);

@@ -13,16 +13,19 @@ use crate::log::committed;
 use crate::log::control;
 use crate::log::epoch_history::EpochHistory;
 use crate::log::fetched::Fetched;
+use crate::log::recent_archive::RecentSegment;
 use crate::log::snapshot::SnapshotFile;
 use base::{Mutex, RwLock, World};
 use bytes::Bytes;
-use log::{Batch, Log, LogConfig, LogError, ReadLimits};
+use log::producer::ProducerEntry;
+use log::{Batch, BatchBuilder, Log, LogConfig, LogError, ReadLimits};
 use quorum::{ControlRecord, LogOffset, LogView, ReplicaId, VoterSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use tokio::sync::Notify;
+use tree::ProducerSequence;
 
 /// The marker file that indicates that flushed entries were lost.
 const DAMAGE_MARK: &str = ".zoolog_damaged";
@@ -48,6 +51,8 @@ pub(crate) struct ZnodeLog {
     pub(super) log: Log,
     /// Oldest first.
     pub(super) snapshots: RwLock<Vec<Arc<SnapshotFile>>>,
+    /// The archived segments that consumers can read, oldest first.
+    pub(super) recent_segments: RwLock<Vec<Arc<RecentSegment>>>,
     /// Notified when one of them turns out to be unusable.
     found_unusable: Notify,
     /// The offset after the last patch, or 0.
@@ -351,7 +356,7 @@ impl ZnodeLog {
     }
 
     /// The snapshot that replaces the log before `start`, where the tail begins.
-    fn head_before(&self, start: i64) -> Option<Arc<SnapshotFile>> {
+    pub(super) fn head_before(&self, start: i64) -> Option<Arc<SnapshotFile>> {
         let snapshots = self.snapshots.read();
         let joined = snapshots.iter().filter(|snapshot| snapshot.end.offset >= start);
         joined.min_by_key(|snapshot| snapshot.is_unusable()).cloned()
@@ -363,8 +368,11 @@ impl ZnodeLog {
         let start = self.log.log_start_offset();
         if let Some(head) = self.head_before(start).filter(|_| start > 0) {
             let found = head.offset_for_timestamp(timestamp_ms)?;
-            // From `start` on the tail may hold an earlier one.
-            if let Some(found) = found.filter(|(offset, _)| *offset < start) {
+            // The changes after the head may hold an earlier one.
+            if let Some(found) = found.filter(|(offset, _)| *offset < self.changes_start()) {
+                return Ok(Some(found));
+            }
+            if let Some(found) = self.find_recent_timestamp(timestamp_ms)? {
                 return Ok(Some(found));
             }
         }
@@ -384,6 +392,30 @@ impl ZnodeLog {
             return Ok(None);
         }
         read.map(|data| Some(data.into_bytes())).map_err(io::Error::other)
+    }
+
+    /// The idempotent producers that have written to the log.
+    pub(crate) fn producers(&self) -> Vec<(i64, ProducerEntry)> {
+        self.log.producers()
+    }
+
+    /// One of [`ZnodeLog::producers`], if it has this epoch.
+    pub(crate) fn producer(&self, id: i64, epoch: i16) -> Option<ProducerEntry> {
+        self.log.producer(id).filter(|producer| producer.epoch == epoch)
+    }
+
+    /// The offset of one of the last batches of a producer.
+    pub(crate) fn find_original(&self, batch: ProducerSequence) -> io::Result<Option<i64>> {
+        let retry = BatchBuilder::new(0)
+            .producer(batch.id, batch.epoch, batch.sequence)
+            .build()
+            .map_err(io::Error::other)?;
+        self.log.find_original(retry.header()).map_err(io::Error::other)
+    }
+
+    /// Forgets the producers that have been idle for a day.
+    pub(crate) fn expire_producers(&self) {
+        self.log.expire_producers();
     }
 
     /// Deletes the files whose deletion delay has passed.

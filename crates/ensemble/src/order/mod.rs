@@ -15,6 +15,7 @@ mod forwarded;
 mod forwarding;
 mod forwards;
 mod leader_check;
+mod producers;
 mod requests;
 mod roles;
 mod sequencer;

@@ -4,7 +4,7 @@
 //! decision always matches its request.
 use crate::state::{Identities, OpResult, Refusal};
 use crate::wire_stat::{stat_from_wire, stat_to_wire};
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use jute::Wire;
 use kafka_wire::Few;
 use kafka_wire::messages::forwarded::{
@@ -12,8 +12,8 @@ use kafka_wire::messages::forwarded::{
 };
 use std::sync::Arc;
 use tree::{
-    Acl, AclList, AuthId, Create, CreateMode, ExtensionOp, Op, PasswordDigest, Perms, Plan, Planned, Refused,
-    Request, SessionId, TreeError, ZnodePath, Zxid,
+    Acl, AclList, AuthId, Create, CreateMode, ExtensionOp, Op, PasswordDigest, Perms, Plan, Planned,
+    ProducerSequence, Refused, Request, SessionId, TreeError, ZnodePath, Zxid,
 };
 
 /// A request to the leader, from a session or from the server itself.
@@ -65,7 +65,9 @@ impl LeaderRequest {
         let LeaderRequest::Write { auth, request, .. } = self else { return FIXED };
         let request = match request {
             Request::Op(one) => op(one),
-            Request::Multi(ops) | Request::Link { ops, .. } => ops.iter().map(op).sum(),
+            Request::Multi(ops) | Request::Produce { ops, .. } | Request::Link { ops, .. } => {
+                ops.iter().map(op).sum()
+            }
             _ => FIXED,
         };
         auth.iter().map(AuthId::size).sum::<usize>() + request
@@ -170,6 +172,10 @@ fn encode_leader_request(leader_request: &LeaderRequest, texts: &mut BytesMut) -
                     wire.kind = WRITE_MULTI;
                     wire.ops = ops.iter().map(|op| encode_op(op, texts)).collect();
                 }
+                Request::Produce { ops, producer } => {
+                    (wire.kind, wire.password_digest) = (WRITE_MULTI, encode_producer(*producer));
+                    wire.ops = ops.iter().map(|op| encode_op(op, texts)).collect();
+                }
                 Request::Link { ops, after } => {
                     (wire.kind, wire.session) = (WRITE_LINK, after.0);
                     wire.ops = ops.iter().map(|op| encode_op(op, texts)).collect();
@@ -262,7 +268,10 @@ fn decode_leader_request(wire: &mut ForwardedWrite, auth: &Identities) -> Option
                 ops.push(decode_op(op)?);
             }
             match wire.kind {
-                WRITE_MULTI => (session, Request::Multi(ops)),
+                WRITE_MULTI if wire.password_digest.is_empty() => (session, Request::Multi(ops)),
+                WRITE_MULTI => {
+                    (session, Request::Produce { ops, producer: decode_producer(&wire.password_digest)? })
+                }
                 _ => (None, Request::Link { ops, after: Zxid(wire.session) }),
             }
         }
@@ -278,6 +287,17 @@ fn decode_leader_request(wire: &mut ForwardedWrite, auth: &Identities) -> Option
         _ => return None,
     };
     Some(LeaderRequest::Write { session, auth: auth.clone(), request })
+}
+
+/// A multi has no password, so that field carries the producer. A leader of release 0.4.0 ignores it and applies the multi.
+fn encode_producer(ProducerSequence { id, epoch, sequence }: ProducerSequence) -> Bytes {
+    [&id.to_be_bytes()[..], &epoch.to_be_bytes(), &sequence.to_be_bytes()].concat().into()
+}
+
+fn decode_producer(mut wire: &[u8]) -> Option<ProducerSequence> {
+    let (id, epoch, sequence) =
+        (wire.try_get_i64().ok()?, wire.try_get_i16().ok()?, wire.try_get_i32().ok()?);
+    Some(ProducerSequence { id, epoch, sequence })
 }
 
 fn wire_text(text: &str, texts: &mut BytesMut) -> Bytes {
@@ -526,6 +546,13 @@ mod tests {
             LeaderRequest::Attach { session: SessionId(5), password_sha256: digest },
             write(session, Request::Multi((0..9).map(op).collect())),
             write(session, Request::Op(op(0))),
+            write(
+                None,
+                Request::Produce {
+                    ops: vec![op(6)],
+                    producer: ProducerSequence { id: 1 << 50, epoch: 2, sequence: 3 },
+                },
+            ),
             write(None, Request::Link { ops: vec![op(0), op(7)], after: Zxid(1 << 50) }),
             write(None, Request::OpenSession { id: SessionId(6), timeout_ms: 4000, password_sha256: digest }),
             write(None, Request::RenewSession { id: SessionId(6), timeout_ms: 5000 }),

@@ -2,6 +2,7 @@
 //!
 //! Invariant: a leader accepts writes only once its tree contains everything before its epoch. It publishes its leadership only
 //! after it starts to accept writes, and withdraws it before it stops.
+use crate::log::ZnodeLog;
 use crate::order::Order;
 use crate::order::requests::LeaderRequest;
 use crate::order::sequencer::Sequencer;
@@ -37,12 +38,13 @@ impl Order {
         Some(epoch)
     }
 
-    /// Starts to accept writes at offset `log_end`, beginning with those that were waiting here for a leader. The caller must
+    /// Starts to accept writes at the end of `log`, beginning with those that were waiting here for a leader. The caller must
     /// ensure that leadership is not lost during the call. On an error the node must stop.
-    pub(crate) fn lead(&self, state: &State, epoch: i32, log_end: i64) -> Result<(), String> {
+    pub(crate) fn lead(&self, state: &State, epoch: i32, log: &ZnodeLog) -> Result<(), String> {
+        let (log_end, producers) = (log.end(), log.producers());
         let mut sequencer = self.sequencer.lock();
         debug_assert!(state.read().applied_end <= log_end, "the tree is ahead of the log");
-        sequencer.activate(epoch, log_end);
+        sequencer.activate(epoch, log_end, producers);
         self.measures.on_become_leader(self.clock.monotonic_ms());
         let former_leader = self.last_leader.lock().take();
         state.renew_all_sessions(former_leader.map(|node| (node, self.contact_ms.load(Ordering::Relaxed))));

@@ -6,14 +6,16 @@
 //! (docs/compatibility/zookeeper.md, 3.39). Nothing is queued while the node is not the leader.
 use crate::log::{EncodeMemory, Origin, encode_txn};
 use crate::order::forwards::Forwards;
+use crate::order::producers::Producers;
 use crate::order::requests::LeaderDecision;
 use crate::state::{Completion, OpResult, Refusal};
 use hashbrown::HashMap;
 use log::Batch;
+use log::producer::ProducerEntry;
 use std::collections::VecDeque;
 use tree::{
-    AuthId, Change, Context, Options, Pending, Plan, Planned, Prepared, Request, SessionId, Stat, Tree, Txn,
-    Zxid,
+    AuthId, Change, Context, Options, Pending, Plan, Planned, Prepared, ProducerSequence, Request, SessionId,
+    Stat, Tree, Txn, Zxid,
 };
 
 /// The maximum number of tracked incarnations of other nodes. Each takes a few bytes, and nodes rarely restart during one
@@ -43,6 +45,7 @@ pub(crate) struct Sequencer {
     recent_outstanding: usize,
     /// The last request number from each incarnation of another node, during this leadership.
     seen: HashMap<(i32, i64), i64>,
+    producers: Producers,
     /// The distinct offsets that `sync` requests are waiting for the tree to reach.
     syncs: VecDeque<i64>,
     /// The requests that this node forwards to the leader while it is a follower.
@@ -96,6 +99,7 @@ impl Sequencer {
             waiting: VecDeque::new(),
             recent_outstanding: 0,
             seen: HashMap::new(),
+            producers: Producers::default(),
             syncs: VecDeque::new(),
             forwards: Forwards::new(),
         }
@@ -125,13 +129,14 @@ impl Sequencer {
         self.recent_outstanding <= LOW_LOAD_MAX
     }
 
-    /// Starts to accept writes at `next_offset`. The tree must contain everything below it.
-    pub(crate) fn activate(&mut self, epoch: i32, next_offset: i64) {
+    /// Starts to accept writes at `next_offset`. The tree must contain everything below it, and `producers` is the log's state there.
+    pub(crate) fn activate(&mut self, epoch: i32, next_offset: i64, producers: Vec<(i64, ProducerEntry)>) {
         debug_assert!(self.queue.is_empty(), "transactions were queued without a leadership");
         self.pending = Pending::default();
         self.epoch = Some(epoch);
         self.next_offset = next_offset;
         self.seen.clear();
+        self.producers = Producers::of_log(producers);
         self.syncs.clear();
     }
 
@@ -155,6 +160,7 @@ impl Sequencer {
         self.epoch = None;
         self.pending = Pending::default();
         self.queue.clear();
+        self.producers = Producers::default();
         self.waiting.drain(..).filter_map(|waiting| waiting.done).collect()
     }
 
@@ -169,12 +175,14 @@ impl Sequencer {
     ) -> Submitted {
         match self.decide(tree, requester, request) {
             Decision::Reply(result) => Submitted::Reply(result, done),
-            Decision::Txn(epoch, prepared) => match self.queue_txn(epoch, prepared, Some(done), None) {
-                Ok(()) => Submitted::Queued,
-                // The front ends limit requests to far less than the 2 GiB of a batch. Only closing a session with tens of
-                // millions of ephemerals gets here, and the changes prepared for it cannot be undone.
-                Err(reason) => Submitted::Fatal(reason),
-            },
+            Decision::Txn(epoch, prepared) => {
+                match self.queue_txn(epoch, prepared, Some(done), None, producer_of(request)) {
+                    Ok(()) => Submitted::Queued,
+                    // The front ends limit requests to far less than the 2 GiB of a batch. Only closing a session with tens of
+                    // millions of ephemerals gets here, and the changes prepared for it cannot be undone.
+                    Err(reason) => Submitted::Fatal(reason),
+                }
+            }
         }
     }
 
@@ -195,7 +203,7 @@ impl Sequencer {
                     zxid: prepared.txn.zxid,
                     plan: std::mem::take(&mut prepared.plan),
                 };
-                self.queue_txn(epoch, prepared, None, Some(origin))?;
+                self.queue_txn(epoch, prepared, None, Some(origin), producer_of(request))?;
                 Ok(decision)
             }
         }
@@ -231,6 +239,10 @@ impl Sequencer {
         };
         if let Request::Link { after, .. } = request {
             return self.decide_link(tree, context, request, *after, epoch);
+        }
+        if producer_of(request).is_some_and(|batch| self.producers.may_be_duplicate(*batch)) {
+            // The requesting node finds the offset in its log, once it has applied everything before this reply.
+            return Decision::Reply(Ok(Vec::new()));
         }
         match tree::prepare(tree, &mut self.pending, &context, request) {
             Err(refused) => Decision::Reply(Err(Refusal::Tree(refused))),
@@ -277,7 +289,7 @@ impl Sequencer {
     ) -> Result<(), String> {
         let Some(epoch) = self.epoch else { return Ok(()) };
         let txn = Txn { zxid: Zxid(self.next_offset), time_ms, session: None, changes: changes.into() };
-        self.queue_txn(epoch, Prepared { txn, plan: Plan::new(), acls: Vec::new() }, Some(done), None)
+        self.queue_txn(epoch, Prepared { txn, plan: Plan::new(), acls: Vec::new() }, Some(done), None, None)
     }
 
     fn queue_txn(
@@ -286,16 +298,20 @@ impl Sequencer {
         prepared: Prepared,
         done: Option<Completion>,
         origin: Option<Origin>,
+        producer: Option<&ProducerSequence>,
     ) -> Result<(), String> {
         let Prepared { txn, plan, acls } = prepared;
         debug_assert!(
             self.epoch == Some(epoch) && txn.zxid.0 >= self.next_offset,
             "a zxid is used twice, or outside its epoch"
         );
-        let batch = encode_txn(&txn, &acls, epoch, origin, &mut self.encoding)
+        let batch = encode_txn(&txn, &acls, epoch, origin, producer, &mut self.encoding)
             .map_err(|error| format!("transaction {} can't be encoded: {error}", txn.zxid))?;
         self.next_offset = batch.header().next_offset();
         self.queue.push(batch);
+        if let Some(producer) = producer {
+            self.producers.add(*producer, txn.time_ms);
+        }
         self.waiting.push_back(Waiting { position: self.next_offset, work: Work::Txn(txn, plan), done });
         Ok(())
     }
@@ -382,6 +398,10 @@ impl Sequencer {
     pub(crate) fn session_open(&self, tree: &Tree, id: SessionId) -> bool {
         self.pending.session_open(tree, id)
     }
+}
+
+fn producer_of(request: &Request) -> Option<&ProducerSequence> {
+    if let Request::Produce { producer, .. } = request { Some(producer) } else { None }
 }
 
 /// The outcome of submitting a request.

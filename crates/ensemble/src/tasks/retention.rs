@@ -79,6 +79,8 @@ fn try_enforce(core: &Core) -> io::Result<HistoryStatus> {
         free_bytes_min(core),
         now_ms,
     )?;
+    core.log.expire_recent_segments(now_ms)?;
+    core.log.expire_producers();
     let log = RetainedLog::open(core, &|| Ok(()))?;
     Ok(HistoryStatus {
         oldest_zxid: log.oldest_zxid(),

@@ -1,12 +1,18 @@
 //! The topic as clients see it: exactly what `getData` returns to them, regardless of earlier or later ACL changes and deletions.
 //!
 //! Invariant of the generated histories: every value is written once, so a client that has a value must have read that write.
+use crate::network::eventually;
 use base::World;
 use bytes::Bytes;
-use ensemble::{Ensemble, EnsembleConfig, RunningEnsemble, ZnodeProduceError, ZnodeTopic, address_identity};
+use ensemble::{
+    Ensemble, EnsembleConfig, HistoryRetention, RunningEnsemble, ZnodeProduceError, ZnodeTopic,
+    address_identity,
+};
 use log::{Batch, BatchBuilder, RecordHeader, Scratch};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use tree::{
     Acl, AclList, AuthId, Create, CreateMode, Id, Op, Options, Perms, Request, TreeError, digest_id, permits,
 };
@@ -332,6 +338,11 @@ async fn the_compacted_end_of_a_view_is_the_readable_tree() {
             snapshot_every: 40,
             snapshots_kept: 1,
             segment_bytes: 4 << 10,
+            // The snapshot is followed by no history, or by a part of it.
+            history: HistoryRetention {
+                bytes: Some((seed - 100) * (12 << 10)),
+                ..HistoryRetention::default()
+            },
             ..config(dir.path())
         };
         let mut history = History::new(seed);
@@ -550,5 +561,164 @@ async fn the_last_acl_of_a_deleted_znode_hides_its_earlier_records() {
     let node = start(config(dir.path())).await;
     assert_eq!(values(&node, &[]), ["open"]);
     assert_eq!(values(&node, &ann), ["first", "first", "second", "third", "open"]);
+    node.stop().await.unwrap();
+}
+
+const HOUR_MS: i64 = 3_600_000;
+
+/// The system clock, with a wall-clock time that a test moves forward.
+struct ShiftedClock(base::SystemClock, AtomicI64);
+
+impl base::Clock for ShiftedClock {
+    fn wall_ms(&self) -> i64 {
+        self.0.wall_ms() + self.1.load(Ordering::Relaxed)
+    }
+    fn monotonic_ms(&self) -> u64 {
+        self.0.monotonic_ms()
+    }
+    fn monotonic_us(&self) -> u64 {
+        self.0.monotonic_us()
+    }
+}
+
+/// A node that keeps one snapshot and writes them often.
+struct BusyNode {
+    dir: tempfile::TempDir,
+    clock: Arc<ShiftedClock>,
+    world: World,
+}
+
+impl BusyNode {
+    fn new() -> BusyNode {
+        let clock = Arc::new(ShiftedClock(base::SystemClock::new(), AtomicI64::new(0)));
+        let world = World { clock: clock.clone(), ..World::system() };
+        BusyNode { dir: tempfile::tempdir().unwrap(), clock, world }
+    }
+
+    async fn start(&self) -> RunningEnsemble {
+        let config = EnsembleConfig {
+            snapshot_every: 20,
+            snapshots_kept: 1,
+            segment_bytes: 8 << 10,
+            ..config(self.dir.path())
+        };
+        let node = RunningEnsemble::start(self.world.clone(), config, None).expect("the node starts");
+        node.ensemble().serving().await.expect("the node is serving requests");
+        eventually(|| node.ensemble().history_status().is_some()).await;
+        node
+    }
+
+    fn files(&self, suffix: &str) -> BTreeSet<String> {
+        let files = std::fs::read_dir(self.dir.path().join("__znodes-0")).unwrap();
+        let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+        names.filter(|name| name.ends_with(suffix)).collect()
+    }
+
+    /// Writes until everything that was written before is archived.
+    async fn archive(&self, ensemble: &Ensemble) {
+        let end = format!("{:020}.log", ZnodeTopic::new(ensemble).high_watermark());
+        run(ensemble, vec![create("/busy", "", AclList::open())]).await;
+        while self.files(".log").first().is_none_or(|first| *first <= end) {
+            assert!(run(ensemble, vec![set("/busy", &"x".repeat(500))]).await);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_is_less_than_a_day_behind_misses_no_deletion() {
+    let busy = BusyNode::new();
+    let node = busy.start().await;
+    let open = |path| create(path, "data", AclList::open());
+    assert!(run(node.ensemble(), ["/old", "/expired", "/deleted", "/secret"].map(open).into()).await);
+    assert!(run(node.ensemble(), vec![delete("/expired")]).await);
+    busy.archive(node.ensemble()).await;
+    busy.clock.1.fetch_add(30 * HOUR_MS, Ordering::Relaxed);
+    busy.archive(node.ensemble()).await;
+    let mut paused = Mirror::default();
+    paused.read_all(&ZnodeTopic::new(node.ensemble()), &[]);
+    assert!(paused.znodes.contains_key("/deleted"));
+    let paused_ms = busy.world.clock.wall_ms();
+    assert!(run(node.ensemble(), vec![set("/secret", "hunter2")]).await);
+    let private = acl(&[("digest", "ann:hash", "cdrwa")]);
+    assert!(
+        run(node.ensemble(), vec![set_acl("/secret", private), delete("/secret"), delete("/deleted")]).await
+    );
+    busy.archive(node.ensemble()).await;
+    let check = |ensemble: &Ensemble| {
+        let topic = ZnodeTopic::new(ensemble);
+        for max_bytes in [1, 1 << 20] {
+            let mut resumed = paused.clone();
+            let got: Vec<_> = std::iter::from_fn(|| resumed.read(&topic, &[], max_bytes)).flatten().collect();
+            assert_eq!(resumed.znodes, readable(ensemble, &[]));
+            assert!(got.iter().all(|record| record.value.as_deref() != Some(b"hunter2")));
+        }
+        let got = paused.clone().read_all(&topic, &[Id::superuser()]);
+        assert!(got.iter().zip(paused.position..).take(6).all(|(record, offset)| record.offset == offset));
+        let (found, _) = topic.offset_for_timestamp(paused_ms).unwrap().expect("there are later records");
+        assert!((10..=paused.position).contains(&found), "{found} skips changes, or is a day early");
+    };
+    check(node.ensemble());
+    node.stop().await.unwrap();
+
+    busy.clock.1.fetch_add(23 * HOUR_MS, Ordering::Relaxed);
+    let node = busy.start().await;
+    check(node.ensemble());
+    // A new consumer gets older changes from the snapshot.
+    let mut new = Mirror::default();
+    let got = new.read_all(&ZnodeTopic::new(node.ensemble()), &[]);
+    assert_eq!(new.znodes, readable(node.ensemble(), &[]));
+    let operations =
+        |key: &str| Vec::from_iter(got.iter().filter(|it| it.key == key).map(|it| &*it.headers["op"]));
+    assert_eq!(["/old", "/expired", "/deleted"].map(operations), [vec!["node"], vec![], vec!["delete"]]);
+    node.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_corrupt_history_file_is_an_error_until_it_is_deleted() {
+    let busy = BusyNode::new();
+    let node = busy.start().await;
+    busy.archive(node.ensemble()).await;
+    let name = busy.files(".log.history").pop_first().expect("an archived segment");
+    let path = busy.dir.path().join("__znodes-0").join(name);
+    let intact = std::fs::read(&path).unwrap();
+    let first_batch = Batch::parse_one(&intact.clone().into()).unwrap();
+    let (second, size) = (first_batch.header().next_offset(), first_batch.size());
+    let flipped = |at: usize| [&intact[..at], &[intact[at] ^ 1], &intact[at + 1..]].concat();
+    // The base offset, which no CRC covers; a record; a truncation between two batches.
+    for corrupt in [flipped(size + 6), flipped(size + 70), intact[..size].to_vec()] {
+        std::fs::write(&path, corrupt).unwrap();
+        ZnodeTopic::new(node.ensemble())
+            .read_as(&[Id::superuser()], second, 1, true)
+            .expect_err("it is corrupt");
+    }
+    std::fs::remove_file(path).unwrap();
+    let topic = ZnodeTopic::new(node.ensemble());
+    busy.archive(node.ensemble()).await;
+    eventually(|| topic.read_as(&[], second, 1, true).is_ok()).await;
+    let mut new = Mirror::default();
+    new.read_all(&topic, &[]);
+    assert_eq!(new.znodes, readable(node.ensemble(), &[]));
+    node.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_acl_index_beyond_the_memory_budget_gives_up_changes_instead_of_revealing_them() {
+    let mut busy = BusyNode::new();
+    busy.world.memory = base::MemoryBudget::new(4 << 10);
+    let node = busy.start().await;
+    for number in 0..100 {
+        let (path, private) = (format!("/secret{number}"), acl(&[("digest", "ann:hash", "cdrwa")]));
+        assert!(run(node.ensemble(), vec![create(&path, "hunter2", AclList::open())]).await);
+        assert!(run(node.ensemble(), vec![set_acl(&path, private), delete(&path)]).await);
+    }
+    busy.archive(node.ensemble()).await;
+    let topic = ZnodeTopic::new(node.ensemble());
+    let mut new = Mirror::default();
+    let got = new.read_all(&topic, &[]);
+    assert!(got.iter().all(|record| record.value.as_deref() != Some(b"hunter2")));
+    assert!(got.iter().any(|record| record.headers["op"] == "node"), "the index was cut");
+    assert_eq!(new.znodes, readable(node.ensemble(), &[]));
+    let all = Mirror::default().read_all(&topic, &[Id::superuser()]);
+    assert_eq!(all.iter().filter(|record| record.headers["op"] == "delete").count(), 100);
     node.stop().await.unwrap();
 }

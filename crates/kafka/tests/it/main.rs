@@ -45,3 +45,4 @@ mod tiering;
 mod tls;
 mod tokens;
 mod transactions;
+mod znode_producers;

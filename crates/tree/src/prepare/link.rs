@@ -35,7 +35,7 @@ impl Draft<'_> {
         };
         let index = match request {
             Request::Op(op) => is_refused(op).then_some(0),
-            Request::Multi(ops) => ops.iter().position(is_refused),
+            Request::Multi(ops) | Request::Produce { ops, .. } => ops.iter().position(is_refused),
             Request::Reap { path } => is_read_only(path).then_some(0),
             _ => None,
         };

@@ -112,7 +112,7 @@ impl Model {
             },
             Request::CloseSession { id } => self.close(requester, *id),
             Request::Reap { path } => self.reap(requester, path),
-            Request::Link { .. } => unreachable!("no suite draws the writes of a link"),
+            Request::Link { .. } | Request::Produce { .. } => unreachable!("no suite draws these writes"),
             Request::Configure { .. } => unreachable!("no suite draws the server's list of members"),
         };
         match result {

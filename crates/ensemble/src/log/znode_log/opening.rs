@@ -124,6 +124,7 @@ impl ZnodeLog {
             dir,
             log,
             snapshots,
+            recent_segments: RwLock::new(Vec::new()),
             found_unusable: Notify::new(),
             fetched,
             noting,
@@ -162,6 +163,9 @@ impl ZnodeLog {
             );
             znode_log.forget_damage()?;
             znode_log.world.disk.remove_file(&acceptance)?;
+        }
+        for offsets in znode_log.catalog()?.archived_segments {
+            znode_log.add_recent_segment(offsets);
         }
         Ok(znode_log)
     }

@@ -186,7 +186,9 @@ impl ZnodeLog {
                 bases.windows(2).filter(|pair| pair[0] >= self.log.log_start_offset() && pair[1] <= start)
             {
                 let segment = self.dir.join(format!("{:020}.log", pair[0]));
-                self.archive(&segment, &archive::segment_path(&self.dir, &(pair[0]..pair[1])));
+                if self.archive(&segment, &archive::segment_path(&self.dir, &(pair[0]..pair[1]))) {
+                    self.add_recent_segment(pair[0]..pair[1]);
+                }
             }
             self.log.delete_records_before(start).map_err(io::Error::other)?;
         }
