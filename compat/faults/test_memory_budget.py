@@ -64,6 +64,11 @@ def log_of(node):
     return (node.folder / "stderr.txt").read_text()
 
 
+def closed_count(node):
+    log = log_of(node)
+    return log.count("memory budget of 67108864 bytes is exhausted") + log.count("exceed its share of the memory budget")
+
+
 def open_client(node, protocol, transport):
     """A connection whose kernel buffer takes little, with a session if it is a ZooKeeper client's."""
     client = connect(node.addresses[protocol, transport], timeout=120)
@@ -96,9 +101,9 @@ def stalled(node, protocol, transport, request, count):
 
     def are_closed():
         assert node.alive(), node.said()
-        return log_of(node).count("memory budget of 67108864 bytes is exhausted") >= before + count // 4
+        return closed_count(node) >= before + count // 4
 
-    before = log_of(node).count("memory budget of 67108864 bytes is exhausted")
+    before = closed_count(node)
     clients = [open_client(node, protocol, transport) for _ in range(count)]
     senders = [threading.Thread(target=send, args=(client,)) for client in clients]
     for sender in senders:

@@ -241,7 +241,11 @@ impl<M: Machine> Shard<M> {
     /// Reads the partition's records and opens the shard, then runs its timers until it is closed.
     pub(crate) async fn run(self: Arc<Self>) {
         let shard = self.clone();
-        let loaded = self.world.workers.blocking(move || shard.load()).await;
+        let loaded = match self.partition.log().log_end_offset() {
+            // The 50 partitions of a new topic would otherwise start as many threads.
+            0 => Ok(shard.load()),
+            _ => self.world.workers.blocking(move || shard.load()).await,
+        };
         if let Err(error) = loaded.unwrap_or_else(|error| Err(error.to_string())) {
             tracing::error!(partition = %self.partition, error, "the coordinator's state cannot be loaded");
             return self.close();

@@ -505,9 +505,8 @@ impl Connection {
     pub(crate) fn next_read(&self) -> Option<(RequestInfo, Read)> {
         let mut outbox = self.outbox.lock();
         outbox.work().draining = false;
-        if outbox.unwritten() > FORCED_OUTPUT_BYTES_MAX {
-            tracing::warn!(remote = %self.remote(), limit = FORCED_OUTPUT_BYTES_MAX, "a client is not reading its responses; closing its connection");
-            outbox.cut();
+        if outbox.unwritten() > OUTPUT_PAUSE_BYTES {
+            self.limit_forced_output(&mut outbox);
         }
         if !outbox.may_drain() {
             return None;
@@ -516,6 +515,23 @@ impl Connection {
         let first = work.line.pop_read();
         work.draining = first.is_some();
         first
+    }
+
+    /// Closes the connection if reads that cannot wait for the client would add to too much output. Only the connection's own buffer
+    /// can be freed at once: the tasks of others may be waiting for the tree lock that the caller holds.
+    #[cold]
+    fn limit_forced_output(&self, outbox: &mut Outbox) {
+        let memory = &self.frontend.world.memory;
+        let share = if memory.used() > memory.limit() / 4 * 3 { 32 } else { 4 };
+        let limit = FORCED_OUTPUT_BYTES_MAX.min(memory.limit() / share);
+        if outbox.unwritten() > limit && outbox.ending == Ending::Open && outbox.work().line.has_writes() {
+            tracing::warn!(
+                remote = %self.remote(),
+                limit,
+                "a client is not reading its responses, which exceed its share of the memory budget; closing its connection"
+            );
+            outbox.cut();
+        }
     }
 
     /// Records that the first queued write has completed. [`Connection::respond`] or [`Connection::abandoned`] has already
