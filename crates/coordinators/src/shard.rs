@@ -241,7 +241,11 @@ impl<M: Machine> Shard<M> {
     /// Reads the partition's records and opens the shard, then runs its timers until it is closed.
     pub(crate) async fn run(self: Arc<Self>) {
         let shard = self.clone();
-        let loaded = self.world.workers.blocking(move || shard.load()).await;
+        let loaded = match self.partition.log().log_end_offset() {
+            // The 50 partitions of a new topic would otherwise start as many threads.
+            0 => Ok(shard.load()),
+            _ => self.world.workers.blocking(move || shard.load()).await,
+        };
         if let Err(error) = loaded.unwrap_or_else(|error| Err(error.to_string())) {
             tracing::error!(partition = %self.partition, error, "the coordinator's state cannot be loaded");
             return self.close();
@@ -411,13 +415,17 @@ impl<M: Machine> Shard<M> {
                 batch.append(now.wall, Some(&encoded.key), encoded.value.as_deref(), header.as_slice());
             appended.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
         }
-        let count = i64::from(batch.count());
+        let (count, bytes) = (i64::from(batch.count()), batch.size());
         let appended = match effects.within {
             None => self.partition.append_own(batch),
             Some(OpenTransaction { producer_id, producer_epoch, guard }) => {
                 self.partition.append_own_transactional(batch, producer_id, producer_epoch, guard)
             }
         };
+        if let Err(ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE) = appended {
+            let (topic, limit) = (self.partition.topic(), self.partition.log().config().max_message_bytes);
+            tracing::warn!(id = %key, %topic, bytes, limit, "rejected an update that exceeds max.message.bytes of the coordinator's topic");
+        }
         let last_offset = appended.map_err(coordinators_error)?;
         let producer_id = effects.within.map(|within| within.producer_id);
         for (offset, record) in (last_offset + 1 - count..).zip(effects.records.drain(..)) {
