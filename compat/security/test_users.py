@@ -94,7 +94,7 @@ def test_the_weaker_secret_is_stored_only_where_it_is_needed_and_ends_with_its_p
     assert ("DIGEST-MD5" in stored["config"]) == offered
     if offered:
         cli(node, "ann", "first")("ls", "/")
-        # What a node of 0.4.0 does, which keeps the keys that it does not know.
+        # A tool that edits the znode keeps the keys that it does not know.
         del stored["config"]["SCRAM-SHA-512"]
         anonymous("set", "/config/users/ann", json.dumps(stored))
         assert cli(node, "ann", "first")("ls", "/", code=None).returncode != 0

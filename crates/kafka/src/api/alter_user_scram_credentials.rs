@@ -2,6 +2,7 @@
 //! keys.
 //!
 //! The changes for one user are atomic. Zoolog's client adds the secret for ZooKeeper's DIGEST-MD5 in a tagged field.
+use super::describe_user_scram_credentials::offers_digest_md5;
 use super::{Call, keep_first};
 use crate::errors::Failure;
 use controller::admin::CredentialChange;
@@ -105,12 +106,8 @@ async fn alter(call: &Call<'_>, user: &str, wanted: Wanted) -> Result<(), Failur
     if let Some(failure) = wanted.failure {
         return Err(failure);
     }
-    Ok(call
-        .frontend
-        .node
-        .controller
-        .alter_credentials(user, &wanted.changes, wanted.digest, TIMEOUT_MS)
-        .await?)
+    let digest = wanted.digest.filter(|_| offers_digest_md5(call));
+    Ok(call.frontend.node.controller.alter_credentials(user, &wanted.changes, digest, TIMEOUT_MS).await?)
 }
 
 fn mechanism(code: i8) -> Result<ScramMechanism, Failure> {

@@ -3,8 +3,11 @@ use super::Call;
 use super::acls::{NO_AUTHORIZER, binding, fields};
 use super::alter_configs::TIMEOUT_MS;
 use crate::errors::Failure;
+use controller::ClusterLevel;
+use kafka_wire::ErrorCode;
 use kafka_wire::messages::create_acls::AclCreationResult;
 use kafka_wire::messages::{CreateAclsRequest, CreateAclsResponse};
+use security::authorizer::AclBinding;
 
 pub(super) async fn handle(call: &Call<'_>, request: CreateAclsRequest) -> CreateAclsResponse {
     if !call.permissions().are_limited() {
@@ -17,7 +20,8 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateAclsRequest) -> Creat
 }
 
 async fn create(call: &Call<'_>, request: &CreateAclsRequest) -> CreateAclsResponse {
-    let wanted: Vec<_> = request.creations.iter().map(binding).collect();
+    let wanted: Vec<_> =
+        request.creations.iter().map(|it| binding(it).and_then(|it| check_level(call, it))).collect();
     let good = wanted.iter().flatten().cloned().collect();
     let mut created = call.frontend.node.controller.create_acls(good, TIMEOUT_MS).await.into_iter();
     let results = wanted.into_iter().map(|wanted| {
@@ -28,6 +32,16 @@ async fn create(call: &Call<'_>, request: &CreateAclsRequest) -> CreateAclsRespo
         result(outcome.err())
     });
     CreateAclsResponse { results: results.collect(), ..Default::default() }
+}
+
+/// Rejects a subnet while some nodes would ignore it.
+fn check_level(call: &Call<'_>, binding: AclBinding) -> Result<AclBinding, Failure> {
+    if !binding.entry.has_subnet() || call.view().level >= ClusterLevel::CURRENT {
+        return Ok(binding);
+    }
+    let reason =
+        format!("ACLs for subnets need cluster level {}. Finish the rolling upgrade.", ClusterLevel::CURRENT);
+    Err(Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason))
 }
 
 pub(super) fn refused(_: &Call<'_>, request: CreateAclsRequest, failure: Failure) -> CreateAclsResponse {

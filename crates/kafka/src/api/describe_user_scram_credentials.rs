@@ -2,6 +2,7 @@
 //! returned.
 use super::{Call, keep_first};
 use crate::errors::Failure;
+use controller::ClusterLevel;
 use controller::access::AccessView;
 use kafka_wire::messages::describe_user_scram_credentials::{
     CredentialInfo, DescribeUserScramCredentialsResult,
@@ -25,8 +26,13 @@ pub(super) async fn handle(
         }
         false => of_users(&view.access, named),
     };
-    let offers_digest_md5 = call.frontend.node.controller.offers_digest_md5();
+    let offers_digest_md5 = offers_digest_md5(call);
     DescribeUserScramCredentialsResponse { results, offers_digest_md5, ..Default::default() }
+}
+
+/// Whether a changed user gets a secret for ZooKeeper's DIGEST-MD5. Nodes of the previous level would neither accept nor remove it.
+pub(super) fn offers_digest_md5(call: &Call<'_>) -> bool {
+    call.frontend.node.controller.offers_digest_md5() && call.view().level >= ClusterLevel::CURRENT
 }
 
 pub(super) fn refused(

@@ -704,3 +704,30 @@ async fn cluster_action_covers_the_client_apis_that_brokers_send_each_other() {
     drop(admin);
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_deny_for_a_subnet_applies_and_needs_the_current_level() {
+    let deny = AclCreation {
+        host: "127.0.0.0/8".into(),
+        permission_type: AclPermissionType::Deny.code(),
+        ..allow("ann", (Write, Topic), TOPIC)
+    };
+    let mut bound = testkit::node::Bound::new(AUTHORIZER).await;
+    bound.settings.supported_level = controller::ClusterLevel::PREVIOUS;
+    let node = bound.open().await.serve().await;
+    let request = CreateAclsRequest { creations: vec![deny.clone()] };
+    assert_eq!(
+        TestUser::new(&node, "admin").errors(3, request.into()).await,
+        [ErrorCode::UNSUPPORTED_VERSION]
+    );
+    node.stop().await;
+
+    let (node, admin) = prepared_node().await;
+    let ann = TestUser::new(&node, "ann");
+    for (acl, expected) in [(allow("ann", (Write, Topic), TOPIC), ErrorCode::NONE), (deny, NO_TOPIC)] {
+        create(&admin, vec![acl]).await;
+        assert_eq!(ann.errors(9, produce_request(TOPIC, 0, -1, batch(&["a"])).into()).await, [expected]);
+    }
+    drop((ann, admin));
+    node.stop().await;
+}
