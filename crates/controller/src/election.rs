@@ -4,6 +4,7 @@
 //! incarnation, and may have lost acknowledged records with its disk. While the ISR has members that never restarted, it
 //! therefore leaves the ISR, and neither leads nor counts until it has caught up. If no such member is left, the partition has no
 //! leader until its replicas have reported their logs: see `recovery`.
+use crate::cuts::Cuts;
 use crate::evidence::{Evidence, IsrTransition};
 use crate::layout::PartitionState;
 use crate::recovery::{Choice, Obstacle, Recovery};
@@ -170,7 +171,7 @@ impl ElectionContext<'_> {
                 || next.as_ref().is_none_or(|next| may_follow(partition, next)),
             "{next:?} cannot follow {partition:?}"
         );
-        match next {
+        let mut next = match next {
             Some(state) if state.leader >= 0 => {
                 Some(PartitionState { leader_epoch: state.leader_epoch.max(floor), ..state })
             }
@@ -178,7 +179,12 @@ impl ElectionContext<'_> {
                 Some(self.successor(topic, partition, (partition.leader, floor), partition.isr.clone()))
             }
             other => other,
+        };
+        // A link has replaced the log, whose records have the source's epochs.
+        if let Some(state) = next.as_mut().filter(|_| partition.leader_epoch < floor) {
+            state.evidence.cuts = Cuts::default();
         }
+        next
     }
 
     /// The state without a leader. The last ISR stays on record, and replicas report their logs if there are several.
@@ -203,6 +209,23 @@ impl ElectionContext<'_> {
         // The recorded one wins among equal offsets.
         state.evidence.deletion =
             deletion.into_iter().chain(state.evidence.deletion).max_by_key(|it| it.offset);
+        state
+    }
+
+    /// Adds a cut to a partition's next state if that elects a log which may lack committed records. A leader that has not reported
+    /// its log records the cut itself.
+    pub(crate) fn with_cut(
+        &self,
+        topic: &TopicView,
+        index: i32,
+        mut state: PartitionState,
+    ) -> PartitionState {
+        let is_fsynced = state.leader_recovery_state == 0 && !topic.defers_fsync();
+        if let Some(partition) = topic.partition(index).filter(|it| it.evidence.awaits_reports())
+            && let Some(log) = Recovery::new(self.view, partition).unproven_log(state.leader, is_fsynced)
+        {
+            self.view.record_cut((topic, index), &mut state.evidence.cuts, state.leader_epoch, log);
+        }
         state
     }
 

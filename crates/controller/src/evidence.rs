@@ -5,6 +5,7 @@
 //! watermark while the ELR has members, so each member has every committed record unless it lost data since it left the ISR. Only the
 //! leader, or an election that proves nothing about them, removes such members from the ELR.
 //! Tested in `crates/controller/src/reconcile/tests/recovery.rs`.
+use crate::cuts::Cuts;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -27,6 +28,9 @@ pub struct Evidence {
     /// deletion if it has missed it. An unclean election removes it.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub deletion: Option<RecordedDeletion>,
+    /// Where the log may have lost records that consumers had read.
+    #[serde(skip_serializing_if = "Cuts::is_empty", default)]
+    pub cuts: Cuts,
 }
 
 /// A deletion that a replica has executed, with what distinguishes its records from others at the same offsets.
@@ -176,12 +180,13 @@ impl Evidence {
             former_isr: all.former_isr.into_iter().filter(|(id, _)| is_outside(id)).collect(),
             log_reports: None,
             deletion: self.deletion,
+            cuts: all.cuts,
         }
     }
 
     /// The record of a partition that has no logs to compare.
     pub(crate) fn without_replicas(&self) -> Evidence {
-        Evidence { deletion: self.deletion, ..Evidence::default() }
+        Evidence { deletion: self.deletion, cuts: self.cuts.clone(), ..Evidence::default() }
     }
 
     /// Removes the replicas that `keeps` rejects from the record.

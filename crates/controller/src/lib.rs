@@ -24,6 +24,7 @@ pub mod access;
 pub mod admin;
 pub mod balancer;
 mod controller;
+pub mod cuts;
 mod election;
 mod event_loop;
 pub mod evidence;

@@ -1,4 +1,5 @@
-//! A broker's reports of its logs, written into the states of partitions that wait for them.
+//! A broker's reports of its logs, written into the states of partitions that wait for them, and the cuts of leaders that were
+//! elected without a report.
 //!
 //! Invariant: a report is added by compare-and-set, and only to a state of the topic and leader epoch in which the replica measured its log.
 //! Tested in `crates/controller/tests/brokers/recovery.rs`.
@@ -33,6 +34,8 @@ pub struct ReplicaLog {
     pub is_corrupt: bool,
     /// The zxid of the last state under which the replica ran fsync as leader, or -1.
     pub flushed_zxid: i64,
+    /// Whether the replica was elected in `leader_epoch` without a report, and this log is to be recorded as a cut.
+    pub is_cut: bool,
 }
 
 impl Controller {
@@ -42,7 +45,7 @@ impl Controller {
         let mut unreported = Vec::new();
         for chunk in logs.chunks(REPORTS_PER_WRITE) {
             match self.write_reports(&*coordinator, chunk).await {
-                Ok(()) => {}
+                Ok(deferred) => unreported.extend(deferred),
                 // Usually another replica has reported to one of these partitions meanwhile.
                 Err(error) => {
                     tracing::debug!(%error, partitions = chunk.len(), "log reports will be written again");
@@ -53,19 +56,37 @@ impl Controller {
         unreported
     }
 
+    /// Returns the cuts that cannot be written yet.
     async fn write_reports(
         &self,
         coordinator: &dyn Coordinator,
         logs: &[ReplicaLog],
-    ) -> Result<(), CoordinatorError> {
+    ) -> Result<Vec<ReplicaLog>, CoordinatorError> {
         let incarnation = self.shared.incarnation().ok_or(CoordinatorError::SessionExpired)?;
         let Incarnation { broker_epoch, intact_since } = incarnation;
         let (own, view, mut writes) = (self.node_id(), self.view(), Vec::new());
+        let mut deferred = Vec::new();
         for replica in logs {
             let Some(topic_check) = topic_exists(&view, &replica.topic, replica.topic_id) else { continue };
             let path = layout::state_path(&replica.topic, replica.partition);
             // A state that is missing or unreadable is written again in a new epoch, to which the replica reports again.
             let Ok(Some((mut state, stat))) = read_state(coordinator, &path).await else { continue };
+            if let Some(topic) = view.topic(&replica.topic).filter(|_| replica.is_cut) {
+                // Writing the state would confirm the new incarnation of an ISR member, which the controller is about to remove.
+                let has_restarted = |id: &i32| view.brokers.get(id).is_some_and(|it| it.epoch > stat.mzxid.0);
+                if !state.evidence.awaits_reports() && state.isr.iter().any(has_restarted) {
+                    deferred.push(replica.clone());
+                    continue;
+                }
+                let place = (&**topic, replica.partition);
+                view.record_cut(place, &mut state.evidence.cuts, replica.leader_epoch, &replica.log);
+                writes.extend([
+                    topic_check,
+                    Write::Check { path: layout::BROKER_IDS.to_owned(), version: view.registrations },
+                    Write::Set { path, data: Some(layout::encode(&state)), version: stat.version },
+                ]);
+                continue;
+            }
             let left_at = state
                 .evidence
                 .former_isr
@@ -90,9 +111,9 @@ impl Controller {
                 writes.push(Write::Set { path, data: Some(layout::encode(&state)), version: stat.version });
             }
         }
-        match writes.is_empty() {
-            true => Ok(()),
-            false => coordinator.multi(writes).await.map(|_| ()),
+        if !writes.is_empty() {
+            coordinator.multi(writes).await?;
         }
+        Ok(deferred)
     }
 }

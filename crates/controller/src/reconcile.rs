@@ -120,6 +120,7 @@ fn of_topic(electorate: &ElectionContext<'_>, topic: &TopicView, actions: &mut V
         if let Some(completion) = completion(electorate, topic, index, partition) {
             completions.push(completion);
         } else if let Some(state) = electorate.next_state_from_epoch(topic, partition, epoch_floor) {
+            let state = electorate.with_cut(topic, index, state);
             let (topic, version) = (topic.name.clone(), partition.partition_epoch);
             actions.push(Action::Write(NextState { topic, partition: index, version, state }));
         }

@@ -5,7 +5,7 @@
 //!
 //! Invariant: pure. Without an unclean election, no replica is elected while one that may have more committed records has not reported.
 //! Tested in `crates/controller/src/reconcile/tests/recovery.rs`.
-use crate::evidence::{LogReport, RecordedDeletion};
+use crate::evidence::{LogExtent, LogReport, RecordedDeletion};
 use crate::view::{ClusterView, PartitionView};
 
 /// A partition that waits for reports, with the reports that count.
@@ -82,6 +82,16 @@ impl<'a> Recovery<'a> {
     /// The live replicas that have not reported yet.
     pub(crate) fn pending_reports(&self) -> Vec<i32> {
         holders(self.partition).filter(|id| self.is_live(*id) && self.report(*id).is_none()).collect()
+    }
+
+    /// The log of a replica that is elected, unless it is known to have every committed record. With `is_fsynced`, an intact member
+    /// of the last ISR or the ELR has them all, even after a crash.
+    pub(crate) fn unproven_log(&self, leader: i32, is_fsynced: bool) -> Option<&'a LogExtent> {
+        let proves = |it: &LogReport| it.is_complete || (is_fsynced && !it.is_damaged && !it.is_corrupt);
+        let log = &self.report(leader)?.log;
+        let covers = |other: &LogExtent| log.position() == other.position() || log.extends(other);
+        let is_proven = self.eligible().any(|(_, it)| proves(it) && covers(&it.log));
+        (!is_proven).then_some(log)
     }
 
     /// The log start offset of the best eligible log, if one of `isr` has a lower one. Higher offsets of other logs do not count,

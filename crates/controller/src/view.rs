@@ -202,6 +202,11 @@ impl TopicView {
         lowest_factor(&self.partitions)
     }
 
+    /// Whether it has opted out of the fsync before a commit, so that a crash can lose records that consumers have read.
+    pub fn defers_fsync(&self) -> bool {
+        self.config.flush_messages > 1 && !is_always_flushed(&self.name)
+    }
+
     /// Whether the topic is reported to clients as internal. The znode log is internal in a list of all topics, so that patterns
     /// like `.*` exclude it. It is not when requested by name, because clients may produce to it and kafka-python rejects
     /// producing to internal topics.

@@ -139,9 +139,10 @@ fn led_partitions(broker: &Broker, is_dry_run: bool) -> Result<Vec<(Arc<Partitio
 /// Appends a record to a partition whose coordinator is not loaded.
 pub(crate) fn append_record(partition: &Partition, record: &impl Record, now_ms: i64) -> Result<(), String> {
     let encoded = record.encode().map_err(|error| error.to_string())?;
-    let mut batch = BatchBuilder::new(0);
+    let (mut batch, mut headers) = (BatchBuilder::new(0), Vec::new());
+    record.add_headers(&mut headers);
     batch
-        .append(now_ms, Some(&encoded.key), encoded.value.as_deref(), record.header().as_slice())
+        .append(now_ms, Some(&encoded.key), encoded.value.as_deref(), &headers)
         .map_err(|error| error.to_string())?;
     check_failing_over(partition)?;
     partition.append_own(batch).map(drop).map_err(|error| error.to_string())

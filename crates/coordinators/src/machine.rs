@@ -83,12 +83,10 @@ pub(crate) trait Record: Sized + Send {
     /// Reads a record. None if it is of a kind that this version does not know.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, String>;
 
-    /// The header that is written with the record, if any.
-    fn header(&self) -> Option<RecordHeader<'_>> {
-        None
-    }
+    /// Appends the headers that are written with the record.
+    fn add_headers<'a>(&'a self, _headers: &mut Vec<RecordHeader<'a>>) {}
 
-    /// Completes a decoded record with what [`Record::header`] has stored.
+    /// Completes a decoded record with what [`Record::add_headers`] has stored.
     fn with_header(self, _stored: &RecordView<'_>) -> Self {
         self
     }

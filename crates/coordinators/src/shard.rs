@@ -407,12 +407,13 @@ impl<M: Machine> Shard<M> {
     ) -> Result<i64, ErrorCode> {
         self.check_epoch()?;
         let mut batch = BatchBuilder::new(0).compression(self.topic.compression);
+        let mut headers = Vec::new();
         for record in effects.records.iter().chain(&effects.notes) {
             // Only a string or a blob that no request can carry would not fit.
             let encoded = record.encode().map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
-            let header = record.header();
-            let appended =
-                batch.append(now.wall, Some(&encoded.key), encoded.value.as_deref(), header.as_slice());
+            headers.clear();
+            record.add_headers(&mut headers);
+            let appended = batch.append(now.wall, Some(&encoded.key), encoded.value.as_deref(), &headers);
             appended.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
         }
         let (count, bytes) = (i64::from(batch.count()), batch.size());

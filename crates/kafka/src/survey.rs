@@ -4,7 +4,6 @@
 use crate::frontend::Node;
 use client::kafka::Quorum;
 use controller::ClusterView;
-use controller::view::is_always_flushed;
 use ensemble::{Ensemble, ZNODES_TOPIC};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -215,7 +214,7 @@ pub fn durability(view: &ClusterView, is_visible: impl Fn(&str) -> bool) -> Dura
         let kinds = [
             (has_one && found.brokers > 1, &mut found.single_replica),
             (topic.config.min_insync_replicas < 2 && topic.replication_factor() >= 3, &mut found.single_ack),
-            (topic.config.flush_messages > 1 && !is_always_flushed(&topic.name), &mut found.unflushed),
+            (topic.defers_fsync(), &mut found.unflushed),
         ];
         for (applies, sample) in kinds {
             if applies && is_visible(&topic.name) {

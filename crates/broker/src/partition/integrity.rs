@@ -2,7 +2,11 @@
 use super::Partition;
 use controller::evidence::LogExtent;
 use controller::view::PartitionView;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
+
+/// How long a leader accepts no records after a cut. Coordinators learn of the cut meanwhile, so that they do not take an offset
+/// in the new records for one in the lost records.
+const CUT_DELAY_MS: u64 = 300;
 
 /// The facts that a replica reports when a partition compares logs.
 pub(super) struct Integrity {
@@ -19,6 +23,12 @@ pub(super) struct Integrity {
     /// The end of the records that it has acknowledged without a lease, or 0 if it has only served clients while its whole ISR fetched
     /// from it after the lease had expired. It is -1 if neither has happened, or if the records have since proved to be safe.
     end_without_lease: AtomicI64,
+    /// Whether the log was opened after a crash, until a state of the partition has it in the ISR.
+    has_crashed: AtomicBool,
+    /// The last leader epoch that this replica began with a cut, or -1.
+    cut_epoch: AtomicI32,
+    /// The monotonic time until which that cut delays appends, or 0.
+    cut_delay_end_ms: AtomicU64,
 }
 
 impl Default for Integrity {
@@ -30,6 +40,9 @@ impl Default for Integrity {
             was_compared: AtomicBool::new(false),
             copied_leader: AtomicI32::new(-1),
             end_without_lease: AtomicI64::new(-1),
+            has_crashed: AtomicBool::new(false),
+            cut_epoch: AtomicI32::new(-1),
+            cut_delay_end_ms: AtomicU64::new(0),
         }
     }
 }
@@ -38,6 +51,27 @@ impl Partition {
     /// Whether the replica is known to lack records that it had, or never had any.
     pub(crate) fn is_damaged(&self) -> bool {
         self.integrity.is_damaged.load(Ordering::Acquire)
+    }
+
+    /// Notes whether the log may have lost records that were not fsynced. Returns the previous value.
+    pub(crate) fn set_crashed(&self, has_crashed: bool) -> bool {
+        self.integrity.has_crashed.swap(has_crashed, Ordering::AcqRel)
+    }
+
+    /// Notes that this leader's epoch begins with a cut. Returns false if that was known.
+    pub(crate) fn begin_after_cut(&self, leader_epoch: i32, delays_appends: bool) -> bool {
+        let is_new = self.integrity.cut_epoch.swap(leader_epoch, Ordering::AcqRel) != leader_epoch;
+        if is_new && delays_appends {
+            let end_ms = self.peer_brokers.now_ms() + CUT_DELAY_MS;
+            self.integrity.cut_delay_end_ms.store(end_ms, Ordering::Release);
+        }
+        is_new
+    }
+
+    /// Whether a recent cut still delays appends.
+    pub(super) fn is_delayed_by_cut(&self) -> bool {
+        let end_ms = self.integrity.cut_delay_end_ms.load(Ordering::Acquire);
+        end_ms != 0 && self.peer_brokers.now_ms() < end_ms
     }
 
     /// Whether the replica may have acknowledged records while the quorum considered its broker down.

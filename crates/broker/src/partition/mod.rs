@@ -334,6 +334,9 @@ impl Partition {
         if leadership.terms.link == LinkMode::Mirror {
             return Err(self.link_write_error());
         }
+        if self.is_delayed_by_cut() {
+            return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        }
         if acks == Acks::All && leadership.is_under_min_insync() {
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }

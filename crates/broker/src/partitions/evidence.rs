@@ -1,5 +1,6 @@
 //! This broker's part in elections by evidence (KIP-966): it reports its logs to partitions that wait for them, and as leader it runs fsync
-//! after a replica has left the ISR, so that an election after a crash need not wait for that replica.
+//! after a replica has left the ISR, so that an election after a crash need not wait for that replica. A leader that was elected without
+//! a report, as the only replica or uncleanly, records its own cut.
 //!
 //! Invariants: a log is measured after its replica has applied the state without a leader. The zxid of an fsync is written to disk only after
 //! the recovery point that it rests on. Tested in `crates/broker/src/tests/evidence.rs`.
@@ -12,12 +13,15 @@ use controller::ReplicaLog;
 use controller::view::{ClusterView, PartitionView};
 use log::Checkpoint;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The pause before reports that were not written are sent again.
 const REPORT_RETRY: Duration = Duration::from_millis(20);
+/// How long a request for offsets waits for this broker's cuts, in units of [`REPORT_RETRY`].
+const CUT_WAITS_MAX: u32 = 100;
 /// The least time between two rounds of fsync, each of which also rewrites two checkpoint files.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -25,11 +29,13 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct Queue<T> {
     items: Mutex<BTreeMap<(Arc<str>, i32), T>>,
     added: Notify,
+    /// Whether the task is working on items that it has taken.
+    is_busy: AtomicBool,
 }
 
 impl<T> Default for Queue<T> {
     fn default() -> Queue<T> {
-        Queue { items: Mutex::default(), added: Notify::new() }
+        Queue { items: Mutex::default(), added: Notify::new(), is_busy: AtomicBool::new(false) }
     }
 }
 
@@ -39,9 +45,18 @@ impl<T> Queue<T> {
         self.added.notify_one();
     }
 
+    fn is_idle(&self) -> bool {
+        let items = self.items.lock();
+        items.is_empty() && !self.is_busy.load(Ordering::Acquire)
+    }
+
     pub(super) async fn take_all(&self) -> Vec<T> {
         loop {
-            let items = std::mem::take(&mut *self.items.lock());
+            let items = {
+                let mut items = self.items.lock();
+                self.is_busy.store(!items.is_empty(), Ordering::Release);
+                std::mem::take(&mut *items)
+            };
             if !items.is_empty() {
                 return items.into_values().collect();
             }
@@ -53,7 +68,51 @@ impl<T> Queue<T> {
 /// A log to flush, with the zxid of the state that its leader has applied.
 pub(super) type DueFlush = (Weak<Partition>, i64);
 
+fn replica_log(partition: &Partition, state: &PartitionView) -> ReplicaLog {
+    ReplicaLog {
+        topic: partition.topic().clone(),
+        topic_id: partition.topic_id(),
+        partition: partition.index(),
+        leader_epoch: state.leader_epoch,
+        log: partition.extent(),
+        deletion: partition.start_as_deletion(),
+        is_damaged: partition.is_damaged(),
+        is_corrupt: partition.is_corrupt(),
+        flushed_zxid: partition.flushed_zxid(),
+        is_cut: false,
+    }
+}
+
 impl Partitions {
+    /// Handles a state in which this replica leads, before it is applied, so that the log has no record of that epoch yet.
+    pub(super) fn note_cut(&self, partition: &Partition, state: &PartitionView, view: &ClusterView) {
+        let has_crashed = partition.set_crashed(false);
+        let defers_fsync = || view.topic(partition.topic()).is_some_and(|topic| topic.defers_fsync());
+        let is_recorded = state.evidence.cuts.has_epoch(state.leader_epoch);
+        // The log of a new partition counts as damaged too.
+        let may_lack_records = state.leader_epoch > 0
+            && state.isr.len() == 1
+            && (partition.is_damaged() || (has_crashed && defers_fsync()));
+        let is_due = (state.recovering || may_lack_records) && view.records_cuts(partition.topic());
+        if (is_recorded || is_due)
+            && partition.begin_after_cut(state.leader_epoch, !view.has_one_broker())
+            && !is_recorded
+        {
+            base::mark!("broker.leader_records_cut");
+            self.due_cuts.put(partition, ReplicaLog { is_cut: true, ..replica_log(partition, state) });
+        }
+    }
+
+    /// Waits, for a limited time, until the cuts of this broker's leaders are in its view.
+    pub async fn await_cuts(&self) {
+        for _ in 0..CUT_WAITS_MAX {
+            if self.due_cuts.is_idle() {
+                break;
+            }
+            tokio::time::sleep(REPORT_RETRY).await;
+        }
+    }
+
     /// Does what a newly applied partition state requires of this replica.
     pub(super) fn note_state(&self, partition: &Arc<Partition>, state: &PartitionView, view: &ClusterView) {
         let node_id = self.peer_brokers.node_id();
@@ -61,20 +120,10 @@ impl Partitions {
         let evidence = &state.evidence;
         if evidence.awaits_reports() {
             if evidence.report(node_id, epoch).is_none() {
-                let log = ReplicaLog {
-                    topic: partition.topic().clone(),
-                    topic_id: partition.topic_id(),
-                    partition: partition.index(),
-                    leader_epoch: state.leader_epoch,
-                    log: partition.extent(),
-                    deletion: partition.start_as_deletion(),
-                    is_damaged: partition.is_damaged(),
-                    is_corrupt: partition.is_corrupt(),
-                    flushed_zxid: partition.flushed_zxid(),
-                };
-                self.due_reports.put(partition, log);
+                self.due_reports.put(partition, replica_log(partition, state));
             }
         } else if state.isr.contains(&node_id) && epoch < state.state_zxid {
+            partition.set_crashed(false);
             partition.mark_undamaged();
             partition.clear_served_without_lease();
             // An election waits for members of the ELR in any case.
@@ -87,16 +136,38 @@ impl Partitions {
         }
     }
 
-    /// Sends log reports until the future is dropped.
+    /// Sends log reports and cuts until the future is dropped.
     pub(crate) async fn report_logs(self: Arc<Partitions>, keeper: Arc<dyn InSyncReplicas>) {
+        tokio::join!(self.send_logs(&self.due_reports, &*keeper), self.send_logs(&self.due_cuts, &*keeper));
+    }
+
+    async fn send_logs(&self, queue: &Queue<ReplicaLog>, keeper: &dyn InSyncReplicas) {
         loop {
-            let unreported = keeper.report_logs(self.due_reports.take_all().await).await;
+            let logs = queue.take_all().await;
+            let cuts = Vec::from_iter(
+                logs.iter()
+                    .filter(|it| it.is_cut)
+                    .map(|it| (it.topic.clone(), it.partition, it.leader_epoch)),
+            );
+            let unreported = keeper.report_logs(logs).await;
+            // Coordinators read the cuts from the view.
+            let is_shown = |view: &ClusterView| {
+                cuts.iter().all(|(topic, index, epoch)| {
+                    view.partition(topic, *index).is_none_or(|it| it.evidence.cuts.limit(epoch - 1).is_some())
+                })
+            };
+            for _ in 0..CUT_WAITS_MAX {
+                if !unreported.is_empty() || is_shown(&self.view()) {
+                    break;
+                }
+                tokio::time::sleep(REPORT_RETRY).await;
+            }
             if unreported.is_empty() {
                 continue;
             }
             for log in unreported {
                 // A newer report of the same partition may be waiting already.
-                self.due_reports.items.lock().entry((log.topic.clone(), log.partition)).or_insert(log);
+                queue.items.lock().entry((log.topic.clone(), log.partition)).or_insert(log);
             }
             tokio::time::sleep(REPORT_RETRY).await;
         }

@@ -479,6 +479,9 @@ impl Partitions {
             self.validates_schemas.fetch_or(topic.config.validates_schemas(), Ordering::Release);
             self.update_tier(&partition, view, topic.config.is_tiered());
             partition.note_successor(state);
+            if role.leader == node_id {
+                self.note_cut(&partition, state, view);
+            }
             let turn = partition.follow(role, config.clone(), terms);
             self.note_state(&partition, state, view);
             if turn.resigned {

@@ -426,6 +426,7 @@ impl LogDirectory {
         let (log, checkpoints) = (partition.log(), &self.checkpoints);
         let noted =
             |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(log.partition()).copied().unwrap_or(-1);
+        partition.set_crashed(!self.dir.was_clean());
         // A clean shutdown checkpoints the log end offset as the recovery point.
         let closed_end = if self.dir.was_clean() { noted(&checkpoints.recovery) } else { -1 };
         let former_end = noted(&checkpoints.high_watermark).max(closed_end);

@@ -116,6 +116,7 @@ pub struct Partitions {
     moves: moving::Moves,
     marks: topic_id_files::Marks,
     due_reports: evidence::Queue<ReplicaLog>,
+    due_cuts: evidence::Queue<ReplicaLog>,
     epochs_ahead: evidence::Queue<controller::timeline::EpochAhead>,
     due_flushes: evidence::Queue<evidence::DueFlush>,
     /// How far the log directories have seen the tree; `None` until the first view has been compared with them.
@@ -164,6 +165,7 @@ impl Partitions {
             moves: moving::Moves::default(),
             marks: topic_id_files::Marks::new(),
             due_reports: evidence::Queue::default(),
+            due_cuts: evidence::Queue::default(),
             epochs_ahead: evidence::Queue::default(),
             due_flushes: evidence::Queue::default(),
             tree_position: Mutex::default(),

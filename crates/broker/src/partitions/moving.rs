@@ -254,6 +254,10 @@ impl Partitions {
                 let (id, peer_brokers) = (partition.topic_id(), self.peer_brokers.clone());
                 let reopened =
                     Partition::new(topic.clone(), index, id, Arc::new(log), peer_brokers, to.flusher.clone());
+                // A leader's moved log is complete, so it needs no cut.
+                if partition.is_leader() {
+                    reopened.mark_undamaged();
+                }
                 Hosted::Online(Arc::new(Replica { partition: reopened, dir: to.clone() }))
             }
             Err(error) => {

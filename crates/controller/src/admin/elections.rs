@@ -178,7 +178,9 @@ fn validate(view: &ClusterView, kind: ElectionKind, key: &(Arc<str>, i32)) -> Re
     let electorate = ElectionContext { view, leaving: &leaving };
     let elected = match kind {
         ElectionKind::Preferred => electorate.preferred(topic, partition),
-        ElectionKind::Unclean => electorate.unclean(topic, partition),
+        ElectionKind::Unclean => {
+            electorate.unclean(topic, partition).map(|state| electorate.with_cut(topic, *index, state))
+        }
     };
     let state = elected.map_err(|error| match (error, kind) {
         (NoElection::NotNeeded, _) => AdminError::ElectionNotNeeded,

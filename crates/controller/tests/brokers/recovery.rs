@@ -20,6 +20,7 @@ impl Broker {
             deletion: None,
             is_damaged: false,
             flushed_zxid: -1,
+            is_cut: false,
         }];
         while !logs.is_empty() {
             logs = self.controller.report_logs(logs).await;

@@ -2,8 +2,8 @@
 //!
 //! `__consumer_offsets`, `__share_group_state` and the topics reach the disk at different times, so a power loss can leave them in disagreement:
 //!
-//! - A committed offset is beyond the end of its partition, and the group would skip the records that get those offsets next. This is logged
-//!   and counted but not changed: clients may commit any offset, and those that commit leader epochs detect the truncation themselves (KIP-320).
+//! - A committed offset is beyond the end of its partition, and the group would skip the records that get those offsets next. It is lowered if
+//!   a cut has followed the commit. Otherwise it is logged and counted but not changed, because clients may commit any offset.
 //! - A share group lists a partition as initialized whose state is gone, and would never get records from it. The state is initialized again.
 use super::coordinator::{Groups, OFFSETS_TOPIC};
 use super::kind::Kind;
@@ -82,7 +82,15 @@ impl Groups {
             return Ok(());
         }
         let (groups, view) = (self.clone(), view.clone());
-        let collected = self.world.workers.blocking(move || groups.epoch_queries(&view, &changed)).await;
+        let collected = self.world.workers.blocking(move || {
+            let mut partitions =
+                changed.iter().filter_map(|name| view.topic(name)).flat_map(|it| &it.partitions);
+            if partitions.any(|it| !it.evidence.cuts.is_empty()) {
+                groups.shards.sweep(groups.storing_cuts());
+            }
+            groups.epoch_queries(&view, &changed)
+        });
+        let collected = collected.await;
         let (mut outcome, mut found) = (Ok(()), 0);
         for (leader, questions) in collected.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?? {
             let question =
@@ -186,11 +194,14 @@ fn has_added_partitions(before: &ClusterView, now: &ClusterView) -> bool {
         .any(|new| before.topic(&new.name).is_some_and(|old| old.partitions.len() < new.partitions.len()))
 }
 
-/// The topics in which a partition has another leader epoch than `before`; all if there is no such view.
+/// The topics in which a partition has another leader epoch or other cuts than `before`; all if there is no such view.
 fn changed_topics(before: Option<&ClusterView>, now: &ClusterView) -> BTreeSet<Arc<str>> {
     let has_same_epochs = |old: &Arc<TopicView>, new: &Arc<TopicView>| {
         let mut pairs = old.partitions.iter().zip(&new.partitions);
-        Arc::ptr_eq(old, new) || pairs.all(|(old, new)| old.leader_epoch == new.leader_epoch)
+        Arc::ptr_eq(old, new)
+            || pairs.all(|(old, new)| {
+                old.leader_epoch == new.leader_epoch && old.evidence.cuts == new.evidence.cuts
+            })
     };
     let is_changed = |topic: &&Arc<TopicView>| match before {
         // A topic that was created since has lost nothing.

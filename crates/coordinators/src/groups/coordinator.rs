@@ -34,7 +34,7 @@ pub struct Groups {
     pub(super) shards: Shards<Entry>,
     pub(super) share_store: Arc<Persister>,
     /// Committed offsets that were found beyond the end of their partition.
-    pub(super) beyond_log_end: Counter,
+    pub(super) beyond_log_end: Arc<Counter>,
 }
 
 impl Groups {
@@ -49,7 +49,7 @@ impl Groups {
             Box::pin(super::share::run_state_tasks(shard, store.clone(), id, state_tasks))
         });
         let shards = Shards::new(world.clone(), partitions.clone(), topics, task_runner);
-        Arc::new(Groups { world, partitions, shards, share_store, beyond_log_end: Counter::default() })
+        Arc::new(Groups { world, partitions, shards, share_store, beyond_log_end: Arc::default() })
     }
 
     /// A coordinator of other groups, whose records are in `topic`.
@@ -59,7 +59,7 @@ impl Groups {
             partitions: self.partitions.clone(),
             shards: self.shards.beside(topic),
             share_store: self.share_store.clone(),
-            beyond_log_end: Counter::default(),
+            beyond_log_end: Arc::default(),
         })
     }
 
@@ -82,6 +82,7 @@ impl Groups {
         });
         shard.sweep(&forget);
         shard.sweep(&(Arc::new(Entry::check_topic_identities) as Sweep<Entry>));
+        shard.sweep(&(Arc::new(self.storing_cuts()) as Sweep<Entry>));
         let may_have_other_epochs =
             shard.partition().view().link.as_ref().is_some_and(|link| link.may_mirror_written_back_records());
         if may_have_other_epochs && self.shards.topic() == OFFSETS_TOPIC {
@@ -239,6 +240,8 @@ impl Groups {
         member: Option<(&str, i32)>,
         request: OffsetFetchRequest,
     ) -> Result<Vec<FetchedOffset>, ErrorCode> {
+        // After a restart, a consumer can be faster than the leaders on this broker that record their cuts.
+        self.partitions.await_cuts().await;
         let group_id = request.group_id.clone();
         let fetched = self.shards.execute(&group_id, |entry, context, _| {
             member.map_or(Ok(()), |(id, epoch)| entry.kind.admit_fetch(id, epoch))?;
@@ -355,6 +358,7 @@ impl Groups {
     pub(crate) fn expire_now(&self) {
         // The check at the load skips the partitions of open transactions, and its records may have been rejected.
         self.shards.sweep(Entry::check_topic_identities);
+        self.shards.sweep(self.storing_cuts());
         self.shards.sweep_expired(|entry, context, effects| entry.expire(context, effects));
     }
 }

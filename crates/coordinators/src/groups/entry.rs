@@ -179,7 +179,7 @@ impl Entry {
                 return ErrorCode::OFFSET_METADATA_TOO_LARGE;
             }
             let (offset, leader_epoch) = (one.offset, one.leader_epoch);
-            let identity = TopicIdentity::new(context.view, one.topic_id);
+            let identity = TopicIdentity::new(context.view, one.topic_id, one.partition);
             effects.records.push(GroupRecord::Offset {
                 group_id: self.id.clone(),
                 topic: one.topic,
@@ -213,7 +213,9 @@ impl Entry {
             let value = self
                 .offsets
                 .get(&topic, partition)
-                .filter(|value| !is_unstable && !self.is_replaced(view, &topic, value));
+                .filter(|value| !is_unstable && !self.is_replaced(view, &topic, value))
+                .map(|value| value.after_cuts(view, &topic, partition));
+            let value = value.as_deref();
             FetchedOffset {
                 topic,
                 partition,

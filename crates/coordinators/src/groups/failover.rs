@@ -173,7 +173,7 @@ impl Groups {
                 let mut value = moved(current, to, now_ms);
                 // The loading coordinator lowers it further only if it still has the source's identity.
                 if divergence_below(&view, &topic, index, &value).is_none() {
-                    value.identity = TopicIdentity::current(&view, &topic);
+                    value.identity = TopicIdentity::current(&view, &topic, index);
                 }
                 let value = Some(value);
                 append_record(

@@ -55,6 +55,7 @@ impl Groups {
                     if !topic_exists(&view, topic) {
                         continue;
                     }
+                    let value = value.after_cuts(&view, topic, partition);
                     offsets.push(MovedOffset {
                         topic: topic.to_string(),
                         topic_id: topic_id(&view, topic),
@@ -157,7 +158,7 @@ impl Groups {
                         metadata: it.metadata.as_str().into(),
                         committed_at: context.now.wall,
                         expires_at: None,
-                        identity: TopicIdentity::current(view, &it.topic),
+                        identity: TopicIdentity::current(view, &it.topic, it.partition),
                     }),
                 }));
                 fit_batch(&mut effects.records, view);

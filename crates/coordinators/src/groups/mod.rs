@@ -11,6 +11,7 @@ mod consistency;
 mod consumer;
 mod coordinator;
 mod copied;
+mod cuts;
 mod entry;
 mod failover;
 mod heartbeats;

@@ -53,7 +53,7 @@ pub(crate) struct OffsetValue {
     pub(crate) committed_at: i64,
     /// An expiry time that is independent of the group's state. Set only if the client requested a retention.
     pub(crate) expires_at: Option<i64>,
-    /// The topic in which it was committed, if that is known. It is stored in a record header.
+    /// The topic and the leader epoch in which it was committed, if they are known. They are stored in record headers.
     pub(crate) identity: Option<TopicIdentity>,
 }
 
@@ -139,13 +139,13 @@ impl Record for GroupRecord {
         }
     }
 
-    fn header(&self) -> Option<RecordHeader<'_>> {
+    fn add_headers<'a>(&'a self, headers: &mut Vec<RecordHeader<'a>>) {
         match self {
             GroupRecord::Offset { value: Some(value), .. } => {
-                value.identity.as_ref().map(TopicIdentity::header)
+                headers.extend(value.identity.iter().flat_map(TopicIdentity::headers));
             }
-            GroupRecord::Expired(_) => Some(RecordHeader { key: EXPIRED_HEADER_KEY, value: None }),
-            _ => None,
+            GroupRecord::Expired(_) => headers.push(RecordHeader { key: EXPIRED_HEADER_KEY, value: None }),
+            _ => {}
         }
     }
 

@@ -20,33 +20,51 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 const HEADER_KEY: &[u8] = b"zoolog.topic";
+/// The header with the partition's leader epoch at the commit. It is omitted for epoch 0, which precedes every cut.
+const EPOCH_HEADER_KEY: &[u8] = b"zoolog.epoch";
 const TOPIC_ID_BYTES: usize = 16;
 /// Upper bounds for the header of a batch, and for an offset's record without its strings and its identity.
 const BATCH_OVERHEAD_BYTES: usize = 64;
-const RECORD_OVERHEAD_BYTES: usize = 80;
+const RECORD_OVERHEAD_BYTES: usize = 98;
 
-/// A topic ID, followed by the ID of the cluster in which the topic has it.
+/// The log to which an offset refers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct TopicIdentity(Arc<[u8]>);
+pub(crate) struct TopicIdentity {
+    /// A topic ID, followed by the ID of the cluster in which the topic has it.
+    ids: Arc<[u8]>,
+    /// The partition's leader epoch in the coordinator's view, big-endian.
+    leader_epoch: [u8; 4],
+}
 
 impl TopicIdentity {
-    /// A topic of this cluster. `None` for the nil ID.
-    pub(super) fn new(view: &ClusterView, topic_id: Uuid) -> Option<TopicIdentity> {
-        let bytes = topic_id.as_bytes().iter().chain(view.cluster_id.as_bytes()).copied();
-        (!topic_id.is_nil()).then(|| TopicIdentity(bytes.collect()))
+    /// A partition of this cluster in its current leader epoch. `None` for the nil ID.
+    pub(super) fn new(view: &ClusterView, topic_id: Uuid, partition: i32) -> Option<TopicIdentity> {
+        let ids = topic_id.as_bytes().iter().chain(view.cluster_id.as_bytes()).copied();
+        let state = view.topic_by_id(topic_id).and_then(|topic| topic.partition(partition));
+        let leader_epoch = state.map_or(0, |it| it.leader_epoch.max(0)).to_be_bytes();
+        (!topic_id.is_nil()).then(|| TopicIdentity { ids: ids.collect(), leader_epoch })
     }
 
-    /// The topic that has this name now.
-    pub(super) fn current(view: &ClusterView, topic: &str) -> Option<TopicIdentity> {
-        TopicIdentity::new(view, view.topic(topic)?.id)
+    /// A partition of the topic that has this name now.
+    pub(super) fn current(view: &ClusterView, topic: &str, partition: i32) -> Option<TopicIdentity> {
+        TopicIdentity::new(view, view.topic(topic)?.id, partition)
     }
 
     pub(super) fn from_record(record: &RecordView<'_>) -> Option<TopicIdentity> {
-        record.header(HEADER_KEY).flatten().map(|bytes| TopicIdentity(Arc::from(bytes)))
+        let ids = Arc::from(record.header(HEADER_KEY).flatten()?);
+        let leader_epoch = record.header(EPOCH_HEADER_KEY).flatten().and_then(|it| it.try_into().ok());
+        Some(TopicIdentity { ids, leader_epoch: leader_epoch.unwrap_or_default() })
     }
 
-    pub(super) fn header(&self) -> RecordHeader<'_> {
-        RecordHeader { key: HEADER_KEY, value: Some(&self.0[..]) }
+    pub(super) fn headers(&self) -> impl Iterator<Item = RecordHeader<'_>> {
+        let epoch = RecordHeader { key: EPOCH_HEADER_KEY, value: Some(&self.leader_epoch[..]) };
+        let ids = RecordHeader { key: HEADER_KEY, value: Some(&self.ids[..]) };
+        [ids].into_iter().chain((self.leader_epoch != [0; 4]).then_some(epoch))
+    }
+
+    /// The leader epoch at the commit, if this cluster made it in this topic.
+    pub(super) fn epoch_in(&self, view: &ClusterView, topic: &TopicView) -> Option<i32> {
+        (self.local_id(view) == Some(topic.id)).then(|| i32::from_be_bytes(self.leader_epoch))
     }
 
     /// Whether this is neither the copy of a linked topic nor its original. False if the ID of the original is unknown.
@@ -54,18 +72,18 @@ impl TopicIdentity {
         let linked = view.link.as_ref().and_then(|link| link.topics.get(topic));
         let source_id = linked.and_then(|it| it.source_id.as_deref()).and_then(log::id::parse_id);
         let (Some(source_id), Some(copy)) = (source_id, view.topic(topic)) else { return false };
-        !self.0.starts_with(source_id.as_bytes()) && !self.0.starts_with(copy.id.as_bytes())
+        !self.ids.starts_with(source_id.as_bytes()) && !self.ids.starts_with(copy.id.as_bytes())
     }
 
     /// The topic ID, if it is one of this cluster.
     fn local_id(&self, view: &ClusterView) -> Option<Uuid> {
-        let (topic_id, cluster_id) = self.0.split_first_chunk::<TOPIC_ID_BYTES>()?;
+        let (topic_id, cluster_id) = self.ids.split_first_chunk::<TOPIC_ID_BYTES>()?;
         (cluster_id == view.cluster_id.as_bytes()).then(|| Uuid::from_bytes(*topic_id))
     }
 
     /// The topic ID, if it is one of another cluster.
     fn foreign_id(&self, view: &ClusterView) -> Option<Uuid> {
-        let (topic_id, cluster_id) = self.0.split_first_chunk::<TOPIC_ID_BYTES>()?;
+        let (topic_id, cluster_id) = self.ids.split_first_chunk::<TOPIC_ID_BYTES>()?;
         (cluster_id != view.cluster_id.as_bytes()).then(|| Uuid::from_bytes(*topic_id))
     }
 }
@@ -110,7 +128,7 @@ pub(super) fn fit_batch(records: &mut [GroupRecord], view: &ClusterView) {
         if let GroupRecord::Offset { group_id, topic, value, .. } = record {
             bytes += RECORD_OVERHEAD_BYTES + group_id.len() + topic.len();
             if let Some(value) = value {
-                bytes += value.metadata.len() + value.identity.as_ref().map_or(0, |it| it.0.len());
+                bytes += value.metadata.len() + value.identity.as_ref().map_or(0, |it| it.ids.len());
             }
         }
     }
@@ -162,8 +180,10 @@ impl Entry {
     ) {
         for (topic, partition) in self.offsets.partitions(|topic| deleted.contains(topic)) {
             let (successor, values) =
-                (TopicIdentity::current(view, topic), self.offsets.values(topic, partition));
-            let is_current = |value: &OffsetValue| successor.is_some() && value.identity == successor;
+                (TopicIdentity::current(view, topic, partition), self.offsets.values(topic, partition));
+            let is_current = |value: &OffsetValue| {
+                successor.as_ref().zip(value.identity.as_ref()).is_some_and(|(new, own)| new.ids == own.ids)
+            };
             // A tombstone removes all of these values. It can be omitted if none of the deleted topic would count for the successor.
             let is_kept = values.iter().copied().any(is_current)
                 && values
@@ -194,7 +214,7 @@ impl Entry {
                 base::mark!("coordinators.offset_of_uncopied_partition");
                 effects.records.push(tombstone(&self.id, topic, partition));
             } else if value.identity.is_some()
-                && let identity @ Some(_) = TopicIdentity::new(view, current.id)
+                && let identity @ Some(_) = TopicIdentity::new(view, current.id, partition)
             {
                 base::mark!("coordinators.copied_offset_identified");
                 let mut value = value.clone();

@@ -10,7 +10,7 @@ use super::calls::Outcome;
 use super::persister::Persister;
 use super::progress::{NO_START, Progress};
 use super::records::ShareKey;
-use super::state::{ANY_EPOCH, NO_EPOCH, STATE_TOPIC, StateOperation, StateResult};
+use super::state::{ANY_EPOCH, NO_EPOCH, STATE_TOPIC, StateOperation, StateResult, cut_after};
 use crate::epoch_ends::epoch_ends;
 use broker::{EpochEndRequest, Partition};
 use kafka_wire::ErrorCode;
@@ -29,8 +29,13 @@ impl Persister {
     ) -> Outcome {
         let mut found = self.execute_one(key, StateOperation::Read { leader_epoch: epoch }).await?;
         if (0..partition.check_leader(-1)?).contains(&found.offsets_epoch) {
-            let end = partition.epoch_end(found.offsets_epoch, -1)?.end_offset;
-            if end >= 0 && found.progress.is_beyond(end) {
+            // Cuts do not cover a link's copies, or a loss that precedes them.
+            let epoch_end =
+                Some(partition.epoch_end(found.offsets_epoch, -1)?.end_offset).filter(|end| *end >= 0);
+            let cut = cut_after(&self.partitions.view(), key.partition, found.offsets_epoch);
+            if let Some(end) =
+                cut.into_iter().chain(epoch_end).min().filter(|end| found.progress.is_beyond(*end))
+            {
                 found.progress = self.rewind(key, partition, &found, end).await?;
             }
         }
@@ -59,17 +64,18 @@ impl Persister {
                     current_leader_epoch: current.leader_epoch,
                     leader_epoch: found.offsets_epoch,
                 };
-                by_leader.entry(current.leader).or_default().push(((id, found.progress.start), request));
+                by_leader
+                    .entry(current.leader)
+                    .or_default()
+                    .push(((id, found.progress.start, found.offsets_epoch), request));
             }
         }
         for (leader, queries) in by_leader {
             let (starts, requests): (Vec<_>, Vec<_>) = queries.into_iter().unzip();
             let ends = epoch_ends(&self.partitions, &self.brokers, leader, &requests).await;
-            for ((id, start), end) in starts.into_iter().zip(ends) {
-                let end = end?;
-                if (0..start).contains(&end) {
-                    rewinds.insert(id, end);
-                }
+            for ((id, start, epoch), end) in starts.into_iter().zip(ends) {
+                let ends = cut_after(&view, id, epoch).into_iter().chain([end?]);
+                rewinds.extend(ends.filter(|end| (0..start).contains(end)).min().map(|end| (id, end)));
             }
         }
         Ok(rewinds)

@@ -10,6 +10,7 @@ use crate::effects::Effects;
 use crate::internal_topics::NewTopic;
 use crate::machine::{Context, Event, Machine, Now, RecordPosition, StateTopic};
 use controller::config::BrokerConfig;
+use controller::view::ClusterView;
 use kafka_wire::ErrorCode;
 use log::{Codec, Compression};
 use std::convert::Infallible;
@@ -29,6 +30,12 @@ pub(crate) const UNREAD: i32 = -1;
 
 /// The offsets epoch of a state without a start offset, or of one that was stored without this epoch.
 pub(crate) const NO_EPOCH: i32 = -1;
+
+/// The lowest cut of a partition after the leader epoch in which a state's offsets were valid.
+pub(super) fn cut_after(view: &ClusterView, (topic, index): PartitionId, offsets_epoch: i32) -> Option<i64> {
+    let partition = view.topic_by_id(topic)?.partition(index).filter(|_| offsets_epoch != NO_EPOCH)?;
+    partition.evidence.cuts.limit(offsets_epoch)
+}
 
 /// An operation on the state.
 #[derive(Clone, Debug)]
@@ -198,7 +205,18 @@ impl ShareState {
                 return Err(ErrorCode::INVALID_REQUEST);
             }
             (StateOperation::Summarize, Some(kept)) => {
-                return Ok(kept.found(Progress::at(kept.now.progress.start)));
+                // The partition's leader stores the lowered state at the group's next fetch.
+                let (progress, found) =
+                    (&kept.now.progress, kept.found(Progress::at(kept.now.progress.start)));
+                let cut = cut_after(context.view, key.partition, kept.now.offsets_epoch);
+                return Ok(match cut.filter(|cut| progress.is_beyond(*cut)) {
+                    Some(cut) => StateResult {
+                        progress: Progress::at(progress.start.min(cut)),
+                        done_count: 0,
+                        ..found
+                    },
+                    None => found,
+                });
             }
             (&StateOperation::Read { leader_epoch }, Some(kept)) => {
                 kept.check_leader(leader_epoch)?;

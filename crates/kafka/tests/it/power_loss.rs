@@ -6,7 +6,9 @@ use broker::{DeleteRecords, TopicKey};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::create_acls::AclCreation;
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_wire::messages::{CreateAclsRequest, ListTransactionsRequest, OffsetCommitRequest};
+use kafka_wire::messages::{
+    CreateAclsRequest, ListTransactionsRequest, OffsetCommitRequest, OffsetFetchRequest,
+};
 use std::fs;
 use std::path::Path;
 use testkit::kafka::{Client, Node, batch, call};
@@ -21,7 +23,18 @@ const TIMEOUT_MS: i32 = 600_000;
 
 /// Restarts a node whose partitions (directory name, offset) have lost their records from that offset on.
 pub(crate) async fn lose_power(node: Node, settings: &[(&str, &str)], losses: &[(&str, i64)]) -> Node {
+    lose_power_after(node, settings, losses, |_| {}).await
+}
+
+/// The same, with another change of the data directory.
+async fn lose_power_after(
+    node: Node,
+    settings: &[(&str, &str)],
+    losses: &[(&str, i64)],
+    change: fn(&Path),
+) -> Node {
     let damage = |data: &Path| {
+        change(data);
         // These files record that the clean shutdown flushed everything.
         for name in [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"] {
             fs::remove_file(data.join(name)).expect("a clean stop writes it");
@@ -98,12 +111,12 @@ async fn a_lost_marker_is_written_again_as_the_coordinator_had_decided() {
     for (is_v2, commits) in [(false, true), (false, false), (true, true), (true, false)] {
         let (node, mut client, mut writer) = after_one_commit(SETTINGS, is_v2).await;
         writer.write(&mut client, "t").await;
-        assert_eq!(writer.stage_offset(&mut client, 7).await, ErrorCode::NONE);
+        assert_eq!(writer.stage_offset(&mut client, 2).await, ErrorCode::NONE);
         assert_eq!(writer.end(commits).await, ErrorCode::NONE);
         wait_until(|| state_end(&node) == 8).await;
         let node = lose_power(node, SETTINGS, &[("t-0", 3), ("__consumer_offsets-0", 1)]).await;
         let mut client = node.client().await;
-        let (aborted, offset, counts) = if commits { (vec![], 7, (0, 2)) } else { (vec![2], -1, (2, 0)) };
+        let (aborted, offset, counts) = if commits { (vec![], 2, (0, 2)) } else { (vec![2], -1, (2, 0)) };
         assert_eq!(aborted_below(&mut client, 4).await, aborted, "{is_v2} {commits}");
         assert_eq!(stable_offset(&mut client).await, offset);
         wait_until(|| node.coordinators.transactions().hanging_ended() == counts).await;
@@ -235,35 +248,68 @@ async fn a_live_transaction_survives_checks_from_another_broker_that_may_not_des
     cluster.stop().await;
 }
 
-#[tokio::test]
-async fn committed_offsets_beyond_what_the_partition_kept_are_counted() {
-    let node = Node::with(SETTINGS).await;
+async fn commit(node: &Node, group: &'static str, committed_offset: i64, committed_leader_epoch: i32) {
     let mut client = node.client().await;
-    client.create_topic("t", 1).await;
+    find(&mut client, 0, group).await;
+    let partitions =
+        vec![OffsetCommitRequestPartition { committed_offset, committed_leader_epoch, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
+    let request = OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
+    let commit = with_retries(async || {
+        (call!(client, OffsetCommit 8, request.clone()).topics[0].partitions[0].error_code, ())
+    });
+    assert_eq!(commit.await.0, ErrorCode::NONE);
+}
+
+async fn fetched(node: &Node, group: &'static str) -> i64 {
+    let mut client = node.client().await;
+    let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
+    let fetch = with_retries(async || {
+        let response = call!(client, OffsetFetch 7, request.clone());
+        (response.error_code, response.topics.first().map_or(-1, |it| it.partitions[0].committed_offset))
+    });
+    fetch.await.1
+}
+
+#[tokio::test]
+async fn committed_offsets_are_lowered_to_what_the_partition_kept() {
+    let settings = &[SETTINGS, &[("log.flush.interval.ms", "60000")]].concat();
+    let node = Node::with(settings).await;
+    node.client().await.create_topic("t", 1).await;
     for _ in 0..2 {
-        assert_eq!(client.produce("t", 0, batch(&["x"; 5])).await.error_code, ErrorCode::NONE);
+        assert_eq!(node.client().await.produce("t", 0, batch(&["x"; 5])).await.error_code, ErrorCode::NONE);
     }
-    let epoch = node.controller.view().partition("t", 0).expect("it exists").leader_epoch;
-    for (group, committed_offset, committed_leader_epoch) in
-        [("kept", 5, epoch), ("overtaken", 7, epoch), ("far", 10, -1)]
-    {
-        find(&mut client, 0, group).await;
-        let partition =
-            OffsetCommitRequestPartition { committed_offset, committed_leader_epoch, ..Default::default() };
-        let topics = vec![OffsetCommitRequestTopic {
-            name: "t".into(),
-            partitions: vec![partition],
-            ..Default::default()
-        }];
-        let request = OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
-        let commit = with_retries(async || {
-            (call!(client, OffsetCommit 8, request.clone()).topics[0].partitions[0].error_code, ())
-        });
-        assert_eq!(commit.await.0, ErrorCode::NONE);
+    for (group, offset, epoch) in [("behind", 3, 0), ("kept", 5, 0), ("overtaken", 7, 0), ("far", 10, -1)] {
+        commit(&node, group, offset, epoch).await;
     }
-    let node = lose_power(node, SETTINGS, &[("t-0", 5)]).await;
-    assert_eq!(node.client().await.produce("t", 0, batch(&["new"; 3])).await.base_offset, 5);
+    // Only the crash shows that records may be missing.
+    let forget =
+        |data: &Path| fs::remove_file(data.join("replication-offset-checkpoint")).expect("it exists");
+    let node = lose_power_after(node, settings, &[("t-0", 5)], forget).await;
+    assert_eq!(node.client().await.produce("t", 0, batch(&["new"; 8])).await.base_offset, 5);
+    for (group, expected) in [("behind", 3), ("kept", 5), ("overtaken", 5), ("far", 5)] {
+        assert_eq!(fetched(&node, group).await, expected, "{group}");
+    }
     wait_until(|| node.coordinators.groups().offsets_beyond_log_end() >= 2).await;
     assert_eq!(node.coordinators.groups().offsets_beyond_log_end(), 2);
+
+    // Neither a stale epoch of the client nor an ordinary restart lowers a later commit.
+    commit(&node, "overtaken", 12, 0).await;
+    commit(&node, "kept", 100, -1).await;
+    let node = node.reopen_after(settings, |_| {}).await.serve().await;
+    for (group, expected) in [("overtaken", 12), ("kept", 100), ("far", 5)] {
+        assert_eq!(fetched(&node, group).await, expected, "{group}");
+    }
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn an_offset_of_a_transaction_that_was_open_at_a_cut_is_lowered() {
+    let (node, mut client, mut writer) = after_one_commit(SETTINGS, false).await;
+    assert_eq!(writer.stage_offset(&mut client, 2).await, ErrorCode::NONE);
+    let node = lose_power(node, SETTINGS, &[("t-0", 0)]).await;
+    let mut writer = writer.reconnected(node.client().await);
+    assert_eq!(writer.end(true).await, ErrorCode::NONE);
+    assert_eq!(stable_offset(&mut node.client().await).await, 0);
     node.stop().await;
 }

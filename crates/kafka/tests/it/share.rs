@@ -487,6 +487,8 @@ async fn node_with_replaced_records() -> (Node, Uuid) {
 async fn a_group_is_rewound_even_if_the_log_has_grown_past_its_start_offset_again() {
     let (node, topic_id) = node_with_replaced_records().await;
     let (groups, group, id) = (node.coordinators.groups().clone(), GROUP.into(), (topic_id, 0));
+    // Tools and cluster links see the lowered start offset before the next fetch.
+    until(|| async { offsets(&node).await == Ok(vec![(5, 8)]) }).await;
     assert_eq!(groups.pending_share_rewinds(&group, vec![id]).await, Ok([(id, 5)].into()));
     assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(5, 12, 1)]);
     assert_eq!(groups.pending_share_rewinds(&group, vec![id]).await, Ok([].into()));
@@ -553,6 +555,29 @@ async fn progress_in_a_later_epoch_of_the_same_leader_is_not_rewound() {
     assert_eq!(a.acknowledge(&[(10, 11, &[ACCEPT])]).await, ErrorCode::NONE);
     let node = node.restart(SETTINGS).await;
     assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(12, 12, 1)]);
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn a_group_starts_at_the_first_record_of_an_added_partition() {
+    let node = Node::with(SETTINGS).await;
+    let mut client = node.client().await;
+    client.create_topic("t", 1).await;
+    join(coordinator(std::slice::from_ref(&node)).await).await;
+    node.controller.create_partitions("t", 2, None, false, 10_000).await.unwrap();
+    wait_until(|| node.broker.partitions().get("t", 1).is_some_and(|it| it.check_leader(-1).is_ok())).await;
+    for index in 0..2 {
+        assert_eq!(client.produce("t", index, batch(&["x"; 5])).await.error_code, ErrorCode::NONE);
+    }
+    let initialized = async {
+        while offsets(&node).await.is_ok_and(|all| all.len() < 2) {
+            beat(&node, 0).await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, initialized).await.expect("both partitions have a state");
+    // The first fetch applies `share.auto.offset.reset` to the partition that the topic had before.
+    assert_eq!(offsets(&node).await, Ok(vec![(-1, -1), (0, 5)]));
     node.stop().await;
 }
 

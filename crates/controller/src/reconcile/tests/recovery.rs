@@ -1,6 +1,7 @@
 //! Elections after all ISR members have been away, and the record that they rest on (KIP-966).
 use super::*;
 use crate::evidence::{Evidence, LogExtent, RecordedDeletion};
+use crate::level::ClusterLevel;
 use crate::warnings::warnings;
 
 const MIN_ISR_2: [(&str, &str); 1] = [("min.insync.replicas", "2")];
@@ -236,4 +237,22 @@ fn an_internal_topic_with_too_few_replicas_gets_a_warning_with_the_fix() {
         warning.contains("offsets.topic.replication.factor is 3")
             && warning.contains("kafka-reassign-partitions.sh")
     );
+}
+
+#[test]
+fn an_election_records_a_cut_unless_the_leader_is_known_to_have_every_committed_record() {
+    let damaged = |epochs: &[(i32, i64)]| LogReport { is_damaged: true, ..crashed(epochs) };
+    let cut = |setting, elr: &[i32], reports: [LogReport; 3]| {
+        let partition = without_leader(&[0], elr, &Vec::from_iter(ALL.into_iter().zip(reports)));
+        let view = view_with(&ALL.map(|id| (id, AFTER)), &[("t", vec![partition])], &[setting]);
+        let state = next(&ClusterView { level: ClusterLevel::CURRENT, ..view }).expect("an election");
+        assert_eq!(state.evidence.cuts.limit(state.leader_epoch), None);
+        state.evidence.cuts.limit(state.leader_epoch - 1)
+    };
+    let (fsyncs, defers, log) = (("flush.messages", "1"), ("flush.ms", "1000"), [(3, 22)]);
+    assert_eq!(cut(defers, &[1, 2], [crashed(&[]), crashed(&log), crashed(&log)]), Some(22));
+    assert_eq!(cut(defers, &[1, 2], [crashed(&[]), complete(&log), crashed(&log)]), None);
+    assert_eq!(cut(fsyncs, &[1, 2], [damaged(&[]), crashed(&log), crashed(&log)]), None);
+    assert_eq!(cut(fsyncs, &[], [damaged(&[]), crashed(&log), crashed(&log)]), Some(22), "1 was out of sync");
+    assert_eq!(cut(fsyncs, &[1, 2], [damaged(&[]), damaged(&[]), damaged(&[])]), Some(0));
 }

@@ -237,6 +237,8 @@ impl ShareGroup {
                 .extend(topics::partitions(&topics.initializing).map(|partition| (partition, NO_START)));
             state_tasks.delete = topics.deleting_topics(view);
         }
+        state_tasks.added =
+            state_tasks.initialize.keys().copied().filter(|id| topics.is_added(view, *id)).collect();
         let awaits = !topics.initializing.is_empty();
         self.record_topics(topics, effects);
         if !state_tasks.is_empty() {

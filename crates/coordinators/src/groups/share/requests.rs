@@ -12,7 +12,7 @@ use crate::groups::Groups;
 use crate::groups::entry::Entry;
 use crate::machine::Context;
 use crate::shard::Shard;
-use crate::share::{PartitionId, Persister, ShareOffset, StateOperation};
+use crate::share::{NO_START, PartitionId, Persister, ShareOffset, StateOperation};
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +28,21 @@ async fn execute(
     group_id: &Arc<str>,
     mut state_tasks: StateTasks,
 ) -> Result<Failures, ErrorCode> {
-    let state_epoch = state_tasks.state_epoch;
+    let (state_epoch, mut failures) = (state_tasks.state_epoch, Failures::new());
+    if !state_tasks.added.is_empty() {
+        // An earlier attempt or a cluster link can have stored a start offset.
+        let orders = state_tasks.added.iter().map(|id| (*id, StateOperation::Summarize)).collect();
+        for (id, found) in store.carry(group_id, orders).await {
+            match found {
+                Ok(found) if found.progress.start == NO_START => _ = state_tasks.initialize.insert(id, 0),
+                Ok(_) => {}
+                Err(error) => {
+                    state_tasks.initialize.remove(&id);
+                    failures.insert(id, error);
+                }
+            }
+        }
+    }
     let initialize = state_tasks
         .initialize
         .iter()
@@ -37,7 +51,6 @@ async fn execute(
         .delete
         .iter()
         .flat_map(|(topic, count)| (0..*count).map(|index| ((*topic, index), StateOperation::Delete)));
-    let mut failures = Failures::new();
     for orders in [initialize.collect::<Vec<_>>(), delete.collect()] {
         let outcomes = store.carry(group_id, orders).await;
         failures.extend(outcomes.into_iter().filter_map(|(id, outcome)| Some((id, outcome.err()?))));

@@ -31,6 +31,8 @@ pub(crate) struct StateTasks {
     pub(super) state_epoch: i32,
     /// The partitions to initialize, with their start offsets.
     pub(super) initialize: BTreeMap<PartitionId, i64>,
+    /// Those of them that were added to a topic which the group already consumes. They start at offset 0 unless they have a start.
+    pub(super) added: BTreeSet<PartitionId>,
     /// The topics to delete, with their partition counts.
     pub(super) delete: BTreeMap<Uuid, i32>,
 }
@@ -115,6 +117,15 @@ impl Topics {
         }
         let is_lacking = |id| !has(&self.initialized, id) && !has(&self.initializing, id);
         (0..).take(topic.partitions.len()).filter(|index| is_lacking((topic.id, *index))).collect()
+    }
+
+    /// Whether a partition was created after all initialized partitions of its topic, and there are some.
+    pub(super) fn is_added(&self, view: &ClusterView, (id, index): PartitionId) -> bool {
+        let Some((topic, known)) = view.topic_by_id(id).zip(self.initialized.get(&id)) else { return false };
+        // A partition has no zxid until its first election.
+        let created =
+            |index: i32| topic.partition(index).map(|it| u64::try_from(it.created_zxid).unwrap_or(u64::MAX));
+        known.partitions.last().is_some_and(|last| *last < index && created(*last) < created(index))
     }
 
     /// Marks the state of a partition as being initialized or reset. An existing state stays listed as initialized, because it

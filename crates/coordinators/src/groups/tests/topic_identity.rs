@@ -14,7 +14,7 @@ use uuid::Uuid;
 fn commit(bench: &mut Bench, cluster_id: &str, topic_id: Uuid, producer_id: Option<i64>) {
     let mut view = bench.view.clone();
     view.cluster_id = cluster_id.into();
-    let identity = TopicIdentity::new(&view, topic_id);
+    let identity = TopicIdentity::new(&view, topic_id, 0);
     let value = OffsetValue {
         offset: 7,
         leader_epoch: -1,
@@ -111,7 +111,7 @@ fn a_commit_is_unrelated_to_a_copy_only_if_it_has_neither_of_its_topic_ids() {
         let topic = LinkedTopic { source_id: known_id.map(log::id::format_id), ..LinkedTopic::default() };
         link.topics.insert("t".into(), Arc::new(topic));
         bench.view.link = Some(Arc::new(link));
-        let identity = TopicIdentity::new(&bench.view, committed_in).unwrap();
+        let identity = TopicIdentity::new(&bench.view, committed_in, 0).unwrap();
         assert_eq!(identity.is_unrelated_to_copy(&bench.view, "t"), expected);
     }
 }

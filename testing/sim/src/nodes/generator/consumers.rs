@@ -96,7 +96,7 @@ impl Client {
         let position = model.partition(incarnation, index).groups.entry(group).or_default();
         position.reached = position.reached.max(offset);
         position.pending.insert(offset);
-        position.deleted_ms = None;
+        (position.deleted_ms, position.commit_ms) = (None, self.now_ms());
     }
 
     /// `unknown_outcomes` is the client's count before the commit. If it has risen, an earlier attempt may still arrive.
@@ -110,7 +110,7 @@ impl Client {
     ) {
         let mut model = self.model.borrow_mut();
         let position = model.partition(incarnation, index).groups.entry(group).or_default();
-        position.committed = offset;
+        (position.committed, position.is_cut) = (offset, false);
         position.since_ms.get_or_insert(self.now_ms());
         if self.unknown_outcomes == unknown_outcomes {
             position.pending.remove(&offset);

@@ -3,7 +3,7 @@
 //! Invariant: no group continues after a record that it has not read, unless the operator has moved it there or was told.
 use super::consumers::BEYOND_END;
 use super::judge::Occasion;
-use super::model::{Check, Finding, NO_OFFSET, Topic};
+use super::model::{Check, Finding, Model, NO_OFFSET, Partition, Position, Topic, WriteId};
 use super::observation::ObservedTopic;
 use super::steps::{Group, TopicName};
 use controller::view::OFFSETS_TOPIC;
@@ -26,7 +26,28 @@ pub(super) fn judge_offsets_beyond_end(
     }
 }
 
+impl Model {
+    /// Whether a cut can have lowered a group's commit to `found`: the partition has lost records or never had that offset, and the
+    /// group does not read again any record that was acknowledged before the commit.
+    pub(super) fn is_lowered(
+        &self,
+        partition: &Partition,
+        position: &Position,
+        found: i64,
+        is_loss: bool,
+    ) -> bool {
+        let is_older =
+            |id: &WriteId| self.writes[id].acknowledged_ms.is_some_and(|ms| ms <= position.commit_ms);
+        position.pending.iter().chain([&position.committed]).any(|&offset| {
+            (is_loss || position.is_cut || offset == BEYOND_END)
+                && (0..offset).contains(&found)
+                && !partition.records.range(found..offset).any(|(_, id)| is_older(id))
+        })
+    }
+}
+
 pub(super) fn judge_groups(
+    model: &Model,
     topic: &Topic,
     observed: &ObservedTopic,
     occasion: &Occasion,
@@ -62,7 +83,11 @@ pub(super) fn judge_groups(
                 // A link that polls offsets deletes them only at the start of a fail-back.
                 Occasion::Switch if position.committed == NO_OFFSET => (position.reached, false),
                 Occasion::Steady | Occasion::Switch | Occasion::Loss { .. } => {
-                    (position.reached, found != position.committed && !position.pending.contains(&found))
+                    let is_loss = matches!(occasion, Occasion::Loss { .. });
+                    let is_expected = found == position.committed
+                        || position.pending.contains(&found)
+                        || model.is_lowered(partition, &position, found, is_loss);
+                    (position.reached, !is_expected)
                 }
             };
             let text = format!("{group:?} has offset {found} in {name}-{index}");

@@ -226,7 +226,7 @@ impl Model {
                 }
                 self.judge_share_group(topic, observed, occasion, now_ms, &mut findings);
                 findings.extend(judge_share_changes(topic, observed, occasion));
-                judge_groups(topic, observed, occasion, &mut findings);
+                judge_groups(self, topic, observed, occasion, &mut findings);
                 if let Some(failover) = failover.filter(|_| current == Some(&incarnation)) {
                     findings.extend(self.judge_skipped_keys(topic, observed, failover));
                 }

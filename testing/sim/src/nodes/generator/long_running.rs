@@ -7,7 +7,7 @@ use super::client::{Client, Failure, Target};
 use super::execute::{Outcome, SKIPPED, done, skipped};
 use super::link_status::waits_for_operator;
 use super::links::Reply;
-use super::model::{Check, Incarnation};
+use super::model::{Check, Incarnation, Position};
 use super::producers::Producer;
 use super::simulation::{Ended, Simulation};
 use super::steps::{Action, Group, Placement, TopicName};
@@ -224,7 +224,13 @@ impl Client {
 
         let found = self.committed_offset(group, name.as_str(), index, true).await?;
         let known = self.model.borrow_mut().partition(incarnation, index).groups.get(&group).cloned();
-        if let Some(known) = known.filter(|it| it.committed != found && !it.pending.contains(&found)) {
+        let is_lowered = |position: &Position| {
+            let model = self.model.borrow();
+            model.is_lowered(&model.history.topics[&incarnation].partitions[index], position, found, false)
+        };
+        if let Some(known) =
+            known.filter(|it| it.committed != found && !it.pending.contains(&found) && !is_lowered(it))
+        {
             let text = format!(
                 "{group:?} has offset {found} in {name}-{index}, but has committed {}",
                 known.committed

@@ -97,6 +97,10 @@ pub(super) struct Position {
     pub(super) committed: i64,
     /// The commits that may still take effect.
     pub(super) pending: BTreeSet<i64>,
+    /// When its last commit began.
+    pub(super) commit_ms: u64,
+    /// Whether the partition has lost records in an election since then.
+    pub(super) is_cut: bool,
     /// When its first commit was acknowledged.
     pub(super) since_ms: Option<u64>,
     /// When the deletion of its offset was acknowledged, until its next commit. It is not set if links poll offsets.
@@ -111,6 +115,8 @@ impl Default for Position {
             reached: 0,
             committed: NO_OFFSET,
             pending: BTreeSet::new(),
+            commit_ms: 0,
+            is_cut: false,
             since_ms: None,
             deleted_ms: None,
             skipped: BTreeSet::new(),

@@ -6,7 +6,7 @@ use super::client::{Content, Entry};
 use super::execute::{Outcome, PROGRESS_MS, skipped};
 use super::model::{Check, Incarnation, Model, Outcome as TransactionOutcome, WriteId};
 use super::simulation::{Ended, Simulation};
-use super::steps::{Action, TopicName};
+use super::steps::{Action, Group, TopicName};
 use kafka_wire::ErrorCode;
 use remote::PartitionId;
 use std::collections::BTreeMap;
@@ -151,6 +151,14 @@ impl Simulation {
         // The leader can have missed a DeleteRecords.
         let partition = model.partition(incarnation, index);
         (partition.start_min, partition.deleted_below) = (0, partition.deleted_below.min(kept_end));
+        // No group may stay beyond the elected log, unless it commits there again. An empty log does not show where it ends.
+        let log_end = log.keys().next_back().map(|last| kept_end.max(last + 1));
+        for (group, position) in &mut partition.groups {
+            let is_idle = position.pending.is_empty() && !matches!(group, Group::Member | Group::Copier);
+            position.reached =
+                log_end.filter(|_| is_idle).map_or(position.reached, |end| end.min(position.reached));
+            position.is_cut = true;
+        }
         let count = model.give_up_records(incarnation, index, log, kept_end);
         let mut later = logs.iter().flat_map(|other| other.range(kept_end..));
         if later.any(|(offset, batch)| log.get(offset) != Some(batch)) {
