@@ -14,6 +14,7 @@ from harness import ports
 from harness.node import Node, from_environment
 from harness.paths import server_binary
 from harness.raw import Session, connect, create_body, frame, get_body, is_closed, receive_frame, text
+from harness.topics import create, produce
 from harness.waiting import wait_until
 
 MIB = 1 << 20
@@ -50,7 +51,7 @@ def server(tmp_path_factory):
         node.addresses = {
             ("zk", "plaintext"): node.zk, ("zk", "tls"): f"127.0.0.1:{first}",
             ("kafka", "plaintext"): node.kafka, ("kafka", "tls"): f"127.0.0.1:{first + 2}",
-            ("http", "plaintext"): f"127.0.0.1:{first + 3}",
+            ("http", "plaintext"): f"127.0.0.1:{first + 3}", ("four letters", "plaintext"): node.zk,
         }
         writer = Session(node.zk)
         node.large_zxid = writer.call(1, 1, create_body("/large", bytes(1_000_000)))[1]
@@ -216,9 +217,9 @@ def kafka_request(api, version, body, is_flexible=False):
     return frame(struct.pack(">hhi", api, version, 1) + string("raw") + tags + body + tags)
 
 
-def fetch(offset):
-    topic = string("__znodes") + array([struct.pack(">iqi", 0, offset, 2 * MIB)])
-    return kafka_request(1, 4, struct.pack(">iiiib", -1, 0, 1, 2 * MIB, 0) + array([topic]))
+def fetch(offset, topic="__znodes", min_bytes=1):
+    partitions = string(topic) + array([struct.pack(">iqi", 0, offset, 4 * MIB)])
+    return kafka_request(1, 4, struct.pack(">iiiib", -1, 100_000, min_bytes, 4 * MIB, 0) + array([partitions]))
 
 
 KAFKA_REQUESTS = {
@@ -249,14 +250,90 @@ def test_kafka_clients_that_do_not_read_responses(server, serve_others, api, tra
 
 
 @long
-def test_http_clients_that_do_not_read_responses(server, serve_others):
+@pytest.mark.parametrize("transport", ["plaintext", "tls"])
+def test_delayed_fetches_that_complete_together(server, serve_others, transport):
+    writer = Session(server.zk)
+    write = text("/large") + text("x" * 1_000_000) + struct.pack(">i", -1)
+    start = writer.call(1, 5, write)[1] + 1
+    with stalled(server, "kafka", transport, fetch(start, min_bytes=2_500_000), 150) as wait_until_closed:
+        serve_others()
+        for _ in range(3):
+            assert writer.call(1, 5, write)[2] == 0
+        wait_until_closed()
+        serve_others()
+    writer.close()
+
+
+@long
+@pytest.mark.parametrize("transport", ["plaintext", "tls"])
+def test_consumers_of_a_topic_that_do_not_read(server, serve_others, transport):
+    """The node sends from the file where it can, so it need not close any of them."""
+    topic = f"records-{transport}"
+    create(server.kafka, topic)
+    produce(server.kafka, topic, [("key", "x" * 900_000)] * 8)
+    with stalled(server, "kafka", transport, fetch(0, topic) * 4, 320):
+        serve_others()
+        assert response_size(server, "kafka", transport, fetch(0, topic)) > 900_000
+        serve_others()
+
+
+def call(node, request):
+    with open_client(node, "kafka", "plaintext") as client:
+        client.sendall(request)
+        return receive_frame(client)
+
+
+def add_groups(node):
+    """Commits an offset for each name."""
+    create(node.kafka, "committed")
+    partition = array([string("committed") + array([struct.pack(">iq", 0, 0) + string("")])])
+    for name in NAMES:
+        commit = kafka_request(8, 2, string(name) + struct.pack(">i", -1) + string("") + struct.pack(">q", -1) + partition)
+        call(node, kafka_request(10, 0, string(name)))
+        wait_until(lambda commit=commit: call(node, commit).endswith(bytes(2)), what="a commit")
+
+
+def add_transactions(node):
+    for name in NAMES:
+        call(node, kafka_request(10, 1, string(name) + b"\1"))
+        request = kafka_request(22, 0, string(name) + struct.pack(">i", 60_000))
+        wait_until(lambda request=request: call(node, request)[8:10] == bytes(2), what="a producer ID")
+
+
+def add_quotas(node):
+    quota = array([string("producer_byte_rate") + struct.pack(">d?", 1e9, False)])
+    for name in NAMES:
+        call(node, kafka_request(49, 0, array([array([string("client-id") + string(name)]) + quota]) + b"\0"))
+
+
+LISTINGS = {
+    "ListGroups": (add_groups, kafka_request(16, 0, b"")),
+    "ListTransactions": (add_transactions, kafka_request(66, 0, b"\1\1", True)),
+    "DescribeClientQuotas": (add_quotas, kafka_request(48, 0, array([]) + b"\0")),
+}
+
+
+@long
+@pytest.mark.parametrize("api", LISTINGS)
+def test_kafka_clients_that_do_not_read_listings(server, serve_others, api):
+    fill, request = LISTINGS[api]
+    fill(server)
+    for transport in ("plaintext", "tls"):
+        survives(server, "kafka", transport, request, serve_others)
+
+
+@long
+@pytest.mark.parametrize(("protocol", "request_bytes"), [
+    ("http", b"GET /commands/watches_by_path HTTP/1.1\r\nHost: localhost\r\n\r\n"),
+    ("four letters", b"wchp"),
+], ids=["http", "wchp"])
+def test_monitoring_clients_that_do_not_read_responses(server, serve_others, protocol, request_bytes):
     with open_client(server, "zk", "plaintext") as watcher:
         # The response lists the watched paths.
         for name in NAMES:
             watcher.sendall(zk_request(3, get_body("/" + name * 4, watch=True)))
             assert receive_frame(watcher)
-        request = b"GET /commands/watches_by_path HTTP/1.1\r\nHost: localhost\r\n\r\n"
-        with stalled(server, "http", "plaintext", request, 30) as wait_until_closed:
+        with stalled(server, protocol, "plaintext", request_bytes, 30) as wait_until_closed:
             wait_until_closed()
             serve_others()
 
@@ -272,4 +349,8 @@ def test_a_refusal_at_a_limit_is_logged_with_that_limit(server, serve_others):
         wait_until(lambda reason=reason: reason in log_of(server), what=reason)
     assert response_size(server, "zk", "plaintext", multi_read("/large", 60)) == 16
     wait_until(lambda: "rejected a read of several znodes" in log_of(server), what="the limit of multiRead")
+    topics = compact_array([f"{number:05}".ljust(200, "t") for number in range(6000)])
+    join = kafka_request(68, 0, b"\2g\1" + struct.pack(">ibbi", 0, 0, 0, 60_000) + topics + b"\0\1", True)
+    call(server, kafka_request(10, 0, string("g")))
+    wait_until(lambda: call(server, join) and "exceeds max.message.bytes" in log_of(server), what="the limit of a group")
     serve_others()

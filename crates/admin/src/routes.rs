@@ -6,6 +6,7 @@ use crate::http::{ConnectionInfo, HTML, JSON, Page, Response, TEXT, page, pretty
 use crate::rejoin::Rejoin;
 use crate::state::AdminState;
 use crate::{facts, metrics, safe_to_stop};
+use base::{Account, MemoryBudget, Threshold};
 use http_body_util::Either;
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, LOCATION, WWW_AUTHENTICATE};
@@ -154,6 +155,7 @@ impl Router {
             Some(Route::Metrics) => {
                 let with_names = caller.may_see_metric_names(state, &head.headers).await;
                 let _turn = self.scrapes.acquire().await;
+                self.wait_for_memory().await;
                 page(StatusCode::OK, METRICS, metrics::text(state, &self.collectors, with_names).await)
             }
             Some(Route::SafeToStop) => {
@@ -171,6 +173,17 @@ impl Router {
         page.map(Either::Left)
     }
 
+    fn is_memory_exhausted(&self) -> bool {
+        self.state.sources.world.memory.is_exhausted(Account::Broker, Threshold::High)
+    }
+
+    /// Waits until the memory budget has room for a large page.
+    async fn wait_for_memory(&self) {
+        while self.is_memory_exhausted() {
+            tokio::time::sleep(MemoryBudget::RETRY_INTERVAL).await;
+        }
+    }
+
     /// Runs an AdminServer command. Errors are reported in the response body, with status 200.
     async fn command(&self, caller: Caller, name: &str, head: &Parts) -> Page {
         let state = &*self.state;
@@ -186,7 +199,16 @@ impl Router {
                 "Basic realm=\"zoolog\"",
             );
         }
-        let turn = self.workers.acquire().await;
+        let turn = loop {
+            // Only the private commands list sessions or watches. They wait without a turn, so that `ruok` does not wait for them.
+            let is_large = zookeeper::Commands::is_private(name);
+            let turn = self.workers.acquire().await;
+            if !(is_large && self.is_memory_exhausted()) {
+                break turn;
+            }
+            drop(turn);
+            self.wait_for_memory().await;
+        };
         let Some(mut response) = commands.respond(name, head.uri.query().unwrap_or_default()).await else {
             return nothing();
         };

@@ -20,6 +20,8 @@ const FETCH_SHARE: usize = 4;
 const FETCH_BYTES_MAX: usize = 64 << 20;
 /// The size that every fetch may return, so that all consumers make progress.
 const FETCH_BYTES_MIN: usize = 64 << 10;
+/// By this fraction the budget may be exceeded while the connections that it has closed still hold their memory.
+const OVERDRAFT_SHARE: usize = 8;
 /// DescribeConfigs requests for more resources are handled one at a time, because building a response takes several times its size.
 const CONFIG_RESOURCES_MAX: usize = 100;
 
@@ -215,13 +217,20 @@ impl Backlog<'_> {
             return;
         }
         let memory = &self.budget.memory;
-        let (charge, _) = self.charge.get_or_insert_with(|| {
+        let (charge, closed) = self.charge.get_or_insert_with(|| {
             let closed = Arc::new(Notify::new());
             let notify = closed.clone();
             (memory.charge(Account::Broker, self.is_node, move |_| notify.notify_one()), closed)
         });
         if charge.set(bytes) {
             memory.enforce();
+            // The connections that the budget has closed free their memory only when their tasks run, which can be after hundreds of
+            // delayed fetches have completed. This connection's task is running.
+            let is_protected = self.is_node && bytes <= memory.limit() / OVERDRAFT_SHARE;
+            let is_overdrawn = memory.used() > memory.limit() + memory.limit() / OVERDRAFT_SHARE;
+            if is_overdrawn && !is_protected && self.budget.is_exhausted() {
+                closed.notify_one();
+            }
         }
     }
 
@@ -286,6 +295,20 @@ mod tests {
         assert_eq!(budget.fetch_bytes(), 4 << 20);
         drop((slow, request));
         assert_eq!(memory.used(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_is_dropped_at_once_while_closed_connections_overdraw_the_budget() {
+        let budget = Budget::new(MemoryBudget::new(64 << 20), -1, 100 << 20);
+        let mut slow_to_close = [30 << 20, 30 << 20, 10 << 20].map(|bytes| (budget.backlog(false), bytes));
+        slow_to_close.iter_mut().for_each(|(backlog, bytes)| backlog.set(*bytes));
+        let is_closed =
+            |backlog: &Backlog<'_>| futures_util::FutureExt::now_or_never(backlog.closed()).is_some();
+        assert_eq!(slow_to_close.each_ref().map(|(backlog, _)| is_closed(backlog)), [true, false, false]);
+        let (mut client, mut node) = (budget.backlog(false), budget.backlog(true));
+        client.set(4 << 20);
+        node.set(4 << 20);
+        assert!(is_closed(&client) && !is_closed(&node));
     }
 
     #[tokio::test(start_paused = true)]

@@ -18,7 +18,7 @@ pub(crate) use server::interest;
 pub use text::java_date;
 
 use crate::frontend::Frontend;
-use base::Disk;
+use base::{Account, Disk, MemoryBudget, Threshold};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -101,6 +101,12 @@ impl FourLetterCommand {
     /// The length of a command.
     pub(crate) const BYTES: usize = 4;
 
+    /// Whether the response lists connections, sessions or watches, and so can be large.
+    fn lists_clients(self) -> bool {
+        use FourLetterCommand::{Cons, Dump, Stat, Wchc, Wchp};
+        matches!(self, Cons | Dump | Stat | Wchc | Wchp)
+    }
+
     /// The command in a connection's first four bytes, if they are one.
     pub(crate) fn of_bytes(bytes: [u8; 4]) -> Option<FourLetterCommand> {
         FourLetterCommand::ALL.iter().copied().find(|word| word.name().as_bytes() == bytes)
@@ -165,6 +171,9 @@ pub(crate) async fn respond(frontend: &Arc<Frontend>, word: FourLetterCommand, m
         } else {
             text.to_owned()
         };
+    }
+    while word.lists_clients() && frontend.world.memory.is_exhausted(Account::Coordination, Threshold::High) {
+        tokio::time::sleep(MemoryBudget::RETRY_INTERVAL).await;
     }
     match word {
         FourLetterCommand::Conf => environment::configuration(frontend).await,
