@@ -338,6 +338,8 @@ def test_a_false_fence_report_converts_no_node(owned, kazoo):
     new.wait_state("relaying")
     leader, client = old.leader(), kazoo(old.hosts)
     fences = [owned(FalseFence(new.quorum_ports()[number - 1], number)) for number in old.places if number != leader]
+    instance = srvr(new.places[1].port).partition(" instance=")[2].split()[0]
+    client.create("/zoolog-promotion-key", f"secret {instance}".encode(), ephemeral=True)
     client.create("/zoolog-promotion", b"ready", ephemeral=True)
     wait_until(lambda: min(it.count for it in fences) > 10 or "Relay:" not in srvr(new.places[1].port), WAIT_SECONDS, "probes")
     assert " state=ready " in srvr(new.places[1].port)
