@@ -150,7 +150,7 @@ impl Backup {
     fn sources(&self) -> Vec<Source> {
         let (view, mut sources) = (self.tiering.controller().view(), Vec::new());
         if self.tiering.controller().is_active() {
-            let may_have_secrets = view.broker_config.is_set("remote.backup.encryption.key.file")
+            let may_have_secrets = self.tiering.store().encrypts_backups()
                 || self.tiering.setting(|it| it.allows_unencrypted_backups);
             sources.push(Source::tree(&self.ensemble, view.controller_epoch, !may_have_secrets));
         }

@@ -94,10 +94,9 @@ impl Partitions {
             && state.isr.len() == 1
             && (partition.is_damaged() || (has_crashed && defers_fsync()));
         let is_due = (state.recovering || may_lack_records) && view.records_cuts(partition.topic());
-        if (is_recorded || is_due)
-            && partition.begin_after_cut(state.leader_epoch, !view.has_one_broker())
-            && !is_recorded
-        {
+        let is_new =
+            (is_recorded || is_due) && partition.begin_after_cut(state.leader_epoch, !view.has_one_broker());
+        if is_new && !is_recorded {
             base::mark!("broker.leader_records_cut");
             self.due_cuts.put(partition, ReplicaLog { is_cut: true, ..replica_log(partition, state) });
         }

@@ -169,7 +169,7 @@ fn library_failure(_: aws_lc_rs::error::Unspecified) -> RemoteError {
 
 impl Store {
     /// Whether this node has a key for backups.
-    fn encrypts_backups(&self) -> bool {
+    pub fn encrypts_backups(&self) -> bool {
         self.backup_keys.is_some()
     }
 
