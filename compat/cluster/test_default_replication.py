@@ -2,6 +2,7 @@
 
 from contextlib import closing
 
+import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, ConfigResource
 
@@ -105,3 +106,27 @@ def test_topics_gain_replicas_and_stay_writable_while_one_node_grows_to_three():
         cluster.start_node(3)
         cluster.wait_in_sync(timeout=WAIT)
         assert replicas(zoolog, "orders") == replicas(zoolog, "__consumer_offsets") == {2}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("origin", ["import", "link"])
+def test_a_topic_from_another_cluster_gains_replicas(origin, tmp_path):
+    with Cluster(1) as source, closing(Cluster(3, replicated=False)) as cluster:
+        Zoolog(ZOOLOG_KAFKA=source.kafka)("topic", "create", "orders", "-r", 1)
+        Zoolog(ZOOLOG_KAFKA=source.kafka)("write", "orders", "kept")
+        first = cluster.nodes[1]
+        for node in cluster.nodes.values():
+            node.settings["controller.quorum.voters"] = f"1@{first.kafka}"
+        zoolog = Zoolog(ZOOLOG_KAFKA=str(first.kafka))
+        if origin == "import":
+            file = tmp_path / "server.properties"
+            file.write_text(f"node.id=1\nlog.dirs={first.data}\n")
+            Zoolog()("import", file, "--from-kafka", source.kafka, "--finish")
+        cluster.start_node(1)
+        if origin == "link":
+            zoolog("link", "start", "--from", source.kafka, "--no-tree")
+        wait_until(lambda: replicas(zoolog, "orders") == {1}, WAIT)
+        for number in 2, 3:
+            cluster.start_node(number)
+        wait_until(lambda: replicas(zoolog, "orders") == {3} and min_isr(cluster, "orders") == "2", WAIT)
+        assert zoolog("read", "orders") == "kept\n"
