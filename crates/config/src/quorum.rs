@@ -2,7 +2,7 @@
 //! those of the listener for the `server.N` entries.
 //!
 //! Invariants: the configured security is enforced, or the node does not start. Without TLS, nodes authenticate with SCRAM, which
-//! sends no password. With TLS they use PLAIN, which older nodes understand.
+//! sends no password. With TLS they use PLAIN.
 use super::jaas::JaasSource;
 use super::loading::Loading;
 use super::tls::store;

@@ -110,8 +110,7 @@ pub struct LinkRecord {
     /// The source's last known brokers, which serve as further bootstrap servers.
     #[serde(default)]
     pub source_brokers: Vec<String>,
-    /// The copy has everything that the source had at this time, in milliseconds since the Unix epoch. It is stored at intervals,
-    /// from cluster level 5 on.
+    /// The copy has everything that the source had at this time, in milliseconds since the Unix epoch. It is stored at intervals.
     #[serde(default)]
     pub complete_ms: Option<i64>,
     /// The last stored time at which no selected topic was missing, held or in its first copy.
