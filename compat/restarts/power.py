@@ -1,4 +1,4 @@
-"""The effect of a power loss on a node that was killed, if its topic has opted out of flushes or its disk has not honoured them."""
+"""The effect of a power loss on a node that was killed, if its topic has opted out of fsync or its disk ignores it."""
 
 import struct
 from pathlib import Path
