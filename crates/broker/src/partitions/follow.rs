@@ -365,6 +365,7 @@ impl Partitions {
         let Opening { topic, index, wanted, dir, is_lost: _ } = opening;
         let is_found = self.dirs.has_found(&wanted.partition, wanted.topic_id);
         let has_directory = is_found || self.dirs.has_unknown(&wanted.partition, wanted.topic_id);
+        let lacks_topic_id = self.dirs.has_found_without_id(&wanted.partition);
         let mut opened = self.dirs.open_log(&wanted, &dir);
         // This may have been the first write to the directory since it failed.
         for other in self.dirs.all().iter().filter(|other| !has_directory && !Arc::ptr_eq(other, &dir)) {
@@ -383,6 +384,10 @@ impl Partitions {
                         partition.sync_segments();
                     }
                     opened.dir.check_against_checkpoints(&partition);
+                    // An operator has created this directory in place of a lost one. A new disk has no checkpoint that shows the loss.
+                    if lacks_topic_id && partition.log().log_end_offset() == 0 {
+                        partition.mark_damaged();
+                    }
                 }
                 Hosted::Online(Arc::new(Replica { partition, dir: opened.dir }))
             }

@@ -311,6 +311,11 @@ impl LogDirectories {
         self.all.iter().any(|dir| dir.found.lock().get(partition).is_some_and(matches))
     }
 
+    /// Whether a directory of the partition was found that has no topic ID, and is not opened yet.
+    pub(super) fn has_found_without_id(&self, partition: &TopicPartition) -> bool {
+        self.all.iter().any(|dir| dir.found.lock().get(partition).is_some_and(|it| it.topic_id.is_none()))
+    }
+
     /// The directory with the partition's name that was found and is not opened, whatever its topic ID.
     pub(super) fn found_dir(&self, partition: &TopicPartition) -> Option<PathBuf> {
         self.all.iter().find_map(|dir| Some(dir.found.lock().get(partition)?.dir.clone()))
