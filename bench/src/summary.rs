@@ -132,6 +132,16 @@ const ROWS: &[Row] = &[
         "durability/both-flush/16KiB/12p/3nodes",
         PER_SECOND,
     ),
+    (
+        "Batches of 100 bytes, 12 partitions, 1 node; neither flushes",
+        "durability/neither-flushes/100B/12p/1node",
+        PER_SECOND,
+    ),
+    (
+        "Batches of 16 KiB, 12 partitions, 1 node; neither flushes",
+        "durability/neither-flushes/16KiB/12p/1node",
+        PER_SECOND,
+    ),
     ("One synchronous record, median, 1 node; both flush", "durability/both-flush/1x1/1node", P50_US),
     (
         "Catch-up from recent segments, 100 partitions, 1 node",

@@ -34,7 +34,7 @@ impl Loading {
         frontend: &mut ZooKeeperConfig,
     ) {
         let proofs = &zoo.proofs;
-        // Whoever may create a user then has its identity on `__znodes` anyway. Beside an open Kafka port, anybody could.
+        // Stored users need an authenticated Kafka port: a client that may create a user can take its identity.
         let has_stored_users = is_broker && has_scram_clients(broker);
         if let Err(reason) = self.zookeeper_sasl(proofs, has_stored_users, frontend) {
             self.refuse(reason);

@@ -328,8 +328,8 @@ mod tests {
         }
         assert_eq!(warnings(&config), "");
         // An observer without a server entry has no such port, but still connects to the others.
-        let observer =
-            configured(&[&LINES, &TLS, &[("node.id", "3"), ("peerType", "observer")]]).expect("good").broker;
+        let own = [("node.id", "3"), ("peerType", "observer"), ("listeners", "PLAINTEXT://:9092")];
+        let observer = configured(&[&LINES, &TLS, &own]).expect("good").broker;
         assert_eq!(observer.listeners.len(), 1);
         assert_eq!(
             observer.listener_protocol(&observer.controller_listener_names[0]),

@@ -402,7 +402,7 @@ mod tests {
             (Some(1), Some(1), Some(700)),
             (Some(900), Some(1), Some(900)),
             (Some(1), Some(800), Some(800)),
-            (None, Some(1), Some(CONFIRMED_MS)),
+            (None, Some(1), None),
             (Some(1), None, None),
         ] {
             assert_eq!(exact_lag_ms(&status(partition_ms, tree_ms), true), expected);

@@ -105,7 +105,7 @@ fn a_record_that_was_acknowledged_after_all_backups_needs_a_copy_but_no_report()
 /// the take-over. If a change of timing removes the event from the trace, select another seed that has it.
 #[test]
 fn a_failed_upload_is_deleted_after_the_operator_confirms_a_move() {
-    let output = nodes(&["--seed", "2200953", "--seeds", "1", "--loud"]);
+    let output = nodes(&["--scenario", "replaced-disks", "--count", "3", "--seed", "1", "--loud"]);
     let trace = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{trace}");
     assert!(trace.contains("the operator confirms the move"), "the seed no longer records a move");

@@ -15,7 +15,7 @@ use controller::view::{BrokerView, ClusterView, Endpoint, PartitionView, TopicVi
 use controller::{IsrChange, IsrError};
 use kafka_wire::messages::FetchResponse;
 use kafka_wire::messages::fetch::{EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, PartitionData};
-use kafka_wire::{Request, Response};
+use kafka_wire::{ErrorCode, Request, Response};
 use log::{LogDir, ReadLimits, TailBudget};
 use net::{Address, CallError, Lane, PendingCall, Transport};
 use std::collections::{BTreeMap, BTreeSet};
@@ -319,6 +319,14 @@ impl TestCluster {
     /// Produces to `t` on a node, with a timeout of one second.
     pub async fn produce(&self, id: i32, acks: Acks, records: Bytes) -> ProducedPartition {
         self.broker(id).produce_one("t", 0, acks, records).await
+    }
+
+    /// Produces on a leader that has just begun with a cut, and so refuses appends for a moment.
+    pub async fn produce_after_cut(&self, id: i32, records: Bytes) -> ProducedPartition {
+        let refused = self.produce(id, Acks::All, records.clone()).await;
+        assert_eq!(refused.error, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        self.produce(id, Acks::All, records).await
     }
 }
 

@@ -41,7 +41,7 @@ async fn the_only_replica_is_never_replaced_by_an_empty_one() {
     std::fs::create_dir(&dir).expect("the disk works");
     cluster.start_node(1).await;
     cluster.elect(1, &[1]).await;
-    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.base_offset, 0);
+    assert_eq!(cluster.produce_after_cut(1, record("a")).await.base_offset, 0);
 }
 
 #[tokio::test(start_paused = true)]

@@ -230,6 +230,8 @@ fn led(leader: i32, leader_epoch: i32, isr: &[i32], replicas: &[i32]) -> Partiti
 }
 
 async fn lead(node: &Node, view: PartitionView, settings: &[(&str, &str)]) {
+    // The topic had no leader epoch when the log was created.
+    node.broker.partition_for_test("t", 0).mark_undamaged();
     node.cluster.put_led("t", vec![view], settings);
     node.settle().await;
 }

@@ -291,7 +291,7 @@ async fn after_an_unclean_election_the_new_leaders_log_wins_and_it_reports_recov
     cluster.settle().await;
     cluster.until("it recovers", || !cluster.shared.partition("t").recovering).await;
     assert_eq!(cluster.isr(), [2]);
-    assert_eq!(cluster.produce(2, Acks::All, record("other")).await.error, ErrorCode::NONE);
+    assert_eq!(cluster.produce_after_cut(2, record("other")).await.error, ErrorCode::NONE);
     cluster.shared.cut(1, 2, false);
     cluster.until_same(1, 2).await;
     assert_eq!((cluster.log_end(1), cluster.high_watermark(1)), (2, 2), "what was committed is lost");

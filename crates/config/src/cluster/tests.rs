@@ -34,6 +34,7 @@ fn listeners(config: &NodeConfig) -> Vec<String> {
 
 const THREE: [(&str, &str); 3] =
     [("server.1", "a:2888:3888"), ("server.2", "b:2888:3888"), ("server.3", "[::1]:2888:3888")];
+const OPEN: (&str, &str) = ("listeners", "PLAINTEXT://:9092");
 const VOTERS: (&str, &str) = ("controller.quorum.voters", "1@a:9093,2@b:9093,3@c:9093");
 
 #[test]
@@ -94,8 +95,8 @@ fn with_reconfig_the_server_entries_only_bootstrap_an_ensemble() {
 #[test]
 fn a_joining_node_reclaims_its_vote_unless_the_operator_manages_the_voters() {
     let reclaims = |config: NodeConfig| config.quorum(None, None).reclaims_vote;
-    assert!(reclaims(resolve(&[("node.id", "4")], &["a:9092"]).expect("it joins")));
-    let manual = [("node.id", "4"), ("controller.quorum.auto.join.enable", "false")];
+    assert!(reclaims(resolve(&[("node.id", "4"), OPEN], &["a:9092"]).expect("it joins")));
+    let manual = [("node.id", "4"), OPEN, ("controller.quorum.auto.join.enable", "false")];
     assert!(!reclaims(resolve(&manual, &["a:9092"]).expect("it joins")));
     assert!(!reclaims(resolved(&[&THREE[..], &[("node.id", "2")]].concat())));
 }
@@ -220,7 +221,7 @@ fn a_cluster_on_one_machine_is_reached_there() {
     let own = ("listeners", "PLAINTEXT://:9095");
     let joined = resolve(&[("node.id", "4"), own], &["localhost:9092"]).expect("it joins");
     assert_eq!(joined.cluster.host(), Some("localhost"));
-    let far = resolve(&[("node.id", "4")], &["zk1:9092"]).expect("it joins");
+    let far = resolve(&[("node.id", "4"), OPEN], &["zk1:9092"]).expect("it joins");
     assert_eq!(far.cluster.host(), None);
 }
 
@@ -232,7 +233,7 @@ fn observers_have_server_entries_too() {
     assert_eq!(config.cluster.bootstrap.len(), 3);
     assert!(!config.cluster.auto_join);
     assert_eq!(listeners(&config)[1], "CONTROLLER://d:2888");
-    let without_line = resolved(&[&THREE[..], &[("node.id", "9"), ("peerType", "observer")]].concat());
+    let without_line = resolved(&[&THREE[..], &[("node.id", "9"), ("peerType", "observer"), OPEN]].concat());
     assert_eq!((voters(&without_line).len(), listeners(&without_line).len()), (3, 1));
     let broker = resolved(&[VOTERS, ("node.id", "9"), ("process.roles", "broker")]);
     assert_eq!((voters(&broker).len(), broker.cluster.bootstrap.len()), (3, 3));
@@ -240,7 +241,7 @@ fn observers_have_server_entries_too() {
 
 #[test]
 fn a_joining_node_bootstraps_from_all_known_nodes() {
-    let config = resolve(&[("node.id", "4")], &["a:9092", "b:9092", "a:9092"]).expect("it joins");
+    let config = resolve(&[("node.id", "4"), OPEN], &["a:9092", "b:9092", "a:9092"]).expect("it joins");
     assert!(voters(&config).is_empty() && !config.cluster.auto_join && !config.cluster.is_standalone());
     assert_eq!(config.cluster.bootstrap.len(), 2);
     let config = resolve(&[&THREE[..], &[("node.id", "2")]].concat(), &["a:2888"]).expect("it joins");
@@ -249,6 +250,7 @@ fn a_joining_node_bootstraps_from_all_known_nodes() {
     assert_eq!(requested, ["a:2888", "[::1]:2888"]);
     let bootstrap = resolved(&[
         ("node.id", "4"),
+        OPEN,
         ("controller.quorum.bootstrap.servers", "a:9093,b:9093"),
         ("controller.quorum.auto.join.enable", "true"),
     ]);

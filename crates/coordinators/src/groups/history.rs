@@ -536,7 +536,7 @@ mod tests {
     fn recent_transactions_that_cannot_be_compared_are_reported() {
         let link = link(None, None);
         for (since_ms, is_last_copied, expected) in
-            [(0, true, Some(-1)), (150, true, Some(10)), (400, true, None), (400, false, Some(20))]
+            [(0, true, Some(-1)), (150, true, Some(10)), (400, true, Some(30)), (400, false, Some(20))]
         {
             let mut history = History::new(&link, 0, 0, Pipelines::PolledSince(since_ms));
             for number in 1..=3 {

@@ -198,7 +198,7 @@ async fn in_process_requests_get_the_same_responses_as_over_a_socket() {
     let client = way.connect(remote, "PLAINTEXT");
     let result = client.call(frame(0, EnvelopeRequest::default())).await;
     let Response::Envelope(envelope) = response(ApiKey::Envelope, 0, result) else { panic!("an envelope") };
-    assert_eq!(envelope.error_code, ErrorCode::INVALID_REQUEST);
+    assert_eq!(envelope.error_code, ErrorCode::CLUSTER_AUTHORIZATION_FAILED, "it is not a node");
     let held = client.call(frame(4, ping()));
     tokio::pin!(held);
     assert!(tokio::time::timeout(Duration::from_millis(20), &mut held).await.is_err(), "clients wait");

@@ -5,7 +5,7 @@ use controller::layout::CLUSTER_LEVEL;
 use kafka_wire::messages::VoteRequest;
 use kafka_wire::messages::vote::{VoteRequestPartitionData, VoteRequestTopicData};
 use kafka_wire::{ErrorCode, Response};
-use node::{ClusterLevel, Network, Node, Settings};
+use node::{ClusterLevel, Settings};
 use tempfile::TempDir;
 use testkit::node::{Running, bind_ensemble, new_temp_dir, open_ensemble_in, serve_all, start, start_in};
 use testkit::{until, wait_until};
@@ -89,10 +89,10 @@ async fn the_level_rises_with_the_last_node_and_ends_the_rollback() {
     let mut bound = bind_ensemble(stop_all(servers).await, supporting([NEW, NEW, OLD])).await;
     let alone = bound.remove(0).open().await;
     assert_eq!(untagged_vote(&alone).await, ErrorCode::UNSUPPORTED_VERSION);
-    let old = bound.remove(1);
-    let opened = Node::open(base::World::system(), Network::Opened(old.ports), old.settings).await;
-    let error = opened.err().expect("a refusal").to_string();
-    assert!(error.contains(&format!("the cluster is at level {NEW}")), "{error}");
+    let old = bound.remove(1).open().await;
+    until_refused(&alone, "node 3 ").await;
+    assert!(!old.node.ensemble().is_serving() && !alone.node.ensemble().is_serving());
+    old.stop().await;
     alone.stop().await;
 }
 

@@ -23,7 +23,7 @@ const NONCE_COUNT: &str = "00000001";
 
 /// What a server needs to verify a user: the MD5 hash of the name, the realm and the password.
 ///
-/// It is weaker than a SCRAM credential: it has no salt and no iterations, and whoever has it can authenticate.
+/// It is weaker than a SCRAM credential: it has no salt and no iterations, and it is sufficient to authenticate.
 #[derive(Clone, Copy)]
 pub struct DigestSecret([u8; 16]);
 

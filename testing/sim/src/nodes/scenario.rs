@@ -26,6 +26,8 @@ pub enum Scenario {
     Balancing,
     /// A follower restarts from the bucket, and a leader fails while the bucket is unavailable
     BucketOutage,
+    /// All disks are replaced, one by one, while the bucket is unavailable
+    ReplacedDisks,
     /// A replica that lacks uploaded records is elected
     UncleanElection,
     /// Retention, DeleteRecords, disabling of tiered storage and topic deletion
@@ -51,7 +53,7 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    /// Consecutive seeds take turns. Seeds 0 to 8, 29 to 35, and 42 cover every scenario except [`Scenario::NoQuorum`].
+    /// Consecutive seeds take turns. Seeds 0 to 8, 29 to 35, and 42 cover every scenario that is not run by name only.
     pub(super) fn of_seed(seed: u64) -> Scenario {
         match seed % 16 {
             10 | 11 if seed % 64 >= 32 => Scenario::Rollback,
@@ -89,7 +91,13 @@ impl Scenario {
     }
 
     pub(super) fn needs_tiering(self) -> bool {
-        matches!(self, Scenario::BucketOutage | Scenario::UncleanElection | Scenario::RemoteDeletion)
+        matches!(
+            self,
+            Scenario::BucketOutage
+                | Scenario::ReplacedDisks
+                | Scenario::UncleanElection
+                | Scenario::RemoteDeletion
+        )
     }
 
     /// The plan of a run. `nodes` overrides the number of nodes; `brokers` applies only to [`Scenario::Mixed`].
@@ -111,9 +119,11 @@ impl Scenario {
             Scenario::NoQuorum => {
                 (&[Fault::QuorumCut, Fault::QuorumCut, Fault::Kill, Fault::Pause, Fault::CutOneWay], 4_000)
             }
-            Scenario::Clone | Scenario::SwappedDisks | Scenario::ChangedLogs | Scenario::ClockJumps => {
-                (&[], 0)
-            }
+            Scenario::Clone
+            | Scenario::SwappedDisks
+            | Scenario::ReplacedDisks
+            | Scenario::ChangedLogs
+            | Scenario::ClockJumps => (&[], 0),
             Scenario::Balancing
             | Scenario::BucketOutage
             | Scenario::UncleanElection
@@ -138,7 +148,7 @@ impl Scenario {
             Scenario::Balancing => nodes.max(3) + 1,
             // The quorum must survive the failure of two replicas.
             Scenario::UncleanElection | Scenario::NoQuorum => nodes.max(5),
-            Scenario::BucketOutage | Scenario::RemoteDeletion => nodes.max(3),
+            Scenario::BucketOutage | Scenario::ReplacedDisks | Scenario::RemoteDeletion => nodes.max(3),
             Scenario::Clone | Scenario::SwappedDisks | Scenario::ChangedLogs | Scenario::ClockJumps => {
                 nodes.max(3)
             }

@@ -207,6 +207,7 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     match simulation.plan.scenario {
         Scenario::Balancing => simulation.run_balancing()?,
         Scenario::BucketOutage => simulation.run_bucket_outage()?,
+        Scenario::ReplacedDisks => simulation.run_replaced_disks()?,
         Scenario::UncleanElection => simulation.run_unclean_election()?,
         Scenario::RemoteDeletion => simulation.run_remote_deletion()?,
         Scenario::NoQuorum => simulation.run_no_quorum()?,

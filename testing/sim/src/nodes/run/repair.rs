@@ -140,7 +140,7 @@ impl Simulation {
         }
     }
 
-    fn may_lose_disk(&self, node: usize) -> bool {
+    pub(super) fn may_lose_disk(&self, node: usize) -> bool {
         self.may_lose_znodes(node) && self.may_lose_records(node)
     }
 
@@ -182,7 +182,7 @@ impl Simulation {
     }
 
     /// Kills the node and replaces its disk.
-    fn empty(&mut self, node: usize) {
+    pub(super) fn empty(&mut self, node: usize) {
         let voters: Vec<i32> = self.ledger.voters().into_keys().collect();
         self.network.note(format_args!("node {node} gets an empty disk; voters: {voters:?}"));
         self.end(node, false);

@@ -1,4 +1,4 @@
-//! The scenarios of tiered storage: `bucket-outage`, `unclean-election` and `remote-deletion`.
+//! The scenarios of tiered storage: `bucket-outage`, `replaced-disks`, `unclean-election` and `remote-deletion`.
 use super::super::bucket::Health;
 use super::super::kafka::{Agent, PARTITIONS, TOPIC};
 use super::episodes::FAILOVER_MS;
@@ -42,6 +42,26 @@ impl Simulation {
         })?;
         self.hold_bucket(Health::Unreliable);
         self.inject_faults()
+    }
+
+    /// An upload fails, and all disks are replaced before the bucket returns. The cluster then takes itself for moved, and keeps the
+    /// objects of that upload until the operator confirms the move.
+    pub(super) fn run_replaced_disks(&mut self) -> Result<(), String> {
+        // Without the bucket, a new disk can only be filled from the other replicas.
+        self.tiering.config.insert("local.retention.bytes", "-2".to_owned());
+        self.hold_bucket(Health::Healthy);
+        self.until_uploading()?;
+        self.hold_bucket(Health::Unreliable);
+        self.eventually("the bucket has an unused object", |it| {
+            !it.tiering.history.garbage(&it.tiering.bucket).is_empty()
+        })?;
+        self.hold_bucket(Health::Down);
+        for node in 0..self.machines.len() {
+            self.eventually("the disk is not needed", |it| it.may_lose_disk(node))?;
+            self.empty(node);
+            self.until_in_sync(self.now_ms)?;
+        }
+        Ok(())
     }
 
     /// A replica is cut off, and the others fail after further uploads. It must lead without losing an uploaded record.
