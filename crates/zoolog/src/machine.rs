@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// The real `World`, for a process that may have any number of partitions.
 pub(crate) fn world() -> World {
-    free_large_buffers_at_once();
+    limit_allocator_caches();
     match Descriptors::raise() {
         Ok(descriptors) => {
             let disk = FdCacheDisk::new(descriptors.for_files());
@@ -19,15 +19,16 @@ pub(crate) fn world() -> World {
     }
 }
 
-/// Under a memory limit below 1 GiB, makes the allocator map each large buffer separately. Otherwise every thread's arena keeps its own
-/// peak, and together they take several times the memory budget. With more memory, reusing the buffers is worth that.
-fn free_large_buffers_at_once() {
+/// Under a memory limit below 1 GiB, makes the allocator map each large buffer separately, and use two arenas. Otherwise every thread's
+/// arena keeps its own peak, and together they take several times the memory budget. With more memory, the speed is worth that.
+fn limit_allocator_caches() {
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     if base::MemoryBudget::bytes_of_process() < base::MemoryBudget::BYTES_MAX / 4 {
         // SAFETY: the calls take no pointer, and lock the allocator. The first one ends the automatic tuning of both thresholds.
         unsafe {
             libc::mallopt(libc::M_MMAP_THRESHOLD, 256 << 10);
             libc::mallopt(libc::M_TRIM_THRESHOLD, 2 << 20);
+            libc::mallopt(libc::M_ARENA_MAX, 2);
         }
     }
 }
