@@ -29,10 +29,10 @@ def _text(data: bytes | None) -> str | None:
     return None if data is None else data.decode("latin-1")
 
 
-def znodes(zk: KazooClient) -> dict[str, Any]:
-    """Every znode with its data, stat and ACL, but those that change with every start."""
+def znodes(zk: KazooClient, root: str = "/") -> dict[str, Any]:
+    """Every znode from `root` down with its data, stat and ACL, but those that change with every start."""
     found: dict[str, Any] = {}
-    todo = ["/"]
+    todo = [root]
     while todo:
         path = todo.pop()
         prefix = path.rstrip("/")

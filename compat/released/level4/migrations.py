@@ -38,7 +38,7 @@ def without_broker(ensemble: Ensemble) -> Ensemble:
 def znodes(client: KazooClient) -> dict[str, Any]:
     """The application's znodes with their data, stats and ACLs."""
     client.sync(ROOT)
-    return {path: znode for path, znode in listing.znodes(client).items() if path.startswith(ROOT)}
+    return listing.znodes(client, ROOT)
 
 
 def finalize(ensemble: Ensemble) -> None:
