@@ -83,7 +83,8 @@ impl TieringSettings {
             segment_bytes: rng.between(1_024, 3_000),
             local_retention_bytes: *rng.pick(&[least, 1, 1_000, 3_000]),
             has_small_cache: rng.chance(500),
-            follower_starts_at_tiered_end: rng.chance(500),
+            // Such a follower needs the bucket.
+            follower_starts_at_tiered_end: rng.chance(500) && scenario != Scenario::ReplacedDisks,
         }
     }
 }
