@@ -8,6 +8,7 @@ import subprocess
 import threading
 
 import pytest
+from confluent_kafka import TopicCollection
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness import ports
@@ -27,7 +28,8 @@ long = pytest.mark.long
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory):
+def server(tmp_path_factory, request):
+    """An indirect parameter adds settings."""
     if from_environment():
         pytest.skip("needs a node with a memory limit")
     directory = tmp_path_factory.mktemp("capped")
@@ -35,8 +37,8 @@ def server(tmp_path_factory):
     # Thread stacks count against this limit, so their number must not depend on the host.
     wrapper.write_text(f'#!/bin/sh\nulimit -d {256 << 10}\nTOKIO_WORKER_THREADS=2 exec "{server_binary()}" "$@"\n')
     wrapper.chmod(0o755)
-    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost"
-    subprocess.run([*request.split(), "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=localhost"
+    subprocess.run([*command.split(), "-keyout", key, "-out", certificate], check=True, capture_output=True)
     key.write_text(key.read_text() + certificate.read_text())
     first = ports.block(4)
     settings = {
@@ -44,14 +46,16 @@ def server(tmp_path_factory):
         "secureClientPort": first, "secureClientPortAddress": "127.0.0.1", "ssl.keyStore.location": key, "ssl.clientAuth": "none",
         "listeners": f"PLAINTEXT://127.0.0.1:{first + 1},SSL://127.0.0.1:{first + 2}",
         "admin.enableServer": "true", "admin.serverAddress": "127.0.0.1", "admin.serverPort": first + 3,
+        "admin.portUnification": "true", "ssl.quorum.keyStore.location": key,
         "ssl.keystore.type": "PEM", "ssl.keystore.location": key,
     }
-    with Node(settings, binary=wrapper) as node:
+    with Node(settings | getattr(request, "param", {}), binary=wrapper) as node:
         node.kafka = f"127.0.0.1:{first + 1}"
         node.addresses = {
             ("zk", "plaintext"): node.zk, ("zk", "tls"): f"127.0.0.1:{first}",
             ("kafka", "plaintext"): node.kafka, ("kafka", "tls"): f"127.0.0.1:{first + 2}",
-            ("http", "plaintext"): f"127.0.0.1:{first + 3}", ("four letters", "plaintext"): node.zk,
+            ("http", "plaintext"): f"127.0.0.1:{first + 3}", ("http", "tls"): f"127.0.0.1:{first + 3}",
+            ("four letters", "plaintext"): node.zk,
         }
         writer = Session(node.zk)
         node.large_zxid = writer.call(1, 1, create_body("/large", bytes(1_000_000)))[1]
@@ -72,6 +76,11 @@ def closed_count(node):
 
 def open_client(node, protocol, transport):
     """A connection whose kernel buffer takes little, with a session if it is a ZooKeeper client's."""
+    if protocol == "keeper":
+        client = open_client(node, "zk", transport)
+        client.sendall(zk_request(4, get_body("/keeper/api_version")))
+        assert receive_frame(client)
+        return client
     client = connect(node.addresses[protocol, transport], timeout=120)
     client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65_536)
     if transport == "tls":
@@ -162,6 +171,18 @@ ZK_REQUESTS = {
 @pytest.mark.parametrize(("name_of_request", "transport"), cases(ZK_REQUESTS, ("getChildren", "plaintext")))
 def test_sessions_that_do_not_read_responses(server, serve_others, name_of_request, transport):
     survives(server, "zk", transport, ZK_REQUESTS[name_of_request], serve_others)
+
+
+KEEPER_REQUESTS = {
+    "filteredList": zk_request(500, get_body("/queue") + b"\0"),
+    "listWithStatsAndData": zk_request(506, get_body("/queue") + b"\0\1\1"),
+    "listRecursive": zk_request(507, text("/queue") + struct.pack(">i", 10_000)),
+}
+
+
+@pytest.mark.parametrize(("name_of_request", "transport"), cases(KEEPER_REQUESTS, None))
+def test_clickhouse_sessions_that_do_not_read_responses(server, serve_others, name_of_request, transport):
+    survives(server, "keeper", transport, KEEPER_REQUESTS[name_of_request], serve_others)
 
 
 @long
@@ -323,17 +344,81 @@ def test_kafka_clients_that_do_not_read_listings(server, serve_others, api):
 
 
 @long
-@pytest.mark.parametrize(("protocol", "request_bytes"), [
-    ("http", b"GET /commands/watches_by_path HTTP/1.1\r\nHost: localhost\r\n\r\n"),
-    ("four letters", b"wchp"),
-], ids=["http", "wchp"])
-def test_monitoring_clients_that_do_not_read_responses(server, serve_others, protocol, request_bytes):
+@pytest.mark.parametrize("transport", ["plaintext", "tls"])
+def test_group_members_that_do_not_read_responses(server, serve_others, transport):
+    """A member that repeats its JoinGroup or SyncGroup gets the same response again."""
+    group, value = string(f"joined-{transport}"), text("v" * 1_000_000)
+
+    def join(member):
+        protocols = string("custom") + array([string("large") + value])
+        return kafka_request(11, 0, group + struct.pack(">i", 600_000) + member + protocols)
+
+    call(server, kafka_request(10, 0, group))
+    joined = wait_until(lambda: (it := call(server, join(string(""))))[4:6] == bytes(2) and it, what="a member")
+    leader = joined[10 + len(string("large")):]
+    member = leader[:2 + int.from_bytes(leader[:2], "big")]
+    survives(server, "kafka", transport, join(member), serve_others)
+    # The group's record holds the metadata and the assignment, so a new generation has no metadata.
+    assignment, value = value, text("")
+    generation = call(server, join(member))[6:10]
+    assert call(server, kafka_request(14, 0, group + generation + member + array([member + assignment])))[4:6] == bytes(2)
+    survives(server, "kafka", transport, kafka_request(14, 0, group + generation + member + array([])), serve_others)
+
+
+@long
+@pytest.mark.parametrize("transport", ["plaintext", "tls"])
+def test_share_consumers_that_do_not_read(server, serve_others, transport):
+    """Each one acquires other records."""
+    topic = f"shared-{transport}"
+    create(server.kafka, topic)
+    described = AdminClient({"bootstrap.servers": server.kafka})
+    topic_id = described.describe_topics(TopicCollection([topic]))[topic].result(20).topic_id
+    partition = struct.pack(">qq", topic_id.get_most_significant_bits(), topic_id.get_least_significant_bits())
+    partition += b"\2" + bytes(4) + b"\1\0\0"
+
+    def share_fetch(member):
+        names = compact_array([topic, f"member-{member}"])[1:]
+        return kafka_request(78, 1, names + struct.pack(">6i", 0, 500, 1, MIB, 1, 1) + b"\2" + partition + b"\1", True)
+
+    def gets_a_record(member):
+        # The first heartbeat that succeeds creates the group's state.
+        subscription = compact_array([topic, "subscriber"])[1:] + bytes(5) + compact_array([topic])
+        call(server, kafka_request(10, 0, string(topic)))
+        call(server, kafka_request(76, 1, subscription, True))
+        produce(server.kafka, topic, [("key", "x" * 900_000)])
+        return response_size(server, "kafka", transport, share_fetch(member)) > 900_000
+
+    wait_until(lambda: gets_a_record("first"), 60, "the share group's first record")
+    for _ in range(32):
+        produce(server.kafka, topic, [("key", "x" * 900_000)] * 10)
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(open_client(server, "kafka", transport)) for _ in range(320)]
+        for member, client in enumerate(clients):
+            client.sendall(share_fetch(member))
+        serve_others()
+        announced_bytes = 0
+        for client in clients:
+            with contextlib.suppress(OSError):
+                announced_bytes += int.from_bytes(client.recv(4), "big")
+        assert announced_bytes > 64 * MIB
+        wait_until(lambda: gets_a_record("last"), 60, "a record for a consumer that reads")
+        serve_others()
+
+
+PAGE = b"GET /commands/watches_by_path HTTP/1.1\r\nHost: localhost\r\n\r\n"
+
+
+@long
+@pytest.mark.parametrize(("protocol", "transport", "request_bytes"), [
+    ("http", "plaintext", PAGE), ("http", "tls", PAGE), ("four letters", "plaintext", b"wchp"),
+], ids=["http", "https", "wchp"])
+def test_monitoring_clients_that_do_not_read_responses(server, serve_others, protocol, transport, request_bytes):
     with open_client(server, "zk", "plaintext") as watcher:
         # The response lists the watched paths.
         for name in NAMES:
             watcher.sendall(zk_request(3, get_body("/" + name * 4, watch=True)))
             assert receive_frame(watcher)
-        with stalled(server, protocol, "plaintext", request_bytes, 30) as wait_until_closed:
+        with stalled(server, protocol, transport, request_bytes, 30) as wait_until_closed:
             wait_until_closed()
             serve_others()
 
@@ -354,3 +439,17 @@ def test_a_refusal_at_a_limit_is_logged_with_that_limit(server, serve_others):
     call(server, kafka_request(10, 0, string("g")))
     wait_until(lambda: call(server, join) and "exceeds max.message.bytes" in log_of(server), what="the limit of a group")
     serve_others()
+
+
+AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
+
+
+@long
+@pytest.mark.parametrize("server", [AUTHORIZER], indirect=True, ids=["authorizer"])
+def test_kafka_clients_that_do_not_read_acls(server, serve_others):
+    for number, name in enumerate(NAMES):
+        allow_read = b"\2" + string(f"topic-{number}") + b"\3" + string(f"User:{name}") + string("*") + b"\3\3"
+        assert call(server, kafka_request(30, 1, array([allow_read])))[12:14] == bytes(2)
+    null = struct.pack(">h", -1)
+    for transport in ("plaintext", "tls"):
+        survives(server, "kafka", transport, kafka_request(29, 1, b"\1" + null + b"\1" + null + null + b"\1\1"), serve_others)
