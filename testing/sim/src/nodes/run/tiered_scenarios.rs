@@ -48,7 +48,8 @@ impl Simulation {
     /// objects of that upload until the operator confirms the move.
     pub(super) fn run_replaced_disks(&mut self) -> Result<(), String> {
         // Without the bucket, a new disk can only be filled from the other replicas.
-        self.tiering.config.insert("local.retention.bytes", "-2".to_owned());
+        let unlimited = [("local.retention.bytes", "-2"), ("retention.ms", "-1")];
+        self.tiering.config.extend(unlimited.map(|(key, value)| (key, value.to_owned())));
         self.hold_bucket(Health::Healthy);
         self.until_uploading()?;
         self.hold_bucket(Health::Unreliable);
