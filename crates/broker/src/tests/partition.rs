@@ -230,7 +230,7 @@ fn led(leader: i32, leader_epoch: i32, isr: &[i32], replicas: &[i32]) -> Partiti
 }
 
 async fn lead(node: &Node, view: PartitionView, settings: &[(&str, &str)]) {
-    // The topic had no leader epoch when the log was created.
+    // A new log counts as damaged, and its next leader epoch would begin with a cut that delays appends.
     node.broker.partition_for_test("t", 0).mark_undamaged();
     node.cluster.put_led("t", vec![view], settings);
     node.settle().await;

@@ -53,7 +53,7 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    /// Consecutive seeds take turns. Seeds 0 to 8, 29 to 35, and 42 cover every scenario that is not run by name only.
+    /// Consecutive seeds take turns. Seeds 0 to 8, 29 to 35, and 42 cover every scenario that a seed can select.
     pub(super) fn of_seed(seed: u64) -> Scenario {
         match seed % 16 {
             10 | 11 if seed % 64 >= 32 => Scenario::Rollback,

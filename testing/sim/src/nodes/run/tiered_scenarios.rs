@@ -44,7 +44,7 @@ impl Simulation {
         self.inject_faults()
     }
 
-    /// An upload fails, and all disks are replaced before the bucket returns. The cluster then takes itself for moved, and keeps the
+    /// An upload fails, and all disks are replaced before the bucket returns. The cluster then records a move, and keeps the
     /// objects of that upload until the operator confirms the move.
     pub(super) fn run_replaced_disks(&mut self) -> Result<(), String> {
         // Without the bucket, a new disk can only be filled from the other replicas.
