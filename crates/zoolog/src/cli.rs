@@ -67,11 +67,19 @@ Examples:
   zoolog serve --join kafka1:9092 --override node.id=4 --override listeners=PLAINTEXT://:9092";
 
 const DEV_HELP: &str = "\
-Starts a local multi-node cluster for development.
+Starts a local cluster for development or for a test.
 
 Each node is a separate process with its own data directory and ports, numbered consecutively from the \
 given ports. Its configuration file is next to its directory, so that you can restart nodes \
-individually. Ctrl-C stops all nodes.";
+individually. Ctrl-C stops all nodes.
+
+With --temporary, the cluster is for a test. It removes its data when it gets a signal, when its parent \
+process ends, and when the pipe on its standard input is closed. Commands on that pipe cause failures:
+  {\"command\":\"kill\",\"node\":1}       also restart, freeze and thaw
+  {\"command\":\"move-leader\",\"topic\":\"orders\",\"partition\":0}
+  {\"command\":\"expire-session\",\"session\":\"0x1a2b\"}
+  {\"command\":\"fail\",\"api\":\"Produce\",\"error\":\"NOT_ENOUGH_REPLICAS\"}
+  {\"command\":\"delay\",\"api\":\"Fetch\",\"ms\":500,\"count\":3}";
 
 const RECOVER_HELP: &str = "\
 Rebuilds the quorum from one node's data after a majority of the voters have permanently lost theirs.
@@ -106,7 +114,7 @@ enum Command {
     /// Starts a node
     #[command(long_about = SERVE_HELP, after_help = SERVE_AFTER_HELP)]
     Serve(Serve),
-    /// Starts a local multi-node cluster for development
+    /// Starts a local cluster for development or for a test
     #[command(long_about = DEV_HELP)]
     Dev(Dev),
     #[command(flatten)]
@@ -178,6 +186,10 @@ pub(crate) struct Serve {
     /// The format of the log on stderr
     #[arg(long, value_name = "FORMAT", env = "ZOOLOG_LOG_FORMAT", value_enum, default_value_t)]
     pub(crate) log_format: crate::diagnostics::LogFormat,
+
+    /// Whether the data is meant to be in a temporary directory.
+    #[arg(skip)]
+    pub(crate) is_temporary: bool,
 }
 
 /// The arguments of `recover`.
@@ -205,10 +217,22 @@ pub(crate) struct Recover {
 }
 
 /// The arguments of `dev`.
-#[derive(Args, Clone, Debug)]
+#[derive(Args, Clone, Debug, Default)]
 pub(crate) struct Dev {
+    /// Starts a cluster for a test: one node by default, free ports, no fsync, and no data afterwards
+    #[arg(long, conflicts_with_all = ["dir", "zookeeper_port", "kafka_port"])]
+    pub(crate) temporary: bool,
+
+    /// How --temporary prints its addresses
+    #[arg(short, long, value_name = "FORMAT", value_enum, default_value_t, requires = "temporary")]
+    pub(crate) output: DevOutput,
+
+    /// Runs one node of a temporary cluster.
+    #[arg(long, hide = true)]
+    pub(crate) temporary_node: Option<PathBuf>,
+
     /// The number of nodes
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=NODES_MAX))]
+    #[arg(long, default_value_t = 3, default_value_if("temporary", "true", "1"), value_parser = clap::value_parser!(u8).range(1..=NODES_MAX))]
     pub(crate) nodes: u8,
 
     /// The parent of the nodes' data directories
@@ -230,6 +254,13 @@ pub(crate) struct Dev {
     /// Sets a key on every node
     #[arg(long = "override", value_name = "KEY=VALUE", value_parser = parse_override)]
     pub(crate) overrides: Vec<(String, String)>,
+}
+
+#[derive(Clone, Copy, Debug, Default, clap::ValueEnum)]
+pub(crate) enum DevOutput {
+    #[default]
+    Text,
+    Json,
 }
 
 /// The complete definition. Client subcommands do not log, so their help omits `--log-level`.

@@ -7,6 +7,7 @@ use crate::signals::Signals;
 use crate::{FAILED, fail};
 use base::properties::{Properties, Property};
 use net::LOCAL_HOST;
+use rustix::process::{Pid, Signal, kill_process};
 use std::io::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -16,7 +17,7 @@ use tokio::process::{Child, Command};
 use tokio::sync::{mpsc, watch};
 
 /// The line that a node prints when it serves.
-const READY: &str = "ready";
+pub(crate) const READY: &str = "ready";
 const REGISTRY_KEY: &str = "schema.registry.listeners";
 /// The first node's schema registry port.
 const REGISTRY_PORT: u16 = 8081;
@@ -267,7 +268,7 @@ fn configuration(dev: &Dev, members: &[Member], member: &Member) -> String {
 }
 
 /// Formats properties with `:` and `=` unescaped in values. Java escapes them, but only keys need that.
-fn human_readable(properties: &Properties) -> String {
+pub(crate) fn human_readable(properties: &Properties) -> String {
     let escaped = |key: &str, value: &str| Properties::from_iter([(key, value)]).to_text();
     let line = |entry: &Property| {
         let value = escaped("", &entry.value).replace("\\:", ":").replace("\\=", "=");
@@ -297,7 +298,7 @@ async fn supervise_child(
     events: mpsc::Sender<Event>,
 ) {
     if let Some(stderr) = child.stderr.take() {
-        base::spawn(pass_on(id, stderr));
+        base::spawn(pass_on(id.into(), stderr));
     }
     if let Some(stdout) = child.stdout.take() {
         base::spawn(wait_for_ready(id, stdout, events.clone()));
@@ -318,7 +319,9 @@ async fn supervise_child(
             times = stopped => match times {
                 Ok(times) => {
                     reported = times;
-                    terminate(&child);
+                    if let Err(error) = send_signal(&child, Signal::TERM) {
+                        tracing::warn!(pid = child.id(), %error, "cannot send SIGTERM to a node");
+                    }
                 }
                 Err(_) => return,
             },
@@ -326,17 +329,14 @@ async fn supervise_child(
     }
 }
 
-fn terminate(child: &Child) {
-    use rustix::process::{Pid, Signal, kill_process};
+pub(crate) fn send_signal(child: &Child, signal: Signal) -> io::Result<()> {
     // A child that has been reaped has no ID, so this ID cannot belong to another process.
-    let Some(pid) = child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?)) else { return };
-    if let Err(error) = kill_process(pid, Signal::TERM) {
-        tracing::warn!(pid = child.id(), %error, "cannot send SIGTERM to a node");
-    }
+    let pid = child.id().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
+    Ok(pid.map_or(Ok(()), |pid| kill_process(pid, signal))?)
 }
 
 /// Prints a node's lines, prefixed with its name.
-async fn pass_on(id: u16, stderr: impl AsyncRead + Unpin) {
+pub(crate) async fn pass_on(id: i32, stderr: impl AsyncRead + Unpin) {
     let mut lines = BufReader::new(stderr).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         // Write the line in one call, so that the nodes' output does not interleave. Standard error may be closed.
@@ -367,6 +367,7 @@ mod tests {
             kafka_port: 9092,
             no_schema_registry: false,
             overrides,
+            ..Dev::default()
         }
     }
 

@@ -28,9 +28,10 @@ mod run_as;
 mod signals;
 mod sql;
 mod systemd;
+mod temporary;
 
 use base::World;
-use cli::{Cli, Serve, Task};
+use cli::{Cli, Dev, Serve, Task};
 use config::{NodeConfig, image, wiring};
 use net::Address;
 use node::{Network, Node};
@@ -102,7 +103,11 @@ async fn run(task: Task, log_level: Option<&str>) -> ExitCode {
 async fn execute(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> {
     Ok(match task {
         Task::Client(_) | Task::Sql(_) => unreachable!("verbs have a runtime of their own"),
-        Task::Serve(serve) => run_node(&serve, &mut Signals::listen()?).await,
+        Task::Serve(serve) => run_node(machine::world(), &serve, &mut Signals::listen()?).await,
+        Task::Dev(Dev { temporary_node: Some(config), .. }) => {
+            temporary::unsynced::run(config, &mut Signals::listen()?).await
+        }
+        Task::Dev(dev) if dev.temporary => temporary::run(&dev, log_level, &mut Signals::listen()?).await,
         Task::Dev(dev) => dev::run(&dev, log_level, &mut Signals::listen()?).await,
         // No signal handlers, so that Ctrl-C exits at the confirmation prompt.
         Task::Recover(recover) => recover::run(&recover),
@@ -145,6 +150,10 @@ async fn prepared(world: &World, serve: &Serve) -> Result<NodeConfig, ExitCode> 
         let mut config = report_diagnostics(config::load_given(&*world.disk, &reading.given))?;
         config.new_cluster_id = reading.cluster_id;
         config
+    } else if serve.is_temporary {
+        let mut loaded = config::load(&*world.disk, &serve.files, &[], &[]);
+        loaded.iter_mut().for_each(|config| config.directory_warnings.clear());
+        report_diagnostics(loaded)?
     } else {
         configured(world, &serve.files, &serve.overrides, &serve.join)?
     };
@@ -163,8 +172,7 @@ fn not_ready(request: &signals::StopRequest) -> ExitCode {
     ExitCode::from(request.exit_code)
 }
 
-async fn run_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
-    let world = machine::world();
+async fn run_node(world: World, serve: &Serve, signals: &mut Signals) -> ExitCode {
     let config = tokio::select! {
         config = prepared(&world, serve) => config,
         request = signals.next() => return not_ready(&request),
