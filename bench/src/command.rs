@@ -1,6 +1,6 @@
 //! The two subcommands: `run` selects and measures workloads, `report` regenerates the pages.
 //!
-//! Invariant: the published results come from one commit. A run of selected workloads writes to an untracked directory.
+//! Invariant: each published result names its commit. A run of selected workloads writes to an untracked directory.
 use crate::network::Network;
 use crate::runner::Runner;
 use crate::server::Context;
@@ -44,7 +44,7 @@ pub(crate) struct Arguments {
     /// The number of turns per side and workload; a difference of 10% needs about 12
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     turns: Option<u16>,
-    /// Keep the published results of this commit and measure only the missing ones; with --only, a part of them
+    /// Replace the published results that are not of this commit; with --only, a part of them
     #[arg(long, conflicts_with = "quick")]
     resume: bool,
     /// Print the names of the workloads and stop
@@ -96,12 +96,13 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     let publishes = arguments.resume || arguments.only.is_empty() && !arguments.quick;
     let directory = root.join(if publishes { plots::DIRECTORY } else { UNPUBLISHED });
     let mut store = if arguments.resume { report::read(&directory)? } else { Store::default() };
-    store.records.retain(|record| record.setup.version == setup.version);
     let only = &arguments.only;
     let is_selected = |it: &Workload| only.is_empty() || only.iter().any(|part| it.name.contains(part));
     ensure!(workloads.iter().any(is_selected), "no workload has one of {only:?} in its name");
     workloads.retain(|workload| publishes || is_selected(workload));
-    let is_due = |workload: &&Workload| is_selected(workload) && store.get(&workload.name).is_none();
+    let is_due = |workload: &&Workload| {
+        is_selected(workload) && store.get(&workload.name).is_none_or(|it| it.setup.version != setup.version)
+    };
     let chosen: Vec<&Workload> = workloads.iter().filter(is_due).collect();
     // Report missing privileges before anything is measured.
     drop(chosen.iter().find_map(|workload| workload.round_trip).map(Network::enter).transpose()?);

@@ -114,6 +114,19 @@ pub(crate) fn fsync_and_round_trip_us(directory: &Path, clock: &SystemClock) -> 
     Ok(flush(&file, clock)?.0 + took_us.value_at_quantile(0.5) as f64)
 }
 
+/// How fast one file on the disk of `directory` can be written and fsynced, with an fsync after every 16 MiB.
+pub(crate) fn sequential_bytes_per_second(directory: &Path, clock: &SystemClock) -> Result<f64> {
+    const PIECES: usize = 8;
+    rustix::fs::sync();
+    let mut file = tempfile::tempfile_in(directory).context("a file to measure the disk with")?;
+    let (piece, begun) = (vec![1; 16 << 20], crate::now_us(clock));
+    for _ in 0..PIECES {
+        file.write_all(&piece)?;
+        file.sync_data()?;
+    }
+    Ok((PIECES * piece.len()) as f64 * 1e6 / (crate::now_us(clock) - begun).max(1) as f64)
+}
+
 /// The periods in which an always runnable thread was not running.
 #[derive(Default)]
 struct Pauses {

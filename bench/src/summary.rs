@@ -19,15 +19,17 @@ const README_ROWS: usize = 8;
 /// The rows of the performance page.
 const ROWS: &[Row] = &[
     (
+        "`kafka-producer-perf-test`, 12 partitions, 3 nodes",
+        "kafka/java-produce/none/12p/3nodes",
+        PER_CPU_SECOND,
+    ),
+    ("`kafka-producer-perf-test`, 12 partitions, 3 nodes", "kafka/java-produce/none/12p/3nodes", PER_SECOND),
+    (
         "`kafka-producer-perf-test`, 12 partitions, 1 node",
         "kafka/java-produce/none/12p/1node",
         PER_CPU_SECOND,
     ),
-    (
-        "`kafka-consumer-perf-test`, catching up, 100 partitions, 1 node",
-        "kafka/java-catch-up/none/100p/1node",
-        PER_CPU_SECOND,
-    ),
+    ("Batches of 100 bytes, 12 partitions, 3 nodes", "durability/both-flush/100B/12p/3nodes", PER_SECOND),
     ("librdkafka consumer with TLS and SCRAM, 12 partitions, 1 node", "tls/consume/12p/1node", CPU_PER_GB),
     (
         "Longest produce pause when the partition's leader is killed, 3 nodes",
@@ -38,6 +40,11 @@ const ROWS: &[Row] = &[
     (
         "Java ZooKeeper client, 100 sessions, 90% reads, 3 nodes",
         "zk/java-mixed90-10/100B/100x1/3nodes",
+        PER_CPU_SECOND,
+    ),
+    (
+        "`kafka-consumer-perf-test`, catching up, 100 partitions, 1 node",
+        "kafka/java-catch-up/none/100p/1node",
         PER_CPU_SECOND,
     ),
     (
@@ -96,53 +103,18 @@ const ROWS: &[Row] = &[
     ),
     ("Rebalance of 100 consumers, median, 3 nodes", "kafka/rebalance/100-consumers/3nodes", P50_US),
     (
-        "`kafka-producer-perf-test`, 12 partitions, 3 nodes",
-        "kafka/java-produce/none/12p/3nodes",
-        PER_CPU_SECOND,
-    ),
-    ("`kafka-producer-perf-test`, 12 partitions, 3 nodes", "kafka/java-produce/none/12p/3nodes", PER_SECOND),
-    (
         "`kafka-consumer-perf-test` at the tail, with its producer, 12 partitions, 3 nodes",
         "kafka/java-tail/none/12p/3nodes",
         PER_CPU_SECOND,
     ),
     ("1,000 producers of single records, 1 node", "kafka/1000-producers/100B/12p/1node", PER_CPU_SECOND),
-    (
-        "Batches of 100 bytes, 12 partitions, 1 node; both flush",
-        "durability/both-flush/100B/12p/1node",
-        PER_SECOND,
-    ),
-    (
-        "Batches of 100 bytes, 1,000 partitions, 1 node; both flush",
-        "durability/both-flush/100B/1000p/1node",
-        PER_SECOND,
-    ),
-    (
-        "Batches of 16 KiB, 12 partitions, 1 node; both flush",
-        "durability/both-flush/16KiB/12p/1node",
-        PER_SECOND,
-    ),
-    (
-        "Batches of 100 bytes, 12 partitions, 3 nodes; both flush",
-        "durability/both-flush/100B/12p/3nodes",
-        PER_SECOND,
-    ),
-    (
-        "Batches of 16 KiB, 12 partitions, 3 nodes; both flush",
-        "durability/both-flush/16KiB/12p/3nodes",
-        PER_SECOND,
-    ),
-    (
-        "Batches of 100 bytes, 12 partitions, 1 node; neither flushes",
-        "durability/neither-flushes/100B/12p/1node",
-        PER_SECOND,
-    ),
-    (
-        "Batches of 16 KiB, 12 partitions, 1 node; neither flushes",
-        "durability/neither-flushes/16KiB/12p/1node",
-        PER_SECOND,
-    ),
-    ("One synchronous record, median, 1 node; both flush", "durability/both-flush/1x1/1node", P50_US),
+    ("Batches of 100 bytes, 12 partitions, 1 node", "durability/both-flush/100B/12p/1node", PER_SECOND),
+    ("Batches of 100 bytes, 1,000 partitions, 1 node", "durability/both-flush/100B/1000p/1node", PER_SECOND),
+    ("Batches of 16 KiB, 12 partitions, 1 node", "durability/both-flush/16KiB/12p/1node", PER_SECOND),
+    ("Batches of 16 KiB, 12 partitions, 3 nodes", "durability/both-flush/16KiB/12p/3nodes", PER_SECOND),
+    ("Batches of 100 bytes, 12 partitions, 1 node", "durability/neither-flushes/100B/12p/1node", PER_SECOND),
+    ("Batches of 16 KiB, 12 partitions, 1 node", "durability/neither-flushes/16KiB/12p/1node", PER_SECOND),
+    ("One synchronous record, median, 1 node", "durability/both-flush/1x1/1node", P50_US),
     (
         "Catch-up from recent segments, 100 partitions, 1 node",
         "kafka/catch-up/1KiB/none/acks=1/100p/1node",
@@ -271,15 +243,28 @@ fn details(store: &Store) -> String {
 /// The first `count` rows that have results.
 fn table(store: &Store, count: usize, digits: fn(f64) -> String) -> String {
     let line = |(what, workload, figure): &Row| {
-        let found = store.get(workload)?.comparison(figure)?;
+        let record = store.get(workload)?;
+        let (found, fsync) = (record.comparison(figure)?, durable_sides(workload, &record.setup.version));
         let [ours, theirs] = [found.ours, found.theirs?].map(|value| with_unit(figure, value, digits));
         let advantage = found.better.advantage(found.quotient()?);
         let note = if advantage < 1.0 { " (Apache is ahead)" } else { "" };
         let times = if advantage < 10.0 { format!("{advantage:.1}") } else { digits(advantage) };
-        Some(format!("| {what} | {ours} | {theirs} | {times}{note} |\n"))
+        Some(format!("| {what} | {ours} | {theirs} | {times}{note} | {fsync} |\n"))
     };
-    head("| Workload | Zoolog | Apache Kafka or ZooKeeper | Times better |")
+    head("| Workload | Zoolog | Apache Kafka or ZooKeeper | Times better | Durable |")
         + &ROWS.iter().filter_map(line).take(count).collect::<String>()
+}
+
+/// Which side fsyncs the workload's writes before it acknowledges them. Release 0.4.0 did not fsync Kafka's records.
+fn durable_sides(workload: &str, version: &str) -> &'static str {
+    let writes_only_znodes = workload.starts_with("zk/") || workload.contains("/zk-");
+    match version.starts_with("zoolog 0.4.0") {
+        true if writes_only_znodes => "both (0.4.0)",
+        true => "neither (0.4.0)",
+        false if writes_only_znodes || workload.contains("/both-flush/") => "both",
+        false if workload.contains("/neither-flushes/") => "neither",
+        false => "only Zoolog",
+    }
 }
 
 /// Lists every rate and every figure of a goal or a row in which the peer's median is better.
@@ -347,7 +332,9 @@ mod tests {
         let store = Store { records: vec![record], ..Store::default() };
         for section @ Section { begin, end, .. } in &SECTIONS {
             let page = section.renewed(&format!("before\n{begin}stale\n{end}after"), &store).unwrap();
-            let row = format!("| {what} | 100 per CPU-second | 200 per CPU-second | 0.5 (Apache is ahead) |");
+            let row = format!(
+                "| {what} | 100 per CPU-second | 200 per CPU-second | 0.5 (Apache is ahead) | only Zoolog |"
+            );
             assert!(page.starts_with("before\n") && page.ends_with("after"), "{page}");
             assert!(page.contains(&row) && !page.contains("stale"), "{page}");
             assert_eq!(section.renewed(&page, &store), Some(page));

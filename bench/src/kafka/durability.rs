@@ -17,6 +17,8 @@ const MANY: usize = 1_000;
 const BATCHES_MAX: usize = 60;
 const EQUAL_ROW: &str = "produce with both servers flushing, per second";
 const IDLE_ROW: &str = "one flushed write on idle nodes, median";
+const DISK: Baseline =
+    Baseline { name: "the disk's sequential rate", figure: "per second at the disk's sequential rate" };
 const FSYNC_AND_ROUND_TRIP: Baseline =
     Baseline { name: "one fsync and one round trip", figure: "p50 us of one fsync and one round trip" };
 
@@ -25,13 +27,19 @@ pub(super) fn workloads() -> Vec<Workload> {
     for nodes in [SINGLE, CLUSTER] {
         let flushing =
             |workload: Workload| workload.variant(Variant { flush: Flush::Each, ..Variant::default() });
-        for partitions in [ONE, FEW, SOME, MANY] {
-            let both = [false, true].map(|is_large| throughput("both-flush", is_large, partitions, nodes));
-            workloads.extend(both.map(|it| flushing(it).goal(EQUAL_ROW, PER_SECOND, 10.0)));
-        }
+        let equal = |partitions| {
+            let [small, large] = [false, true].map(|is_large| {
+                flushing(throughput("both-flush", is_large, partitions, nodes))
+                    .goal(EQUAL_ROW, PER_SECOND, 10.0)
+            });
+            [small, large.goal_by(DISK, EQUAL_ROW, PER_SECOND, 1.0)]
+        };
+        workloads.extend([ONE, FEW, SOME].into_iter().flat_map(equal));
         let idle =
             Workload::new(format!("durability/both-flush/1x1/{}", on(nodes)), Kind::Kafka, nodes, one_by_one);
         workloads.push(flushing(idle).goal_by(FSYNC_AND_ROUND_TRIP, IDLE_ROW, P50_US, 1.2));
+        // Last, because their topic remains.
+        workloads.extend(equal(MANY));
     }
     workloads.push(isolation::beside_flushing_producers());
     let never = Variant { flush: Flush::Never, ..Variant::default() };
@@ -49,7 +57,16 @@ fn throughput(group: &str, is_large: bool, partitions: usize, nodes: usize) -> W
     let produce =
         Produce { payload, batch_bytes, partitions, batches: partitions.min(BATCHES_MAX), ..base(ALL) };
     let name = format!("durability/{group}/{size}/{partitions}p/{}", on(nodes));
-    Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| produce.run(cluster, plan))
+    let has_baseline = is_large && group == "both-flush";
+    Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| {
+        let mut figures = produce.run(cluster, plan)?;
+        if has_baseline && cluster.kind() == Kind::Zoolog && !plan.is_warm_up {
+            // All nodes write each record to the same disk.
+            let rate = limits::sequential_bytes_per_second(&cluster.context().directory, cluster.clock())?;
+            figures.push(Figure::higher(DISK.figure, rate / (record_bytes * nodes) as f64));
+        }
+        Ok(figures)
+    })
 }
 
 /// One producer that waits for each response.

@@ -21,6 +21,8 @@ use std::time::Duration;
 /// The maximum bytes written in one run, summed over all nodes. It fits into the page cache, so that no run pays for the previous
 /// one's disk writes.
 pub(super) const WRITTEN_MAX: u64 = 2 << 30;
+/// A topic with this many partitions serves all runs, because creating it takes ten times as long as a run.
+const KEPT_PARTITIONS_MIN: usize = 1_000;
 /// The run fails if there is no response for this long.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -53,13 +55,18 @@ impl Produce {
         let mut figures = meter.throughput(cluster, traffic.acknowledged() - before)?;
         figures.extend(meter::percentiles(&latencies)?);
         drop(traffic);
-        topic.delete(cluster)?;
+        if self.partitions < KEPT_PARTITIONS_MIN {
+            topic.delete(cluster)?;
+        }
         Ok(figures)
     }
 
     /// Connects the producers to a new topic, and gives every partition a batch.
     pub(super) fn prepare(&self, cluster: &Cluster, plan: &Plan) -> Result<(Topic, Traffic)> {
-        let topic = Topic::create(cluster, &format!("produce-{}", plan.turn), self.partitions)?;
+        let topic = match self.partitions < KEPT_PARTITIONS_MIN {
+            true => Topic::create(cluster, &format!("produce-{}", plan.turn), self.partitions)?,
+            false => Topic::get_or_create(cluster, "many-partitions", self.partitions)?.0,
+        };
         let template = Template::with_bytes(cluster.clock(), self.payload, self.batch_bytes)?;
         let mut traffic = Traffic::new(self.producers(cluster, &topic, &template)?, Vec::new());
         begin(cluster, &mut traffic)?;
