@@ -175,7 +175,9 @@ def test_failed_requests_are_not_executed_and_keep_their_order(one):
     assert one.produce("failed", "abcd") == [too_large, too_large, None, None]
     one.do("fail", api="Produce")
     assert one.produce("failed", "e", retries=0) == [KafkaError._TRANSPORT]
-    assert one.read("failed") == list("cd")
+    one.do("fail", api="Produce", error="NOT_ENOUGH_REPLICAS")
+    assert one.produce("failed", "fgh", **{"enable.idempotence": True}) == [None] * 3
+    assert one.read("failed") == list("cdfgh")
 
 
 def test_a_consumer_gets_the_errors(one):

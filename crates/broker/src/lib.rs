@@ -16,6 +16,7 @@ mod listener;
 mod partition;
 mod partitions;
 mod produce;
+mod rejected_batches;
 mod replication;
 mod requests;
 mod runner;

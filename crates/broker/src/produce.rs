@@ -6,6 +6,7 @@
 use crate::ErrorCode;
 use crate::partition::{Appended, Guard, Partition};
 use crate::partitions::Partitions;
+use crate::rejected_batches::RejectedBatches;
 use crate::requests::{Acks, ProducePartition, ProduceRequest, ProducedPartition};
 use crate::source::Source;
 use crate::waiters::Waiter;
@@ -28,6 +29,7 @@ const CHECKED_BYTES_MAX: usize = 2 << 20;
 /// A request whose batches have been appended or rejected.
 pub struct PendingProduce<'a> {
     clock: &'a dyn Clock,
+    rejected: &'a RejectedBatches,
     request: ProduceRequest,
     /// One for each of its partitions.
     replies: Vec<ProducedPartition>,
@@ -59,7 +61,7 @@ impl<'a> PendingProduce<'a> {
         request: ProduceRequest,
         admitted: &[Result<Option<Guard>, ErrorCode>],
     ) -> PendingProduce<'a> {
-        let mut production = PendingProduce::new(clock, request);
+        let mut production = PendingProduce::new(partitions, clock, request);
         for place in 0..production.request.partitions.len() {
             let admission = admitted.get(place).copied().unwrap_or(Ok(None));
             if let Some((partition, batch)) = production.check_next(partitions, admission.err()) {
@@ -79,7 +81,7 @@ impl<'a> PendingProduce<'a> {
         requests: Vec<ProduceRequest>,
     ) -> Vec<PendingProduce<'a>> {
         let mut all: Vec<_> =
-            requests.into_iter().map(|request| PendingProduce::new(clock, request)).collect();
+            requests.into_iter().map(|request| PendingProduce::new(partitions, clock, request)).collect();
         let (mut checked, mut bytes) = (Vec::with_capacity(all.len()), 0);
         for production in 0..all.len() {
             for place in 0..all[production].request.partitions.len() {
@@ -99,9 +101,16 @@ impl<'a> PendingProduce<'a> {
         all
     }
 
-    fn new(clock: &'a dyn Clock, request: ProduceRequest) -> PendingProduce<'a> {
+    fn new(partitions: &'a Partitions, clock: &'a dyn Clock, request: ProduceRequest) -> PendingProduce<'a> {
         let replies = Vec::with_capacity(request.partitions.len());
-        PendingProduce { clock, request, replies, for_tree: Vec::new(), uncommitted: Vec::new() }
+        PendingProduce {
+            clock,
+            rejected: &partitions.rejected_batches,
+            request,
+            replies,
+            for_tree: Vec::new(),
+            uncommitted: Vec::new(),
+        }
     }
 
     /// Checks the first batch that has no reply, and gives it one. If it is for a partition's log, [`PendingProduce::note`] has to replace that.
@@ -123,6 +132,13 @@ impl<'a> PendingProduce<'a> {
             }
             (Ok(Source::Partition(partition)), None) => {
                 match partition.check_produced(&wanted.records, acks, allows_zstd, self.clock.wall_ms()) {
+                    Ok(_)
+                        if self
+                            .rejected
+                            .is_premature(wanted, partition.log(), || self.clock.monotonic_ms()) =>
+                    {
+                        (ProducedPartition::refused(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, None), None)
+                    }
                     Ok(batch) => (open(), Some((partition, batch))),
                     Err(refused) => {
                         partition.traffic().refused_batch();
@@ -131,8 +147,17 @@ impl<'a> PendingProduce<'a> {
                 }
             }
         };
+        if checked.is_none() {
+            self.note_rejection(place, reply.error);
+        }
         self.replies.push(reply);
         checked
+    }
+
+    fn note_rejection(&self, place: usize, error: ErrorCode) {
+        if error.is_retriable() {
+            self.rejected.add(&self.request.partitions[place], self.clock.monotonic_ms());
+        }
     }
 
     /// Records the result for the batch at an index.
@@ -146,6 +171,7 @@ impl<'a> PendingProduce<'a> {
             Ok(appended) => appended,
             Err(refused) => {
                 partition.traffic().refused_batch();
+                self.note_rejection(place, refused.error);
                 self.replies[place] = refused;
                 return;
             }
