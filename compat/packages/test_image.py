@@ -6,6 +6,8 @@ import hashlib
 import pytest
 from packages.compose import Compose
 
+from harness.waiting import wait_until
+
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
 
@@ -69,6 +71,22 @@ def test_a_broker_joins_a_standalone_server_whose_config_is_closed(bundle):
         compose.up("kafka", {"KAFKA_BROKER_ID": 1, "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181",
                              "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://kafka:9092"})
         compose.healthy("kafka", "zoolog ls /brokers/ids --zk zookeeper | grep -x 1")
+
+
+def test_a_standalone_server_with_restricted_znodes_accepts_only_known_brokers(bundle):
+    broker = {"KAFKA_BROKER_ID": 1, "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181", "KAFKA_ADVERTISED_LISTENERS": "PLAINTEXT://kafka:9092"}
+    restrict = "zoolog create /secret x --acl ip:10.9.9.9:r"
+    with Compose(bundle, ["zookeeper", "kafka"]) as compose:
+        compose.up("zookeeper", {"ZOOKEEPER_CLIENT_PORT": 2181})
+        compose.healthy("zookeeper", restrict)
+        compose.up("kafka", broker)
+        wait_until(lambda: "znodes that ACLs protect" in compose.log("zookeeper"), what="the rejection")
+        compose.healthy("zookeeper", "! zoolog ls /brokers/ids/1 && zoolog rm /secret")
+        compose.healthy("kafka", "zoolog ls /brokers/ids --zk zookeeper | grep -x 1")
+        compose.healthy("zookeeper", restrict)
+        assert compose.stop("kafka") == 0
+        compose.up("kafka", broker)
+        compose.healthy("kafka", "zoolog write fruit apple")
 
 
 def test_an_ensemble_of_three_and_a_broker(bundle):

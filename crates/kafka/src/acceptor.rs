@@ -183,9 +183,12 @@ impl Acceptor {
         if !self.carries_quorum(&peer.listener) {
             return Some(Refusal::WrongListener);
         }
-        match self.is_unwanted_joiner(peer) {
-            true => self.rejections.join_request(peer, api),
-            false => self.rejections.quorum_request(peer, api),
+        if self.is_unwanted_joiner(peer) {
+            self.rejections.join_request(peer, api);
+        } else if self.would_expose_znodes(peer) {
+            self.rejections.first_broker(peer, api);
+        } else {
+            self.rejections.quorum_request(peer, api);
         }
         Some(Refusal::Unauthorized)
     }
@@ -193,7 +196,9 @@ impl Acceptor {
     /// Whether to reject this ensemble request from `peer`, either because the API is reserved for nodes and `peer` is not one,
     /// or because Kafka ACLs deny it. Until the ACLs are loaded, only super users are authorized.
     fn refuses(&self, peer: &Peer, api: ApiKey) -> bool {
-        let is_node = || self.accepts_as_node(peer) && !self.is_unwanted_joiner(peer);
+        let is_node = || {
+            self.accepts_as_node(peer) && !self.is_unwanted_joiner(peer) && !self.would_expose_znodes(peer)
+        };
         let Some(right) = quorum::required_operation(api) else { return !is_node() };
         // Changing the voters is a reconfiguration of the ZooKeeper ensemble.
         if api != ApiKey::DescribeQuorum && !is_node() && self.fails_client_policy(peer) {
@@ -216,6 +221,19 @@ impl Acceptor {
         self.is_standalone_client(peer)
             && peer.subject.ids().is_empty()
             && (!is_configured() || self.fails_client_policy(peer))
+    }
+
+    /// Whether `peer` has no credentials and would be the first broker of a standalone ZooKeeper that has restricted znodes. The image
+    /// opens a port for brokers in every such container, but most never get one.
+    fn would_expose_znodes(&self, peer: &Peer) -> bool {
+        let cluster = &self.ensemble.config().cluster;
+        cluster.voters.is_empty()
+            && cluster.bootstrap.is_empty()
+            && self.file_config.quorum_voters.is_empty()
+            && peer.subject.ids().is_empty()
+            && self.ensemble.standing().1 <= 1
+            && self.frontend().is_none_or(|frontend| frontend.view().broker_ids().is_empty())
+            && self.ensemble.read(|view| view.tree().has_restricted_znodes())
     }
 
     /// Whether `peer` is on a client listener of a standalone node, where it could pose as a joining node. In a cluster, such a

@@ -68,6 +68,17 @@ impl Rejections {
         }
     }
 
+    /// Logs that a node without credentials may not join a standalone ZooKeeper.
+    pub(crate) fn first_broker(&self, peer: &Peer, api: ApiKey) {
+        if self.is_due(&self.quorum) {
+            tracing::warn!(
+                remote = %peer.remote, listener = %peer.listener, %api,
+                "rejected a node without credentials, because it would receive the znodes that ACLs protect; to let brokers join, \
+                 list this node in controller.quorum.voters"
+            );
+        }
+    }
+
     fn is_due(&self, due_ms: &Mutex<u64>) -> bool {
         let (now_ms, mut due_ms) = (self.clock.monotonic_ms(), due_ms.lock());
         let is_due = now_ms >= *due_ms;

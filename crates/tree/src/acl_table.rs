@@ -108,6 +108,11 @@ impl AclTable {
         id != OPEN && self.entries[id.0 as usize].has_secrets
     }
 
+    /// The ACLs for which [`AclTable::has_secrets`] holds, each with the number of its znodes.
+    pub(crate) fn with_secrets(&self) -> impl Iterator<Item = (&AclList, u32)> {
+        self.entries.iter().filter(|it| it.has_secrets && it.uses > 0).map(|it| (&it.acl, it.uses))
+    }
+
     /// The number of distinct ACLs in use.
     pub(crate) fn len(&self) -> usize {
         self.numbers.len()

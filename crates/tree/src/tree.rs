@@ -170,6 +170,13 @@ impl Tree {
         self.acls.len()
     }
 
+    /// Whether a client has given a znode an ACL that hides something from anonymous clients. `/zookeeper/config` does not count, because
+    /// it only lists the nodes. Nor does the ACL with which nodes close znodes in advance.
+    pub fn has_restricted_znodes(&self) -> bool {
+        let (config, closed) = (self.get("/zookeeper/config").map(|it| it.acl()), AclList::closed());
+        self.acls.with_secrets().any(|(acl, uses)| *acl != closed && uses > u32::from(config == Some(acl)))
+    }
+
     /// Number of all listed descendants of a node; none if it is missing.
     pub fn all_children_count(&self, path: &str) -> Option<usize> {
         let id = self.find(path)?;
