@@ -19,8 +19,8 @@ def test_sorting_covers_all_pages_and_a_topic_lists_its_groups(console, cluster)
     topics.create(cluster.kafka, "sorted", copies=1)
     topics.produce(cluster.kafka, "sorted", [(None, b"x")] * 5000)
     for number in range(52):
-        assert api(node, "group/seek", name=f"reader-{number:02}", topic="sorted", to={"offset": 5000 - number}) == {"moved": 1}
-    assert api(node, "group/seek", name="reader-00", topic="orders", to="oldest") == {"moved": 6}
+        assert api(node, "group/seek", name=f"reader-{number:02}", topic="sorted", to={"offset": 5000 - number})["moved"] == 1
+    assert api(node, "group/seek", name="reader-00", topic="orders", to="oldest")["moved"] == 6
     assert [row["name"] for row in api(node, "groups", search="reader", sort="lag", descending=True)["rows"][:2]] == [
         "reader-00",
         "reader-51",

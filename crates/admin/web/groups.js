@@ -1,7 +1,7 @@
 // Consumer groups: lag and offset resets.
 import { call } from "./api.js";
 import { chart } from "./charts.js";
-import { formDialog, confirm, field } from "./dialogs.js";
+import { formDialog, confirm, field, toast } from "./dialogs.js";
 import { h, link } from "./dom.js";
 import { count, number } from "./format.js";
 import { partitionsLink } from "./partitions.js";
@@ -34,7 +34,7 @@ export function groupList(signal, topicName) {
 }
 
 function one(signal, name) {
-  let topics = [];
+  let topics = null;
   const body = { name };
   const memberOrder = ordering(() => ((body.member_order = memberOrder.request()), list.refresh()));
   const list = paged(signal, { name: "group", body, label: "Filter partitions by topic" }, (group, search, order) => {
@@ -60,7 +60,7 @@ function one(signal, name) {
       ], group.rows, undefined, order) : empty(search ? "No matching topics." : "No committed offsets.")),
     ];
   });
-  const actions = [action("Delete", () => remove(name), "risky"), action("Reset offsets", () => seek(name, topics, list.refresh), "primary")];
+  const actions = [action("Delete", () => remove(name), "risky"), action("Reset offsets", () => (topics ? seek(name, topics, list.refresh) : toast(`The group ${name} has not been found.`, "bad")), "primary")];
   return [header(crumb("Groups", link("groups"), name), null, actions), list];
 }
 
@@ -71,15 +71,15 @@ function seek(name, topics, refresh) {
   reveal(null);
   formDialog(`Reset offsets of ${name}`, "Reset", [
     h("p.note", "Stop the group's consumers first. The committed offsets will be overwritten: moving forward skips records, and moving back delivers them again."),
-    field("Topic", "topic", topics.length ? { options: topics.map((topic) => [topic, topic]) } : { required: true }),
+    field("Topic", "topic", topics.length ? { options: [...(topics.length > 1 ? [["", "Select a topic"]] : []), ...topics.map((topic) => [topic, topic])], required: true } : { required: true }),
     field("Partition", "partition", { type: "number", min: 0, placeholder: "all" }),
     field("Reset to", "to", { options, onchange: (event) => reveal(event.target.value) }),
     at.offset, at.time,
   ], async ({ topic, partition, to, offset, time }) => {
     const target = { offset: { offset: Number(offset) }, time: { time: new Date(time).getTime() } }[to] ?? to;
-    const { moved } = await call("group/seek", { name, topic, partition: partition === "" ? null : Number(partition), to: target });
+    const { moved, lowest, highest } = await call("group/seek", { name, topic, partition: partition === "" ? null : Number(partition), to: target });
     refresh();
-    return `Reset ${count(moved, "partition")}.`;
+    return `Reset ${count(moved, "partition")} of ${topic} to ${lowest === highest ? `offset ${number(lowest)}` : `offsets ${number(lowest)} to ${number(highest)}`}.`;
   });
 }
 

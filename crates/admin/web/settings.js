@@ -45,10 +45,11 @@ function change(of, own, row, refresh) {
     own === "broker" && field("Apply to", "scope", { options: row.source === "broker" ? options : options.reverse() }),
     isOverride(row, own) && field("Remove this override", "reset", { type: "checkbox" }),
   ], async ({ value, scope, reset, confirm }) => {
-    const target = (reset ? row.source : scope) === "cluster" ? "cluster" : of;
+    if (reset && scope === "broker" && row.source === "cluster") throw new Error(`Node ${of.broker} has no override of its own. Apply the removal to all nodes.`);
+    const target = scope === "cluster" ? "cluster" : of;
     const { overridden_by } = await call("setting/set", { of: target, name: row.name, value: reset ? null : value, confirm });
     refresh();
-    if (overridden_by.length) throw new Error(`Saved, but it has no effect on node ${overridden_by.join(", ")} until you remove the override there.`);
+    if (overridden_by.length && !reset) throw new Error(`Saved, but it has no effect on node ${overridden_by.join(", ")} until you remove the override there.`);
     return `Saved ${row.name}.`;
   });
 }

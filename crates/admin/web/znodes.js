@@ -12,6 +12,8 @@ import { action, badge, button, card, creation, facts, header, live, search } fr
 const OPEN = "world:anyone:cdrwa";
 /** How long the selection must stay unchanged before the log is searched for its history. */
 const IDLE_MS = 250;
+/** The status of a deletion that would remove more than was confirmed. */
+const SUBTREE_CHANGED = 412;
 
 export function znodesPage(signal, { name = "/", tab, search: text }) {
   if (tab === "search") return treeSearchPage(signal, name, text);
@@ -42,7 +44,7 @@ function znode(signal, path, go) {
       h("h2.path", ancestry(path).map(step), node.kind !== "persistent" && badge(node.kind, "warn")),
       h("div.actions",
         taskButton("Export", () => save(path), "plain"), node.kind !== "ephemeral" && action("Import", () => restore(path, go), "plain"),
-        path !== "/" && action("Delete", () => remove(path, node, go).catch((error) => toast(error.message, "bad")), "risky"), action("ACL", () => protect(path, node, view.refresh)),
+        path !== "/" && action("Delete", () => remove(path, go).catch((error) => toast(error.message, "bad")), "risky"), action("ACL", () => protect(path, node, view.refresh)),
         !node.data?.cut && action("Edit", () => edit(path, node, view.refresh)), node.kind !== "ephemeral" && creation("Child", () => create(path, go)))),
     whole(node.data),
     facts([
@@ -71,34 +73,40 @@ function create(parent, go) {
   });
 }
 
-function edit(path, { data, version }, refresh) {
+function edit(path, { data, version, czxid }, refresh) {
   // A text field would normalize the line endings.
   const asDigits = Boolean(data?.hex) || Boolean(data?.text.includes("\r"));
   const digits = () => [...new TextEncoder().encode(data.text)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const value = editable(asDigits && !data.hex ? { hex: digits() } : data);
   formDialog(path, "Save", field(asDigits ? "Data, as hexadecimal digits" : "Data", "text", { lines: 14, value }), async ({ text, confirm }) => {
-    await call("znode/set", { path, version, confirm, data: asDigits ? { hex: text } : { text } });
+    await call("znode/set", { path, version, czxid, confirm, data: asDigits ? { hex: text } : { text } });
     refresh();
     return `Saved ${path}.`;
   });
 }
 
-function protect(path, { acl, aversion }, refresh) {
+function protect(path, { acl, aversion, czxid }, refresh) {
   formDialog(`ACL of ${path}`, "Save", aclField(acl), async (values) => {
-    await call("znode/acl", { path, version: aversion, acl: lines(values.acl) });
+    await call("znode/acl", { path, version: aversion, czxid, acl: lines(values.acl) });
     refresh();
     return `Saved the ACL of ${path}.`;
   });
 }
 
-async function remove(path, { children }, go) {
+async function remove(path, go, preface = "") {
+  const { children } = await call("znode", { path });
   const request = { path, recursive: children > 0 };
-  const { znodes, ephemerals, warning } = await call("znode/delete", { ...request, dry_run: true });
+  const { znodes, ephemerals, warning, newest_czxid } = await call("znode/delete", { ...request, dry_run: true });
   const sessions = ephemerals ? ` This includes ${count(ephemerals, "ephemeral znode")}: running clients will lose their locks or registrations.` : "";
-  confirm(`Delete ${path}`, `${count(znodes, "znode")} will be deleted.${sessions}`, async (values) => {
-    const { deleted } = await call("znode/delete", { ...request, confirm: values.confirm });
-    go(parentOf(path));
-    return `Deleted ${count(deleted, "znode")}.`;
+  confirm(`Delete ${path}`, `${preface}${count(znodes, "znode")} will be deleted.${sessions}`, async (values) => {
+    try {
+      const { deleted } = await call("znode/delete", { ...request, newest_czxid, confirm: values.confirm });
+      go(parentOf(path));
+      return `Deleted ${count(deleted, "znode")}.`;
+    } catch (error) {
+      if (error.status !== SUBTREE_CHANGED) throw error;
+      await remove(path, go, `${error.message} `);
+    }
   }, children > 0 && field("Also delete all descendants", "recursive", { type: "checkbox", required: true }), warning && confirmation(warning));
 }
 

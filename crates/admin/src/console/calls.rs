@@ -1,7 +1,8 @@
 //! The table of console API calls, and which of them modify data.
 use super::problem::{CallResult, Problem};
 use super::{
-    RequestContext, groups, locks, logins, nodes, records, schemas, sessions, settings, topics, znodes,
+    RequestContext, groups, locks, logins, nodes, records, schemas, sessions, settings, topics, transfer,
+    znodes,
 };
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
@@ -66,12 +67,12 @@ calls! {
     read "children" => znodes::children;
     read "znode" => znodes::show;
     read "znode/search" => super::tree_search::search;
-    read "znode/export" => znodes::export;
+    read "znode/export" => transfer::export;
     change "znode/create" => znodes::create;
     change "znode/set" => znodes::set;
     change "znode/acl" => znodes::set_acl;
     change "znode/delete" => znodes::delete;
-    change "znode/import" => znodes::import;
+    change "znode/import" => transfer::import;
     // The history service has its own queue.
     at_once "history/diff" => super::history::diff;
     at_once "history/preview" => super::history::preview;

@@ -177,7 +177,8 @@ pub(super) async fn show(
         .extend(members.iter().flat_map(|member| member.partitions.iter().map(move |at| (at, Some(member)))));
     let ends =
         ends(brokers, readers.keys().map(|(topic, partition)| (&**topic, *partition)).collect()).await?;
-    let topics: BTreeSet<&str> = readers.keys().map(|(topic, _)| &**topic).collect();
+    let topics: BTreeSet<&str> =
+        readers.keys().map(|(topic, _)| &**topic).filter(|it| paging.finds(it)).collect();
     let readers: Vec<_> = readers.into_iter().filter(|((topic, _), _)| paging.finds(topic)).collect();
     let page = paging.page(readers, |(at, reader)| {
         let (offset, end) = (committed.get(at), ends.get(&at.0, at.1));
@@ -205,7 +206,7 @@ pub(super) async fn show(
         "lag": lag(&committed, &ends).filter(|_| listed.kind != SHARE),
         "member_count": roster.as_ref().map(|roster| roster.members.len()),
         "members": members["rows"],
-        "topics": topics.iter().take(ROWS).collect::<Vec<_>>(),
+        "topics": topics,
         "total": page["total"],
         "rows": page["rows"],
         "lag_history": context.console.timeline.group_lag(now_ms, &name, permitted.into_iter()),
@@ -268,7 +269,8 @@ pub(super) async fn seek(
         ),
         error => about(&name)(error),
     })?;
-    Ok(json!({ "moved": places.len() }))
+    let offsets = offsets.values().map(|it| it.offset);
+    Ok(json!({ "moved": places.len(), "lowest": offsets.clone().min(), "highest": offsets.max() }))
 }
 
 pub(super) async fn delete(context: &RequestContext<'_>, Named { name, .. }: Named) -> CallResult {

@@ -41,6 +41,7 @@ mod single_sign_on;
 pub(crate) mod sql;
 mod timeline;
 mod topics;
+mod transfer;
 mod tree_search;
 mod znodes;
 

@@ -18,9 +18,9 @@ use zookeeper::{AuthorizedView, InternalClient, WriteError};
 /// How many children a page has.
 const CHILDREN: usize = 200;
 /// How many znodes are deleted, exported or imported at once.
-const SUBTREE_MAX: usize = 5_000;
+pub(super) const SUBTREE_MAX: usize = 5_000;
 /// How many bytes of data and paths an export has.
-const EXPORT_BYTES_MAX: usize = 1 << 20;
+pub(super) const EXPORT_BYTES_MAX: usize = 1 << 20;
 /// The maximum length of a name search.
 pub(super) const SEARCH_BYTES_MAX: usize = 256;
 
@@ -95,12 +95,12 @@ fn kind(owner: Owner) -> &'static str {
     }
 }
 
-fn acl_text(acl: &AclList) -> Vec<String> {
+pub(super) fn acl_text(acl: &AclList) -> Vec<String> {
     acl.entries().iter().map(|entry| format!("{}:{}", entry.id, entry.perms)).collect()
 }
 
 /// Parses entries as zkCli does: `scheme:id:perms`. The default is `world:anyone:cdrwa`.
-fn acl_of(entries: Option<&[String]>) -> Result<AclList, Problem> {
+pub(super) fn acl_of(entries: Option<&[String]>) -> Result<AclList, Problem> {
     let Some(entries) = entries else { return Ok(AclList::open()) };
     let entry = |text: &String| {
         let parts = text.split_once(':').and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once(':')?)));
@@ -118,7 +118,7 @@ fn acl_of(entries: Option<&[String]>) -> Result<AclList, Problem> {
 
 #[derive(Deserialize)]
 pub(super) struct At {
-    path: String,
+    pub(super) path: String,
 }
 
 pub(super) async fn show(context: &RequestContext<'_>, At { path }: At) -> CallResult {
@@ -193,21 +193,44 @@ pub(super) async fn create(context: &RequestContext<'_>, znode: NewZnode) -> Cal
     Ok(json!({ "path": path.as_deref() }))
 }
 
-/// A change names the version that its author has seen.
+/// Fails if the znode has been replaced or changed since its author saw it. A version alone does not show a replacement.
+fn check_unchanged(
+    client: &InternalClient,
+    path: &str,
+    czxid: Option<i64>,
+    version: Option<i32>,
+) -> Result<(), Problem> {
+    let Some(czxid) = czxid else { return Ok(()) };
+    client.read(|view| {
+        let node = found(view, path)?;
+        if node.stat().czxid.0 == czxid && version.is_none_or(|it| it == node.stat().version) {
+            return Ok(());
+        }
+        let data = String::from_utf8_lossy(node.data().unwrap_or_default());
+        Err(Problem::new(
+            StatusCode::CONFLICT,
+            format!("{path} was modified by another client. Its data is now: {data:.500}"),
+        ))
+    })
+}
+
+/// A change names the znode and the version that its author has seen.
 #[derive(Deserialize)]
 pub(super) struct NewData {
     path: String,
     data: Option<Blob>,
     version: i32,
+    czxid: Option<i64>,
     confirm: Option<String>,
 }
 
 pub(super) async fn set(
     context: &RequestContext<'_>,
-    NewData { path, data, version, confirm }: NewData,
+    NewData { path, data, version, czxid, confirm }: NewData,
 ) -> CallResult {
     let client = context.tree()?;
     confirmation::require(kafka_losses(context, Write::Set, [&*path]), confirm.as_deref())?;
+    check_unchanged(client, &path, czxid, Some(version))?;
     let (path, data) = (ZnodePath::from(path), data.map(Blob::into_bytes).transpose()?);
     write(client, vec![(path.clone(), Op::SetData { path, data, version })]).await?;
     Ok(json!({}))
@@ -218,19 +241,24 @@ pub(super) struct NewAcl {
     path: String,
     acl: Vec<String>,
     version: i32,
+    czxid: Option<i64>,
 }
 
 pub(super) async fn set_acl(
     context: &RequestContext<'_>,
-    NewAcl { path, acl, version }: NewAcl,
+    NewAcl { path, acl, version, czxid }: NewAcl,
 ) -> CallResult {
+    check_unchanged(context.tree()?, &path, czxid, None)?;
     let (path, acl) = (ZnodePath::from(path), acl_of(Some(&acl))?);
     write(context.tree()?, vec![(path.clone(), Op::SetAcl { path, acl, version })]).await?;
     Ok(json!({}))
 }
 
 /// A znode and all below it, parents first.
-fn subtree<'a>(view: AuthorizedView<'a>, top: &str) -> Result<Vec<(String, NodeRef<'a>)>, Problem> {
+pub(super) fn subtree<'a>(
+    view: AuthorizedView<'a>,
+    top: &str,
+) -> Result<Vec<(String, NodeRef<'a>)>, Problem> {
     let mut all = vec![(top.to_owned(), found(view, top)?)];
     let (mut next, mut path_bytes) = (0, 0);
     while let Some((parent, node)) = all.get(next).cloned() {
@@ -261,12 +289,14 @@ pub(super) struct Deletion {
     /// Only reports what would be lost.
     #[serde(default)]
     dry_run: bool,
+    /// The `newest_czxid` of the dry run that the user has confirmed. A newer znode is not deleted.
+    newest_czxid: Option<i64>,
     confirm: Option<String>,
 }
 
 pub(super) async fn delete(
     context: &RequestContext<'_>,
-    Deletion { path, recursive, dry_run, confirm }: Deletion,
+    Deletion { path, recursive, dry_run, newest_czxid, confirm }: Deletion,
 ) -> CallResult {
     let internal_client = context.tree()?;
     let paths: Vec<String> = match recursive {
@@ -276,13 +306,21 @@ pub(super) async fn delete(
         false => vec![path],
     };
     let warning = kafka_losses(context, Write::Delete, paths.iter().map(String::as_str));
+    let newest = internal_client
+        .read(|view| paths.iter().filter_map(|path| Some(view.node(path).ok()?.stat().czxid.0)).max());
     if dry_run {
         let is_ephemeral = |path: &&String| {
             internal_client.read(|view| view.node(path).is_ok_and(|it| it.owner().is_ephemeral()))
         };
         return Ok(
-            json!({ "znodes": paths.len(), "ephemerals": paths.iter().filter(is_ephemeral).count(), "warning": warning }),
+            json!({ "znodes": paths.len(), "ephemerals": paths.iter().filter(is_ephemeral).count(), "warning": warning, "newest_czxid": newest }),
         );
+    }
+    if newest_czxid.is_some() && newest > newest_czxid {
+        return Err(Problem::new(
+            StatusCode::PRECONDITION_FAILED,
+            "Nothing was deleted, because znodes were created meanwhile.",
+        ));
     }
     confirmation::require(warning, confirm.as_deref())?;
     let changes = paths
@@ -290,75 +328,4 @@ pub(super) async fn delete(
         .map(ZnodePath::from)
         .map(|path| (path.clone(), Op::Delete { path, version: ANY_VERSION }));
     Ok(json!({ "deleted": write(internal_client, changes.collect()).await?.len() }))
-}
-
-/// Exports the non-ephemeral znodes of a subtree, with paths relative to the subtree's parent.
-pub(super) async fn export(context: &RequestContext<'_>, At { path: top }: At) -> CallResult {
-    let parent_bytes = top.rfind('/').unwrap_or(0);
-    let znodes = context.tree()?.read(|view| {
-        let mut all = subtree(view, &top)?;
-        all.retain(|(path, node)| !node.owner().is_ephemeral() && path != "/");
-        if all.iter().map(|(path, node)| path.len() + node.data().map_or(0, <[u8]>::len)).sum::<usize>()
-            > EXPORT_BYTES_MAX
-        {
-            let text = format!("{top} has more than {EXPORT_BYTES_MAX} bytes. Select a smaller subtree.");
-            return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, text));
-        }
-        Ok(all
-            .into_iter()
-            .map(|(path, node)| (path, node.data().map(<[u8]>::to_vec), view.acl(node)))
-            .collect::<Vec<_>>())
-    })?;
-    let znodes = znodes.iter().map(|(path, data, acl)| {
-        json!({ "path": path.get(parent_bytes..), "data": blob::show(data.as_deref(), EXPORT_BYTES_MAX), "acl": acl_text(acl) })
-    });
-    Ok(json!({ "znodes": znodes.collect::<Vec<_>>() }))
-}
-
-#[derive(Deserialize)]
-pub(super) struct Import {
-    path: String,
-    znodes: Vec<Value>,
-    confirm: Option<String>,
-}
-
-/// Parses one entry of an import. A misspelled field would otherwise create a znode without its data or ACL.
-fn imported(parent: &str, entry: &Value) -> Result<(ZnodePath, Op), Problem> {
-    let mut fields =
-        entry.as_object().ok_or_else(|| Problem::bad("Expected an object with path, data and acl."))?.keys();
-    if let Some(name) = fields.find(|name| !["path", "data", "acl", "sequential"].contains(&name.as_str())) {
-        return Err(Problem::bad(format!("Unknown field {name:?}; expected path, data or acl.")));
-    }
-    let znode = NewZnode::deserialize(entry).map_err(|error| Problem::bad(format!("{error}.")))?;
-    if znode.acl.iter().flatten().any(|it| it.starts_with("digest:") && it.split(':').nth(2) == Some("x")) {
-        return Err(Problem::bad(
-            "The digest in its ACL is masked. Export it as a user with the admin permission.",
-        ));
-    }
-    NewZnode { path: child_of(parent, znode.path.trim_start_matches('/')), ..znode }.into_change()
-}
-
-/// Atomically creates exported znodes below a path.
-pub(super) async fn import(
-    context: &RequestContext<'_>,
-    Import { path, znodes, confirm }: Import,
-) -> CallResult {
-    if !(1..=SUBTREE_MAX).contains(&znodes.len()) || znodes.len() * path.len() > EXPORT_BYTES_MAX {
-        return Err(Problem::bad(format!(
-            "An import must have 1 to {SUBTREE_MAX} znodes and at most {EXPORT_BYTES_MAX} bytes of paths."
-        )));
-    }
-    let (client, mut changes) = (context.tree()?, Vec::new());
-    for (number, entry) in (1..).zip(&znodes) {
-        let name = entry["path"].as_str().unwrap_or("no path");
-        changes.push(
-            imported(&path, entry)
-                .map_err(|it| Problem::bad(format!("Entry {number} ({name}): {}", it.text)))?,
-        );
-    }
-    confirmation::require(
-        kafka_losses(context, Write::Create, changes.iter().map(|(path, _)| &**path)),
-        confirm.as_deref(),
-    )?;
-    Ok(json!({ "created": write(client, changes).await?.len() }))
 }
