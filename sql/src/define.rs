@@ -33,7 +33,12 @@ pub(crate) async fn create(creation: Creation, text: &str, catalog: &mut Catalog
             plan = Some(plan_job(&name, &mut job, former, catalog).await?);
             serde_json::to_string(&job)?
         }
-        false => serde_json::to_string(&declaration::table(creation, catalog).await?)?,
+        false => {
+            let mut declared = serde_json::to_value(declaration::table(creation, catalog).await?)?;
+            // For `zoolog apply` and `zoolog dump`.
+            declared["sql"] = text.trim().into();
+            declared.to_string()
+        }
     };
     catalog.tree.ensure(dir).await?;
     if let Some(plan) = &plan {

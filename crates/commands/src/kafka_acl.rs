@@ -46,7 +46,7 @@ enum Action {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-enum Pattern {
+pub(crate) enum Pattern {
     Literal,
     Prefixed,
     Any,
@@ -54,57 +54,61 @@ enum Pattern {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, clap::Args)]
-struct Selection {
+pub(crate) struct Selection {
     /// An allowed principal; ann means User:ann, and * means all users
     #[arg(long, alias = "allow-principal", value_name = "PRINCIPAL", value_parser = parse_principal)]
-    allow: Vec<Principal>,
+    pub(crate) allow: Vec<Principal>,
     /// A denied principal
     #[arg(long, alias = "deny-principal", value_name = "PRINCIPAL", value_parser = parse_principal)]
-    deny: Vec<Principal>,
+    pub(crate) deny: Vec<Principal>,
     /// Selects both the allow and the deny ACLs of a principal
     #[arg(long, value_parser = parse_principal)]
-    principal: Vec<Principal>,
+    pub(crate) principal: Vec<Principal>,
     /// The client's IP address, or a subnet such as 192.0.2.0/24 [default: *]
     #[arg(long, value_name = "IP", value_delimiter = ',')]
-    host: Vec<String>,
+    pub(crate) host: Vec<String>,
     /// A topic, or * for all
     #[arg(long, value_delimiter = ',')]
-    topic: Vec<String>,
+    pub(crate) topic: Vec<String>,
     /// A group, or * for all
     #[arg(long)]
-    group: Vec<String>,
+    pub(crate) group: Vec<String>,
     /// The cluster
     #[arg(long)]
-    cluster: bool,
+    pub(crate) cluster: bool,
     /// A transactional ID, or * for all
     #[arg(long, value_name = "ID")]
-    transactional_id: Vec<String>,
+    pub(crate) transactional_id: Vec<String>,
     /// A delegation token ID
     #[arg(long, value_name = "ID")]
-    delegation_token: Vec<String>,
+    pub(crate) delegation_token: Vec<String>,
     /// A user as the owner of delegation tokens
     #[arg(long, value_name = "PRINCIPAL")]
-    user_principal: Vec<String>,
+    pub(crate) user_principal: Vec<String>,
     /// How resource names are compared; match selects all ACLs that apply to a name [default: literal]
     #[arg(long, alias = "resource-pattern-type", ignore_case = true)]
-    pattern: Option<Pattern>,
+    pub(crate) pattern: Option<Pattern>,
     /// Operations, such as read,write,describe or all
     #[arg(long, value_delimiter = ',', value_parser = parse_operation)]
-    operation: Vec<AclOperation>,
+    pub(crate) operation: Vec<AclOperation>,
     /// Write, Describe and Create on topics; Write and Describe on transactional IDs
     #[arg(long, requires = "topic")]
-    producer: bool,
+    pub(crate) producer: bool,
     /// Read and Describe on topics; Read on groups
     #[arg(long, requires_all = ["topic", "group"])]
-    consumer: bool,
+    pub(crate) consumer: bool,
 }
 
-fn parse_principal(text: &str) -> Result<Principal, &'static str> {
+pub(crate) fn parse_principal(text: &str) -> Result<Principal, &'static str> {
     let principal = text.parse().unwrap_or_else(|_| Principal::user(text));
-    if principal.name().is_empty() { Err("the name is empty") } else { Ok(principal) }
+    match principal.name() {
+        "" => Err("the name is empty"),
+        name if name != name.trim() => Err("the name begins or ends with a space"),
+        _ => Ok(principal),
+    }
 }
 
-fn parse_operation(text: &str) -> Result<AclOperation, String> {
+pub(crate) fn parse_operation(text: &str) -> Result<AclOperation, String> {
     let names = || AclOperation::VALUES.iter().map(|it| it.name()).collect::<Vec<_>>().join(", ");
     AclOperation::from_name(&text.replace(['-', '_', ' '], ""))
         .ok_or_else(|| format!("expected one of {}", names()))
@@ -224,7 +228,7 @@ impl Selection {
     }
 
     /// The ACLs to create. Those that could never match a request are errors.
-    fn expand(&self) -> Result<Vec<AclBinding>, String> {
+    pub(crate) fn expand(&self) -> Result<Vec<AclBinding>, String> {
         let allowed = self.allow.iter().map(|it| (it, AclPermissionType::Allow));
         let principals: Vec<_> =
             allowed.chain(self.deny.iter().map(|it| (it, AclPermissionType::Deny))).collect();

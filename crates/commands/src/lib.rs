@@ -9,6 +9,7 @@ mod acl;
 mod arguments;
 mod balance;
 mod bucket;
+mod cluster_file;
 mod completions;
 mod config;
 mod consume;

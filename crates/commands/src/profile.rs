@@ -186,7 +186,7 @@ pub(crate) fn load(name: &str) -> Result<Target, Failure> {
     Ok(target)
 }
 
-fn to_properties(target: Target) -> Properties {
+pub(crate) fn to_properties(target: Target) -> Properties {
     let Target {
         kafka,
         zk,

@@ -9,7 +9,7 @@ use client::kafka::{Kafka, QuotaEntity};
 use serde_json::{Value, json};
 
 /// The name of the default entity, as Kafka's tools print it.
-const DEFAULT: &str = "<default>";
+pub(crate) const DEFAULT: &str = "<default>";
 
 /// The arguments of `quota`.
 #[derive(Clone, Debug, clap::Args)]
@@ -60,7 +60,7 @@ struct Entity {
     default: Vec<String>,
 }
 
-fn parse_quota(text: &str) -> Result<(String, Option<f64>), String> {
+pub(crate) fn parse_quota(text: &str) -> Result<(String, Option<f64>), String> {
     let (key, value) = parse_setting(text)?;
     let number = match key.ends_with("byte_rate") {
         true => parse_byte_rate(&value)? as f64,
@@ -98,7 +98,7 @@ impl Entity {
     }
 }
 
-fn describe(entity: &QuotaEntity) -> String {
+pub(crate) fn describe(entity: &QuotaEntity) -> String {
     listed(entity.iter().rev().map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or(DEFAULT))))
 }
 

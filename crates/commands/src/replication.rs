@@ -22,7 +22,7 @@ const STALE_POLLS_MAX: u32 = 25;
 pub(crate) type Targets = BTreeMap<i32, Vec<i32>>;
 
 /// How a reassignment runs.
-#[derive(Clone, Copy, Debug, clap::Args)]
+#[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct ReassignOptions {
     /// Waits until the new replicas are in the ISR
     #[arg(long)]

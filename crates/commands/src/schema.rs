@@ -9,7 +9,7 @@ use schemas::limits::SCHEMA_BYTES_MAX;
 use schemas::{Compatibility, Definition, Format, Reference};
 use serde_json::{Value, json};
 use std::io::{self, Read};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The number of concurrent requests of `list`.
 const REQUESTS_MAX: usize = 8;
@@ -119,15 +119,21 @@ impl From<RegistryError> for Failure {
     }
 }
 
+/// The format that a file's extension implies.
+pub(crate) fn format_of(file: &Path) -> Option<Format> {
+    match file.extension()?.to_str()? {
+        "avsc" => Some(Format::Avro),
+        "proto" => Some(Format::Protobuf),
+        "json" => Some(Format::Json),
+        _ => None,
+    }
+}
+
 impl Submission {
     fn read(&self) -> Result<Definition, Failure> {
-        let format = match (self.kind, self.file.extension().and_then(|it| it.to_str())) {
-            (Some(format), _) => format,
-            (_, Some("avsc")) => Format::Avro,
-            (_, Some("proto")) => Format::Protobuf,
-            (_, Some("json")) => Format::Json,
-            _ => return Err(Failure::Usage("specify --type avro, protobuf or json".to_owned())),
-        };
+        let format = self.kind.or(format_of(&self.file));
+        let format =
+            format.ok_or_else(|| Failure::Usage("specify --type avro, protobuf or json".to_owned()))?;
         let unreadable =
             |error| Failure::Usage(format!("the file {} cannot be read: {error}", self.file.display()));
         let input: Box<dyn Read> = if self.file.as_os_str() == "-" {

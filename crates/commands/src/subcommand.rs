@@ -66,6 +66,11 @@ pub(crate) enum Known {
     Undo(WithTarget<crate::history::Undo>),
     /// Spreads replicas over the nodes, and shows the progress of moves
     Balance(WithTarget<Balance>),
+    /// Makes the cluster match a YAML file
+    #[command(after_help = crate::cluster_file::EXAMPLES)]
+    Apply(WithTarget<crate::cluster_file::Apply>),
+    /// Prints the YAML file that describes the cluster, without secrets
+    Dump(WithTarget<crate::cluster_file::Dump>),
     /// Lists, drains and removes nodes, and changes the voters
     Node(WithTarget<node::Nodes>),
     /// Shows and changes the settings of nodes, and checks files
@@ -154,6 +159,8 @@ impl ClientCommand {
             Known::Undo(it) => it.common(),
             Known::Watch(it) => it.common(),
             Known::Balance(it) => it.common(),
+            Known::Apply(it) => it.common(),
+            Known::Dump(it) => it.common(),
             Known::Node(it) => it.common(),
             Known::Config(it) => it.common(),
             Known::Partition(it) => it.common(),
@@ -252,6 +259,8 @@ impl Known {
             Known::Undo(it) => it.what.run(context, out).await,
             Known::Watch(it) => it.what.run(context, out).await,
             Known::Balance(it) => it.what.run(context, out).await,
+            Known::Apply(it) => Box::pin(it.what.run(context, out)).await,
+            Known::Dump(it) => Box::pin(it.what.run(context, out)).await,
             Known::Node(it) => it.what.run(context, out).await,
             Known::Config(it) => it.what.run(context, out).await,
             Known::Partition(it) => it.what.run(context, out).await,

@@ -212,7 +212,7 @@ impl Set {
 }
 
 /// The existing records that new settings make deletable, if there are any and this client can tell.
-async fn retention_loss(kafka: &Kafka, name: &str, changes: &[Change]) -> Option<String> {
+pub(crate) async fn retention_loss(kafka: &Kafka, name: &str, changes: &[Change]) -> Option<String> {
     let is_relevant = |key: &str| ["cleanup.policy", "retention.ms", "retention.bytes"].contains(&key);
     changes.iter().find(|(key, _)| is_relevant(key) || key == setting_effects::TIERED)?;
     let (cluster, settings) =

@@ -99,14 +99,14 @@ impl Users {
                     mechanism,
                     iterations: iterations.unwrap_or(ITERATIONS_MIN),
                 });
-                store(&kafka, new.collect(), &password(&name, context)?).await?;
+                store(&kafka, &Vec::from_iter(new), &password(&name, context)?).await?;
                 out.done(&format!("Created user {name}."), &json!({"user": name, "created": true}))
             }
             Action::Set(Credential { name, scram, iterations }) => {
                 let new = find(&name, scram)?
                     .into_iter()
                     .map(|old| ScramUser { iterations: iterations.unwrap_or(old.iterations), ..old.clone() });
-                store(&kafka, new.collect(), &password(&name, context)?).await?;
+                store(&kafka, &Vec::from_iter(new), &password(&name, context)?).await?;
                 out.done(&format!("Changed the password of {name}."), &json!({"user": name, "changed": true}))
             }
             Action::Delete { name, scram, confirmation } => {
@@ -116,11 +116,7 @@ impl Users {
                     listed(found.iter().map(|it| it.mechanism.name()))
                 );
                 confirmation.to(&format!("delete {subject}"))?;
-                for user in found {
-                    kafka
-                        .on_controller(async |broker| broker.delete_scram_user(&name, user.mechanism).await)
-                        .await?;
-                }
+                delete(&kafka, &Vec::from_iter(found.into_iter().cloned())).await?;
                 out.done(&format!("Deleted {subject}."), &json!({"user": name, "deleted": true}))
             }
         }
@@ -128,9 +124,16 @@ impl Users {
 }
 
 /// Kafka accepts one credential of a user per request.
-async fn store(kafka: &Kafka, credentials: Vec<ScramUser>, password: &str) -> Result<(), Failure> {
-    for credential in &credentials {
+pub(crate) async fn store(kafka: &Kafka, credentials: &[ScramUser], password: &str) -> Result<(), Failure> {
+    for credential in credentials {
         kafka.on_controller(async |broker| broker.set_scram_user(credential, password).await).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn delete(kafka: &Kafka, credentials: &[ScramUser]) -> Result<(), Failure> {
+    for ScramUser { name, mechanism, .. } in credentials {
+        kafka.on_controller(async |broker| broker.delete_scram_user(name, *mechanism).await).await?;
     }
     Ok(())
 }

@@ -227,6 +227,10 @@ pub(crate) struct Dev {
     #[arg(short, long, value_name = "FORMAT", value_enum, default_value_t, requires = "temporary")]
     pub(crate) output: DevOutput,
 
+    /// Applies this file of `zoolog apply`, with its sample records, before --temporary is ready
+    #[arg(long, value_name = "FILE", requires = "temporary")]
+    pub(crate) apply: Option<PathBuf>,
+
     /// Runs one node of a temporary cluster.
     #[arg(long, hide = true)]
     pub(crate) temporary_node: Option<PathBuf>,

@@ -15,7 +15,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         "ZooKeeper",
         &["ls", "get", "set", "create", "rm", "watch", "lock", "history", "diff", "restore", "undo"],
     ),
-    ("Cluster", &["status", "node", "balance", "config", "loss", "recover", "debug"]),
+    ("Cluster", &["status", "apply", "dump", "node", "balance", "config", "loss", "recover", "debug"]),
     ("Security", &["acl", "user", "token", "quota"]),
     (
         "Backup and migration",

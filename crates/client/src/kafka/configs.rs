@@ -65,7 +65,7 @@ impl fmt::Display for Resource<'_> {
 }
 
 impl Resource<'_> {
-    fn on_wire(self) -> (i8, Str) {
+    pub(super) fn on_wire(self) -> (i8, Str) {
         match self {
             Resource::Topic(name) => (2, name.into()),
             Resource::Broker(id) => (4, id.to_string().into()),
@@ -73,6 +73,16 @@ impl Resource<'_> {
             Resource::Group(name) => (32, name.into()),
             Resource::Loggers(id) => (8, id.to_string().into()),
         }
+    }
+
+    pub(super) fn with_changes(self, changes: &[(String, Option<String>)]) -> AlterConfigsResource {
+        let (resource_type, resource_name) = self.on_wire();
+        let configs = changes.iter().map(|(key, value)| AlterableConfig {
+            name: key.into(),
+            config_operation: i8::from(value.is_none()),
+            value: value.as_ref().map(Str::from),
+        });
+        AlterConfigsResource { resource_type, resource_name, configs: configs.collect() }
     }
 
     fn check(self, code: ErrorCode, message: Option<&Str>) -> Result<(), Error> {
@@ -157,14 +167,7 @@ impl BrokerClient<'_> {
         of: Resource<'_>,
         changes: &[(String, Option<String>)],
     ) -> Result<(), Error> {
-        let (resource_type, resource_name) = of.on_wire();
-        let configs = changes.iter().map(|(key, value)| AlterableConfig {
-            name: key.into(),
-            config_operation: i8::from(value.is_none()),
-            value: value.as_ref().map(Str::from),
-        });
-        let resources =
-            vec![AlterConfigsResource { resource_type, resource_name, configs: configs.collect() }];
+        let resources = vec![of.with_changes(changes)];
         let request = IncrementalAlterConfigsRequest { resources, validate_only: false };
         let done = only(self.call(&request).await?.responses, of)?;
         of.check(done.error_code, done.error_message.as_ref())

@@ -12,6 +12,9 @@ use net::Address;
 use security::sasl::{RANDOM_BYTES, SaslClient};
 use std::time::Duration;
 
+/// Begins the reason why a login fails if the listener lacks its mechanism.
+pub(super) const OTHER_MECHANISMS: &str = "the server offers";
+
 /// A request that this client can send.
 pub trait Call: Message + Clone + Into<Request> {
     const API: ApiKey;
@@ -181,7 +184,7 @@ impl Connection {
             ErrorCode::ILLEGAL_SASL_STATE => return Err(refused("this listener does not use SASL")),
             _ => {
                 let offered = handshake.mechanisms.join(", ");
-                return Err(refused(&format!("the server offers {offered}, not {}", login.mechanism)));
+                return Err(refused(&format!("{OTHER_MECHANISMS} {offered}, not {}", login.mechanism)));
             }
         }
         let mut random = [0; RANDOM_BYTES];

@@ -21,6 +21,7 @@ mod health_facts;
 mod levels;
 pub mod list_offsets;
 mod losses;
+mod many_topics;
 mod offsets;
 mod partitions;
 mod quorum;

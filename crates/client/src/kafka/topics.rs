@@ -25,6 +25,22 @@ pub struct NewTopic {
     pub settings: Vec<(String, String)>,
 }
 
+impl NewTopic {
+    pub(super) fn on_wire(&self) -> CreatableTopic {
+        let setting = |(key, value): &(String, String)| CreatableTopicConfig {
+            name: key.into(),
+            value: Some(value.into()),
+        };
+        CreatableTopic {
+            name: (&self.name).into(),
+            num_partitions: self.partitions.unwrap_or(-1),
+            replication_factor: self.replicas.unwrap_or(-1),
+            assignments: Vec::new(),
+            configs: self.settings.iter().map(setting).collect(),
+        }
+    }
+}
+
 impl Kafka {
     pub async fn create_topic(&self, new: &NewTopic) -> Result<(), Error> {
         self.with_retries(|| async { self.at(self.controller().await?).create_topic(new).await }).await?;
@@ -97,7 +113,7 @@ impl Kafka {
     }
 
     /// Waits until the brokers show the change. It has already been made, so failures here are ignored.
-    async fn settle(&self, name: &str, is_shown: impl Fn(Option<&Topic>) -> bool) {
+    pub(super) async fn settle(&self, name: &str, is_shown: impl Fn(Option<&Topic>) -> bool) {
         let Ok(cluster) = self.fetch_metadata(Some(&[]), false).await else { return };
         let request = metadata_request(Some(&[name]), false);
         for broker in &cluster.brokers {
@@ -125,19 +141,8 @@ impl BrokerClient<'_> {
 
     /// Creates a topic, without waiting for the other brokers.
     pub async fn create_topic(&self, new: &NewTopic) -> Result<(), Error> {
-        let setting = |(key, value): &(String, String)| CreatableTopicConfig {
-            name: key.into(),
-            value: Some(value.into()),
-        };
-        let topic = CreatableTopic {
-            name: (&new.name).into(),
-            num_partitions: new.partitions.unwrap_or(-1),
-            replication_factor: new.replicas.unwrap_or(-1),
-            assignments: Vec::new(),
-            configs: new.settings.iter().map(setting).collect(),
-        };
         let request = CreateTopicsRequest {
-            topics: vec![topic],
+            topics: vec![new.on_wire()],
             timeout_ms: self.kafka.timeout_ms(),
             validate_only: false,
         };

@@ -1,15 +1,16 @@
 //! Lists, sets and deletes SCRAM credentials (KIP-554).
 //!
 //! Invariant: only the salted password is sent, and the weaker secret of DIGEST-MD5 only to a cluster that offers that mechanism.
-use super::{BrokerClient, check, only};
-use crate::Error;
+use super::{BrokerClient, Kafka, check, only};
+use crate::{Access, Error, KafkaLogin};
 use base::{Random as _, SystemRandom};
 use kafka_wire::messages::alter_user_scram_credentials::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use kafka_wire::messages::describe_user_scram_credentials::UserName;
 use kafka_wire::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use kafka_wire::{Bytes, ErrorCode};
+use security::Secret;
 use security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential};
-use security::sasl::{DigestSecret, ScramMechanism};
+use security::sasl::{DigestSecret, Mechanism, ScramMechanism};
 
 /// The credential of one user for one mechanism.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,6 +19,33 @@ pub struct ScramUser {
     pub mechanism: ScramMechanism,
     /// The PBKDF2 iteration count.
     pub iterations: u32,
+}
+
+impl Kafka {
+    /// Whether a user with these credentials can log in with this password. `None` if this client's listener offers none of their mechanisms.
+    pub async fn accepts_password(
+        &self,
+        credentials: &[ScramUser],
+        password: &Secret,
+    ) -> Result<Option<bool>, Error> {
+        for ScramUser { name, mechanism, .. } in credentials.iter().filter(|_| self.access.login.is_some()) {
+            let login = KafkaLogin {
+                mechanism: Mechanism::Scram(*mechanism),
+                name: name.clone(),
+                password: password.clone(),
+            };
+            let other =
+                Kafka::new(self.known_servers(), Access { login: Some(login), ..self.access.clone() });
+            match other.fetch_metadata(Some(&[]), false).await {
+                Ok(_) => return Ok(Some(true)),
+                Err(Error::Incompatible { reason, .. })
+                    if reason.contains(super::connection::OTHER_MECHANISMS) => {}
+                Err(Error::Incompatible { .. }) => return Ok(Some(false)),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
 }
 
 impl BrokerClient<'_> {

@@ -26,3 +26,39 @@ pub fn classify(path: &str) -> impl Iterator<Item = (&str, &str, &'static str)> 
             .map(move |(_, content)| (root, rest, *content))
     })
 }
+
+/// The top-level znodes of Kafka's layout, with the children that belong to Kafka if applications may have others.
+const ROOTS: [(&str, &[&str]); 15] = [
+    (
+        "admin",
+        &["balance", "delete_topics", "node_states", "preferred_replica_election", "reassign_partitions"],
+    ),
+    ("brokers", &["ids", "remote", "seqid", "topics"]),
+    ("cluster", &["id", "incarnations", "level", "link", "schema_ids"]),
+    ("config", &["brokers", "changes", "client-metrics", "clients", "groups", "ips", "topics", "users"]),
+    ("controller", &[]),
+    ("controller_epoch", &[]),
+    ("delegation_token", &[]),
+    ("feature", &[]),
+    ("isr_change_notification", &[]),
+    ("kafka-acl", &[]),
+    ("kafka-acl-changes", &[]),
+    ("kafka-acl-extended", &[]),
+    ("kafka-acl-extended-changes", &[]),
+    ("latest_producer_id_block", &[]),
+    ("log_dir_event_notification", &[]),
+];
+
+/// Whether a path below Kafka's chroot is part of its metadata.
+pub fn is_metadata(path: &str) -> bool {
+    let mut names = path.split('/').skip(1);
+    let (root, child) = (names.next(), names.next());
+    ROOTS.iter().any(|(name, own)| {
+        Some(*name) == root && (own.is_empty() || child.is_some_and(|it| own.contains(&it)))
+    })
+}
+
+/// Whether a path below Kafka's chroot is a parent that Kafka shares with applications.
+pub fn is_shared_root(path: &str) -> bool {
+    ROOTS.iter().any(|(name, own)| path.strip_prefix('/') == Some(name) && !own.is_empty())
+}

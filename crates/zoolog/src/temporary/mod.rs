@@ -18,7 +18,8 @@ use rustix::event::{PollFd, PollFlags, Timespec};
 use rustix::fs::FileType;
 use serde_json::{Value, json};
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
-use std::process::ExitCode;
+use std::path::Path;
+use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -34,21 +35,20 @@ pub(crate) async fn run(dev: &Dev, log_level: Option<&str>, signals: &mut Signal
         Err(reason) => return fail(&reason),
     };
     let outcome = tokio::select! {
-        outcome = serve(&mut nodes, dev.output, lines) => outcome,
+        outcome = serve(&mut nodes, dev, lines) => outcome,
         _ = signals.next() => Ok(()),
         () = parent_ended => Ok(()),
     };
     outcome.and(nodes.remove().await).map_or_else(|reason| fail(&reason), |()| ExitCode::SUCCESS)
 }
 
-async fn serve(
-    nodes: &mut Nodes,
-    output: DevOutput,
-    mut lines: mpsc::Receiver<Vec<u8>>,
-) -> Result<(), String> {
+async fn serve(nodes: &mut Nodes, dev: &Dev, mut lines: mpsc::Receiver<Vec<u8>>) -> Result<(), String> {
     nodes.start_all().await?;
+    if let Some(file) = &dev.apply {
+        apply(&nodes.all()[0], file).await?;
+    }
     let addresses = addresses(nodes);
-    match output {
+    match dev.output {
         DevOutput::Json => print(&addresses.to_string())?,
         DevOutput::Text => {
             let names = ["kafka", "zookeeper", "schema_registry", "http", "directory"];
@@ -63,6 +63,21 @@ async fn serve(
         print(&response.to_string())?;
     }
     Ok(())
+}
+
+/// Runs `zoolog apply`. The user's connection variables are meant for another cluster.
+async fn apply(node: &Node, file: &Path) -> Result<(), String> {
+    let failed = |error: io::Error| format!("cannot start zoolog apply: {error}");
+    let mut command = tokio::process::Command::new(std::env::current_exe().map_err(failed)?);
+    command.args(["apply", "--sample-records", "--yes"]);
+    command.arg(format!("--kafka={}", node.ports.internal)).arg(format!("--zk={}", node.ports.zookeeper));
+    for variable in ["ZOOLOG_ADMIN", "ZOOLOG_SCHEMA_REGISTRY", "ZOOLOG_USER", "ZOOLOG_COMMAND_CONFIG"] {
+        command.env_remove(variable);
+    }
+    let output =
+        command.arg("--").arg(file).stdin(Stdio::null()).kill_on_drop(true).output().await.map_err(failed)?;
+    let reason = || String::from_utf8_lossy(&output.stderr).trim().trim_start_matches("zoolog: ").to_owned();
+    if output.status.success() { Ok(()) } else { Err(reason()) }
 }
 
 fn print(text: &str) -> Result<(), String> {

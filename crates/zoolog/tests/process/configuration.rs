@@ -94,3 +94,14 @@ fn a_kafka_3_broker_keeps_its_id_and_its_chroot() {
         server.stop();
     }
 }
+
+/// `zoolog apply --prune` would otherwise delete Kafka's metadata.
+#[test]
+fn the_client_knows_every_znode_of_kafkas_layout() {
+    use client::zookeeper::kafka_layout::is_metadata;
+    use controller::layout::{PROTECTED_ROOTS, SHARED_ROOTS};
+    for root in PROTECTED_ROOTS {
+        let children = SHARED_ROOTS.iter().find(|it| it.0 == root).map_or(&["any"][..], |it| it.1);
+        assert!(children.iter().all(|child| is_metadata(&format!("{root}/{child}"))), "{root}");
+    }
+}
