@@ -52,7 +52,7 @@ error_responses! {
                 topic: topic.topic,
                 topic_id: topic.topic_id,
                 partitions: each(topic.partitions, |it| {
-                    with!(fetch::PartitionData { partition_index: it.partition, error_code, high_watermark: -1 })
+                    with!(fetch::PartitionData { partition_index: it.partition, error_code, high_watermark: -1, records: Some(Default::default()) })
                 })
             }))
         }),
