@@ -60,5 +60,7 @@ pub fn is_metadata(path: &str) -> bool {
 
 /// Whether a path below Kafka's chroot is a parent that Kafka shares with applications.
 pub fn is_shared_root(path: &str) -> bool {
-    ROOTS.iter().any(|(name, own)| path.strip_prefix('/') == Some(name) && !own.is_empty())
+    // Kafka still creates the parent of its former consumer groups.
+    path == "/consumers"
+        || ROOTS.iter().any(|(name, own)| path.strip_prefix('/') == Some(name) && !own.is_empty())
 }
