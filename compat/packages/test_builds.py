@@ -18,7 +18,7 @@ def check_serves(binary):
 
 
 def test_the_static_binary_needs_no_library(tmp_path):
-    binary = Path(run("cargo", "xtask", "package", "binary", "--into", tmp_path).splitlines()[-1])
+    binary = Path(run("cargo", "xtask", "package", "binary", "--no-sql", "--into", tmp_path).splitlines()[-1])
     assert "NEEDED" not in run("objdump", "--private-headers", binary)
     assert "zoolog::main" in run("nm", "--demangle", f"{binary}.debug")
     check_serves(binary)

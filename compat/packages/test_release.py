@@ -20,7 +20,12 @@ def names(architecture):
     binary = f"zoolog-{VERSION}-{architecture}"
     packages = {f"zoolog_{VERSION}_{DEBIAN[architecture]}.deb", f"zoolog-{VERSION}-1.{architecture}.rpm"}
     sql = f"zoolog-sql-{VERSION}-{architecture}"
-    return {binary + suffix for suffix in ("", ".debug", "-image.tar", ".cdx.json")} | packages | {sql}
+    tags = f"py3-none-manylinux_2_17_{architecture}.musllinux_1_1_{architecture}"
+    fixtures = {
+        f"zoolog-{VERSION}-{tags}.whl", f"zoolog_sql-{VERSION}-{tags}.whl",
+        f"zoolog-npm-{VERSION}-{architecture}.tgz", f"zoolog-junit-{VERSION}-{architecture}.jar",
+    }
+    return {binary + suffix for suffix in ("", ".debug", "-image.tar", ".cdx.json")} | packages | fixtures | {sql}
 
 
 def release(files, *step, tag=f"v{VERSION}"):

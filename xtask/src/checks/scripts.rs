@@ -31,7 +31,9 @@ pub(super) fn run(root: &Path) -> Result<()> {
         return Ok(());
     }
     process::run(
-        tool("mypy", &["--no-error-summary", "--config-file"]).env("MYPYPATH", "compat").args(&sources),
+        tool("mypy", &["--no-error-summary", "--config-file"])
+            .env("MYPYPATH", "compat:packaging/python")
+            .args(&sources),
     )
 }
 

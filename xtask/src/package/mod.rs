@@ -3,6 +3,7 @@
 //! Invariants: every package contains the same stripped binary. The installed files never depend on the build user or umask. A
 //! missing tool is reported before anything is built.
 
+mod fixtures;
 mod image;
 pub(crate) mod release;
 mod sbom;
@@ -23,18 +24,24 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const ARCHITECTURE: &str = std::env::consts::ARCH;
 
 /// The arguments of `cargo xtask package`.
-#[derive(clap::Args)]
+#[derive(clap::Args, Default)]
 pub(crate) struct Arguments {
     /// The packages to build [default: all]
     #[arg(value_enum)]
     kinds: Vec<Kind>,
-    /// Package this binary, and build no static one
+    /// Package this binary, and the zoolog-sql in its directory, instead of building static ones
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
     /// Include this zoolog-sql binary, or a static build of sql/ if no path is given
     #[arg(long, value_name = "FILE", require_equals = true)]
     #[expect(clippy::option_option, reason = "clap's type for a flag whose value may be left out")]
     sql: Option<Option<PathBuf>>,
+    /// Leave zoolog-sql out, which saves most of the build time
+    #[arg(long, conflicts_with = "sql")]
+    no_sql: bool,
+    /// Do not compress the wheels, the npm package and the jar, which is slow for a debug build
+    #[arg(long)]
+    no_compression: bool,
     /// The output directory [default: target/packages]
     #[arg(long, value_name = "DIRECTORY")]
     into: Option<PathBuf>,
@@ -52,13 +59,48 @@ enum Kind {
     Image,
     /// A Helm chart
     Chart,
+    /// A Python wheel with a pytest plugin, and a second wheel with zoolog-sql
+    Wheel,
+    /// An npm package with a function for test runners
+    Npm,
+    /// A jar with a JUnit 5 extension
+    Maven,
+}
+
+/// Where the packages get `zoolog-sql` from.
+#[derive(Debug, PartialEq, Eq)]
+enum SqlSource {
+    Omitted,
+    Build,
+    File(PathBuf),
+    /// The directory of `--binary`, where `zoolog` itself looks for it. It may be missing there.
+    Beside(PathBuf),
+}
+
+impl Arguments {
+    fn kinds(&self) -> &[Kind] {
+        if self.kinds.is_empty() { Kind::value_variants() } else { &self.kinds }
+    }
+
+    fn sql_source(&self) -> SqlSource {
+        let is_needed =
+            self.kinds().iter().any(|kind| !matches!(kind, Kind::Chart | Kind::Npm | Kind::Maven));
+        match (&self.sql, &self.binary) {
+            _ if self.no_sql || !is_needed => SqlSource::Omitted,
+            (Some(Some(file)), _) => SqlSource::File(file.clone()),
+            (None, Some(binary)) => SqlSource::Beside(binary.with_file_name("zoolog-sql")),
+            (Some(None), _) | (None, None) => SqlSource::Build,
+        }
+    }
 }
 
 impl Kind {
     /// The programs that it needs, each with its Debian package.
     fn tools(self) -> &'static [(&'static str, &'static str)] {
         match self {
-            Kind::Binary | Kind::Chart => &[],
+            Kind::Binary | Kind::Chart | Kind::Npm => &[],
+            Kind::Wheel => &[("python3", "python3")],
+            Kind::Maven => &[("javac", "default-jdk-headless"), ("mvn", "maven")],
             Kind::Deb => &[("dpkg-deb", "dpkg")],
             Kind::Rpm => &[("rpmbuild", "rpm")],
             Kind::Image => {
@@ -81,7 +123,7 @@ struct PackageContext {
 }
 
 pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
-    let kinds = if arguments.kinds.is_empty() { Kind::value_variants() } else { &arguments.kinds };
+    let kinds = arguments.kinds();
     let tools = kinds.iter().flat_map(|kind| kind.tools());
     let missing: Vec<&str> =
         tools.filter(|(tool, _)| on_path(tool).is_none()).map(|(_, package)| *package).collect();
@@ -95,13 +137,24 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         fs::remove_dir_all(&scratch).with_context(|| format!("cannot remove {}", scratch.display()))?;
     }
     fs::create_dir_all(&scratch).with_context(|| format!("cannot make {}", scratch.display()))?;
-    let sql =
-        arguments.sql.clone().map(|given| given.map_or_else(|| build_static_sql(root), Ok)).transpose()?;
+    let sql = match arguments.sql_source() {
+        SqlSource::Omitted => None,
+        SqlSource::Build => Some(build_static_sql(root)?),
+        SqlSource::Beside(file) if !file.is_file() => {
+            eprintln!(
+                "warning: the packages lack SQL, because {} is missing; --sql builds it",
+                file.display()
+            );
+            None
+        }
+        SqlSource::File(file) | SqlSource::Beside(file) => Some(file),
+    };
     let packaging =
         PackageContext { root: root.to_owned(), binary: scratch.join("zoolog"), sql, into, scratch };
     if kinds != [Kind::Chart] {
         packaging.strip(&arguments.binary.clone().map_or_else(|| build_static(root), Ok)?)?;
     }
+    let compress = !arguments.no_compression;
     for kind in kinds {
         let made = match kind {
             Kind::Binary => packaging.plain(),
@@ -109,6 +162,9 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
             Kind::Rpm => system::rpm(&packaging),
             Kind::Image => image::build(&packaging),
             Kind::Chart => packaging.chart(),
+            Kind::Wheel => fixtures::wheels(&packaging, compress),
+            Kind::Npm => fixtures::npm(&packaging, compress),
+            Kind::Maven => fixtures::maven(&packaging, compress),
         };
         println!("{}", made?.display());
     }
@@ -218,6 +274,30 @@ fn libraries(program: &Path) -> Result<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn packages_include_sql_by_default() {
+        #[derive(clap::Parser)]
+        struct Line {
+            #[command(flatten)]
+            arguments: Arguments,
+        }
+        for (line, expected) in [
+            ("package", SqlSource::Build),
+            ("package deb", SqlSource::Build),
+            ("package rpm", SqlSource::Build),
+            ("package image", SqlSource::Build),
+            ("package wheel", SqlSource::Build),
+            ("package --binary a/zoolog --sql", SqlSource::Build),
+            ("package --binary a/zoolog", SqlSource::Beside("a/zoolog-sql".into())),
+            ("package --sql=b", SqlSource::File("b".into())),
+            ("package --no-sql", SqlSource::Omitted),
+            ("package chart npm maven", SqlSource::Omitted),
+        ] {
+            let parsed = <Line as clap::Parser>::parse_from(line.split(' '));
+            assert_eq!(parsed.arguments.sql_source(), expected, "{line}");
+        }
+    }
 
     #[test]
     fn the_chart_has_the_version_of_the_binary() {

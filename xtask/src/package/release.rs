@@ -11,7 +11,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::{ARCHITECTURE, Kind, VERSION, libraries, sbom};
+use super::{ARCHITECTURE, Kind, VERSION, fixtures, libraries, sbom};
 use crate::{process, programs};
 
 /// The architectures of a release, as Rust and as Debian name them.
@@ -85,16 +85,19 @@ impl FileNames {
 }
 
 fn build(root: &Path, files: &Path, binary: Option<PathBuf>, sql: Option<PathBuf>) -> Result<()> {
-    programs::require(&[programs::PACKAGING])?;
+    programs::require(&[programs::PACKAGING, programs::PYTHON, programs::JDK, programs::MAVEN])?;
     let binary = binary.map_or_else(|| super::build_static(root), Ok)?;
     let sql = sql.map_or_else(|| super::build_static_sql(root), Ok)?;
     for program in [&binary, &sql] {
         let needed = libraries(program)?;
         ensure!(needed.is_empty(), "{} is not static: it needs {}", program.display(), needed.join(", "));
     }
-    let kinds = vec![Kind::Binary, Kind::Deb, Kind::Rpm, Kind::Image];
+    let kinds = vec![Kind::Binary, Kind::Deb, Kind::Rpm, Kind::Image, Kind::Wheel, Kind::Npm, Kind::Maven];
     let into = Some(files.to_owned());
-    super::run(root, &super::Arguments { kinds, binary: Some(binary), sql: Some(Some(sql)), into })?;
+    super::run(
+        root,
+        &super::Arguments { kinds, binary: Some(binary), sql: Some(Some(sql)), into, ..Default::default() },
+    )?;
     let names = FileNames::of(ARCHITECTURE);
     for (from, to) in
         [("zoolog-sql".to_owned(), names.sql), (format!("zoolog-{VERSION}-image.tar"), names.image)]
@@ -107,7 +110,7 @@ fn build(root: &Path, files: &Path, binary: Option<PathBuf>, sql: Option<PathBuf
 
 fn publish(root: &Path, files: &Path, tag: &str, notes: &str) -> Result<()> {
     let into = Some(files.to_owned());
-    super::run(root, &super::Arguments { kinds: vec![Kind::Chart], binary: None, sql: None, into })?;
+    super::run(root, &super::Arguments { kinds: vec![Kind::Chart], into, ..Default::default() })?;
     let names = verified_names(files)?;
     let checksums = process::output(Command::new("sha256sum").current_dir(files).args(&names))?;
     fs::write(files.join(CHECKSUMS), checksums).context("cannot write the checksums")?;
@@ -128,6 +131,10 @@ fn verified_names(files: &Path) -> Result<BTreeSet<String>> {
         expected.extend([
             format!("zoolog_{VERSION}_{debian}.deb"),
             format!("zoolog-{VERSION}-1.{architecture}.rpm"),
+            fixtures::static_wheel_name("zoolog", architecture),
+            fixtures::static_wheel_name("zoolog_sql", architecture),
+            fixtures::npm_name(architecture),
+            fixtures::jar_name(architecture),
         ]);
     }
     let mut missing = expected.clone();
