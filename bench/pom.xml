@@ -71,5 +71,26 @@
         </dependency>
       </dependencies>
     </profile>
+    <profile>
+      <!-- For `cargo xtask fixture-bench`: Kafka's embedded server, and the libraries of the test and of Zoolog's fixture. -->
+      <id>test-kit-4.3.1</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>kafka-test-common-runtime</artifactId>
+          <version>4.3.1</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.avro</groupId>
+          <artifactId>avro</artifactId>
+          <version>1.12.1</version>
+        </dependency>
+        <dependency>
+          <groupId>com.google.code.gson</groupId>
+          <artifactId>gson</artifactId>
+          <version>2.13.2</version>
+        </dependency>
+      </dependencies>
+    </profile>
   </profiles>
 </project>

@@ -30,6 +30,13 @@ pub(crate) fn link_bench(root: &Path, arguments: &[String]) -> Result<()> {
     program(root, "links.benchmark", arguments)
 }
 
+/// Measures a test with the fixtures, and with Kafka's embedded server.
+pub(crate) fn fixture_bench(root: &Path, arguments: &[String]) -> Result<()> {
+    let pom = root.join("bench").join("pom.xml");
+    toolbox::copy_jars(&pom, &["test-kit-4.3.1"], &toolbox::directory(root).join("jars"))?;
+    program(root, "fixtures.benchmark", arguments)
+}
+
 /// Builds the server unless `ZOOLOG_BIN` is set, and runs a Python module of compat/.
 fn program(root: &Path, module: &str, arguments: &[String]) -> Result<()> {
     compat::build_server_under_test(root)?;

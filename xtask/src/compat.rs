@@ -125,6 +125,7 @@ pub(crate) fn python(root: &Path, venv: &Path) -> Command {
     let mut command = Command::new(venv.join("bin").join("python"));
     // Through `cargo xtask`, a test would wait for any build that is running.
     command.current_dir(root.join("compat")).env("ZOOLOG_XTASK", debug::binary(root, "xtask"));
+    command.env("PYTHONPATH", root.join("packaging").join("python"));
     if std::env::var_os("ZOOLOG_BIN").is_none() {
         command.env("ZOOLOG_BIN", server_copy(root));
     }

@@ -49,7 +49,7 @@ enum Command {
     Sql(sql::Arguments),
     /// Build zoolog and zoolog-sql into target/release
     Build,
-    /// Build a static binary and package it as a deb, an rpm, a container image and a Helm chart
+    /// Build static binaries and package them: a deb, an rpm, a container image, a Helm chart, a wheel, an npm package and a jar
     Package(package::Arguments),
     /// Run a step of the release workflow
     Release(package::release::Arguments),
@@ -110,6 +110,12 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
+    /// Measure a test with Zoolog's fixtures and with Kafka's embedded server, and write bench/results/fixtures.md
+    FixtureBench {
+        /// --runs N, --output FILE; ZOOLOG_BIN selects a binary other than the release build
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Run all compatibility suites, or one of them, against the release build
     Compat {
         /// The suite's directory under compat/ [default: all]
@@ -146,6 +152,7 @@ fn main() -> ExitCode {
         Command::Kubernetes { pytest } => kubernetes::run(&root, &pytest),
         Command::MigrationPause { arguments } => chaos::migration_pause(&root, &arguments),
         Command::LinkBench { arguments } => chaos::link_bench(&root, &arguments),
+        Command::FixtureBench { arguments } => chaos::fixture_bench(&root, &arguments),
         Command::Scale { arguments } => chaos::scale(&root, &arguments),
         Command::Compat { suite: Some(suite), pytest } => compat::run(&root, &suite, &pytest),
         Command::Compat { suite: None, .. } => checks::e2e::run_whole_suites(&root),

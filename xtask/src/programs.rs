@@ -99,6 +99,7 @@ pub(crate) fn for_suites(root: &Path, dirs: &[&str], extent: Extent) -> Result<(
             "disks" => vec![STRACE, UNSHARE],
             "security" if extent == Extent::Whole => vec![CXX, NPM, KERBEROS, UNSHARE],
             "security" => vec![CXX, NPM, UNSHARE],
+            "fixtures" => vec![DPKG, NPM],
             "groups" | "transactions" => vec![CXX, NPM],
             "schemas" | "tiered" => vec![NPM],
             "packages" if extent == Extent::Whole => vec![DPKG, UNSHARE, PACKAGING, CONTAINERS, IPROUTE],
@@ -112,6 +113,9 @@ pub(crate) fn for_suites(root: &Path, dirs: &[&str], extent: Extent) -> Result<(
     if dirs.contains(&"packages") || dirs.contains(&"security") {
         helm(root)?;
         actionlint(root)?;
+    }
+    if dirs.contains(&"fixtures") {
+        go(root)?;
     }
     if dirs.contains(&"connect") && extent == Extent::Whole {
         postgresql(root)?;
@@ -189,6 +193,16 @@ fn actionlint(root: &Path) -> Result<()> {
         return Ok(());
     }
     conda_forge("actionlint", &prefix).context("the suite `packages` needs actionlint; put it on the PATH")
+}
+
+/// Debian's Go is too old for the Kafka client of the example. Without Go and micromamba, the example's tests are skipped.
+fn go(root: &Path) -> Result<()> {
+    let prefix = toolbox::directory(root).join("go");
+    let is_installed = prefix.join("bin/go").exists() || process::succeeds(Command::new("go").arg("version"));
+    if is_installed || !runs("micromamba") {
+        return Ok(());
+    }
+    conda_forge("go", &prefix).context("the suite `fixtures` needs Go; put it on the PATH")
 }
 
 /// The S3 server, which the tests start themselves.
