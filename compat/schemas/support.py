@@ -27,10 +27,11 @@ def with_registry(cluster: Cluster) -> Cluster:
     return cluster
 
 
-def call(node: Node, method: str, path: str, body: object = None, **headers: str) -> tuple[int, Any]:
-    """Returns the status and the JSON of the response."""
+def call(node: Node | str, method: str, path: str, body: object = None, **headers: str) -> tuple[int, Any]:
+    """Sends a request to a node, or to the registry at a URL. Returns the status and the JSON of the response."""
+    url = node if isinstance(node, str) else node.settings[LISTENERS]
     data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(node.settings[LISTENERS] + path, data, headers, method=method)
+    request = urllib.request.Request(url + path, data, headers, method=method)
     try:
         with urllib.request.urlopen(request, timeout=SECONDS) as response:
             return response.status, json.load(response)

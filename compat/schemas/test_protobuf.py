@@ -13,7 +13,7 @@ from google.protobuf import descriptor_pool, message_factory
 
 from harness.waiting import wait_until
 from schemas.protofiles import RULES, Generator, compile_files
-from schemas.support import LISTENERS, SECONDS, call, register, settings
+from schemas.support import SECONDS, call, register, settings
 
 REFERENCES = [{"name": "lib/rules.proto", "subject": "rules", "version": 1}]
 
@@ -65,14 +65,14 @@ def check_seeds(node, directory, seeds):
         assert str(without_source_options(served)) == str(without_source_options(expected)), (seed, text)
 
 
-def test_text_and_the_descriptor_of_protoc_have_the_same_id(new_node, tmp_path):
-    check_seeds(new_node(settings()).start(), tmp_path, range(int(os.environ.get("PROTO_SEEDS", 12))))
+def test_text_and_the_descriptor_of_protoc_have_the_same_id(registry, tmp_path):
+    check_seeds(registry, tmp_path, range(int(os.environ.get("PROTO_SEEDS", 12))))
 
 
 @pytest.mark.long
 @pytest.mark.timeout(900)
-def test_more_generated_files(new_node, tmp_path):
-    check_seeds(new_node(settings()).start(), tmp_path, range(1_000, 1_300))
+def test_more_generated_files(registry, tmp_path):
+    check_seeds(registry, tmp_path, range(1_000, 1_300))
 
 
 @pytest.mark.long
@@ -107,9 +107,8 @@ def test_a_stored_schema_that_is_too_large_to_compare_is_reported_at_startup(new
     assert status == 413, response
 
 
-def test_a_large_body_is_accepted_in_chunks(new_node):
-    node = new_node(settings()).start()
+def test_a_large_body_is_accepted_in_chunks(registry):
     body = json.dumps({"schema": json.dumps({"type": "int", "doc": "x" * 100_000})}).encode()
-    request = urllib.request.Request(node.settings[LISTENERS] + "/subjects/s/versions", iter([body[:50_000], body[50_000:]]))
+    request = urllib.request.Request(registry + "/subjects/s/versions", iter([body[:50_000], body[50_000:]]))
     with urllib.request.urlopen(request, timeout=SECONDS) as response:
         assert json.load(response)["id"] == 1

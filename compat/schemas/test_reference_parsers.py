@@ -7,7 +7,7 @@ from pathlib import Path
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
 
 from schemas.protofiles import RULES, compile_files
-from schemas.support import call, settings
+from schemas.support import call
 from schemas.test_protobuf import REFERENCES, submit
 
 
@@ -31,28 +31,26 @@ def declarations(scope) -> list[object]:
     ]
 
 
-def test_files_that_protoc_accepts_are_registered_and_found_by_their_descriptors(new_node, tmp_path):
+def test_files_that_protoc_accepts_are_registered_and_found_by_their_descriptors(registry, tmp_path):
     texts = accepted_files()
     descriptors = compile_files(tmp_path, {"lib/rules.proto": RULES} | texts)
-    node = new_node(settings()).start()
-    assert submit(node, "/subjects/rules/versions", RULES, [])[0] == 200
+    assert submit(registry, "/subjects/rules/versions", RULES, [])[0] == 200
     failures = []
     for name, text in texts.items():
         references, expected = REFERENCES if "lib/rules" in text else [], descriptors[name]
-        status, stored = submit(node, f"/subjects/{name}/versions", text, references)
-        found = submit(node, f"/subjects/{name}", expected, references)[1]
+        status, stored = submit(registry, f"/subjects/{name}/versions", text, references)
+        found = submit(registry, f"/subjects/{name}", expected, references)[1]
         if status != 200 or found.get("id") != stored["id"]:
             failures.append((text, stored, found))
             continue
-        served = call(node, "GET", f"/schemas/ids/{stored['id']}?format=serialized")[1]["schema"]
+        served = call(registry, "GET", f"/schemas/ids/{stored['id']}?format=serialized")[1]["schema"]
         served = FileDescriptorProto.FromString(base64.b64decode(served))
         assert (served.dependency, served.option_dependency) == (expected.dependency, expected.option_dependency), text
         assert declarations(served) == declarations(expected), text
     assert not failures, "\n".join(map(str, failures))
 
 
-def test_the_files_that_come_with_protoc_are_accepted(new_node):
-    node = new_node(settings()).start()
+def test_the_files_that_come_with_protoc_are_accepted(registry):
     for path in Path(str(files("grpc_tools") / "_proto")).rglob("*.proto"):
-        status, body = submit(node, f"/subjects/{path.name}/versions", path.read_text(), [])
+        status, body = submit(registry, f"/subjects/{path.name}/versions", path.read_text(), [])
         assert status == 200, (path.name, body)
