@@ -48,7 +48,8 @@ impl Event {
                 self.fields.push(("version", response.to_string()))
             }
             Operation::Register | Operation::Put(_) => {
-                for name in ["version", "id", "compatibility", "normalize", "mode"] {
+                for name in ["version", "id", "compatibility", "normalize", crate::records::VALIDATES, "mode"]
+                {
                     let value = response
                         .get(name)
                         .map(|it| it.as_str().map_or_else(|| it.to_string(), str::to_owned));

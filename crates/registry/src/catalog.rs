@@ -1,7 +1,7 @@
 //! What queries and changes share: finding versions, parsing submitted schemas, and comparing them with stored ones.
 use crate::error::require;
 use crate::memory::Reservation;
-use crate::records::{LEVEL, Setting, Version, is_empty};
+use crate::records::{LEVEL, Setting, VALIDATES, Version, is_empty};
 use crate::request::{LATEST, Request};
 use crate::state::State;
 use crate::{Access, Code, Error, Result};
@@ -281,15 +281,15 @@ impl<'a> Catalog<'a> {
         Ok(None)
     }
 
-    /// Applies the checks for a new schema, except that of compatibility. It may keep the irregular references of the latest
+    /// Applies the checks for a new schema, except that of compatibility. It may keep the irregularities of the latest
     /// version, which an earlier release or another registry has accepted.
     pub(crate) fn validate(&self, candidate: &Candidate) -> Result<()> {
         let (schema, version) = (candidate.schema()?, &candidate.version);
         let latest = self.version(&version.subject, LATEST, false).ok();
         let latest = latest.filter(|it| it.definition.format == version.definition.format);
-        if let Err(error) = schema.validate(None) {
-            let latest = latest.as_ref().filter(|it| it.definition.format == Format::Json);
-            let latest = latest.map(|it| unless_invalid(self.parse(it))).transpose()?.flatten();
+        let is_lenient = self.state.read().inherited(Setting::Config, &version.subject, VALIDATES) == false;
+        if !is_lenient && let Err(error) = schema.validate(None) {
+            let latest = latest.as_ref().map(|it| unless_invalid(self.parse(it))).transpose()?.flatten();
             latest.map_or(Err(error), |it| schema.validate(Some(&it))).map_err(Error::invalid_schema)?;
         }
         let (state, latest) = (self.state.read(), latest.as_ref().map(|it| &it.definition));

@@ -1,7 +1,7 @@
 //! Turns a request into the records that apply it. The leader appends them as one batch, so a change is atomic.
 use crate::catalog::{Candidate, Catalog, hash};
 use crate::error::require;
-use crate::records::{Body, Fields, Key, LEVEL, Setting, Version, is_empty, to_json};
+use crate::records::{Body, Fields, Key, LEVEL, SWITCHES, Setting, Version, is_empty, to_json};
 use crate::request::{LATEST, Operation, Request};
 use crate::state::{State, retired_subject};
 use crate::{Code, Result};
@@ -12,15 +12,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const MODES: [&str; 4] = ["READWRITE", "READONLY", "READONLY_OVERRIDE", "IMPORT"];
-/// Configuration fields that Confluent's registry applies and this one does not.
-const UNSUPPORTED: [&str; 6] = [
-    "alias",
-    "compatibilityGroup",
-    "defaultMetadata",
-    "overrideMetadata",
-    "defaultRuleSet",
-    "overrideRuleSet",
-];
 
 /// How many versions with the same outline a registration examines, and how many schemas among them it parses.
 const OUTLINES_MAX: usize = 1_000;
@@ -350,16 +341,17 @@ impl Catalog<'_> {
             );
             set("mode", "mode", mode.into());
         } else {
-            for field in UNSUPPORTED {
+            for (field, value) in body.as_object().into_iter().flatten() {
                 require!(
-                    is_empty(&body[field]) || body[field] == "",
+                    is_applied(field, value),
                     INVALID_LEVEL,
-                    "The setting {field} is not supported."
+                    "The setting {field} is not supported, or not with this value."
                 );
             }
-            body["normalize"].as_bool().into_iter().for_each(|it| set("normalize", "normalize", it.into()));
+            let switches = SWITCHES.into_iter().filter(|name| body[name].is_boolean());
+            switches.clone().for_each(|name| set(name, name, body[name].clone()));
             let level = body["compatibility"].as_str().or(body[LEVEL].as_str());
-            if level.is_some() || !body["normalize"].is_boolean() {
+            if level.is_some() || switches.count() == 0 {
                 let level: Compatibility =
                     level.unwrap_or_default().parse().map_err(|it| Code::INVALID_LEVEL.with(it))?;
                 set(LEVEL, "compatibility", level.name().into());
@@ -368,6 +360,19 @@ impl Catalog<'_> {
         change.put(Key::Setting(setting, subject.clone()), to_json(&stored));
         Ok(to_json(&response))
     }
+}
+
+/// Whether a field of a configuration takes effect, or describes what this registry does anyway.
+fn is_applied(field: &str, value: &Value) -> bool {
+    let is_supported = match field {
+        "compatibility" | LEVEL | "subject" => value.is_string(),
+        "compatibilityPolicy" => value == "STRICT",
+        "validateFields" => value == false,
+        // There are no rules to validate.
+        "validateRules" => value.is_boolean(),
+        _ => SWITCHES.contains(&field) && value.is_boolean(),
+    };
+    is_supported || is_empty(value) || value == ""
 }
 
 fn successor(number: i32, what: &str) -> Result<i32> {

@@ -2,7 +2,7 @@
 use crate::access::denied;
 use crate::catalog::{Catalog, version_not_found};
 use crate::error::require;
-use crate::records::{Body, Fields, LEVEL, Setting, Version, to_json};
+use crate::records::{Body, Fields, LEVEL, SWITCHES, Setting, Version, to_json};
 use crate::request::{LATEST, Operation, Request};
 use crate::state::State;
 use crate::{Access, Code, Error, Result};
@@ -291,12 +291,11 @@ impl Catalog<'_> {
         let mut fields =
             own.ok_or_else(|| code.with(format!("Subject '{subject}' has no {what} of its own.")))?;
         fields.insert(field.to_owned(), value.into());
-        fields.extend(
-            state
-                .inherited(setting, subject, "normalize")
-                .as_bool()
-                .map(|it| ("normalize".to_owned(), it.into())),
-        );
+        for name in SWITCHES {
+            fields.extend(
+                state.inherited(setting, subject, name).as_bool().map(|it| (name.to_owned(), it.into())),
+            );
+        }
         Ok(fields)
     }
 }

@@ -12,6 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 pub(crate) const RETIRED_PREFIX: &str = "__zoolog_retired_id_";
 /// The field of a CONFIG value that holds the compatibility level.
 pub(crate) const LEVEL: &str = "compatibilityLevel";
+/// The field of a configuration that is false if new schemas get only the checks of imported ones.
+pub(crate) const VALIDATES: &str = "validateNewSchemas";
+/// The Boolean fields of a configuration.
+pub(crate) const SWITCHES: [&str; 2] = ["normalize", VALIDATES];
 
 pub(crate) type Fields = Map<String, Value>;
 

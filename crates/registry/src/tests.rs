@@ -179,6 +179,60 @@ fn levels_and_normalization_are_inherited() {
 }
 
 #[test]
+fn a_new_avro_version_may_keep_the_invalid_names_and_defaults_of_the_latest() {
+    let schema = |namespace: &str, default: &str, more: &str| {
+        let fields = format!("{{`name`:`s`,`type`:`string`,`default`:{default}}}{more}");
+        format!(
+            "'schema':'{{`type`:`record`,`name`:`Value`,`namespace`:`{namespace}.orders`,`fields`:[{fields}]}}'"
+        )
+    };
+    let added = ",{`name`:`n`,`type`:[`null`,`int`],`default`:null}";
+    let (first, second) = (schema("shop-db", "null", ""), schema("shop-db", "null", added));
+    let [other_name, other_default, other_field] = [
+        schema("shop-db.a-b", "null", added),
+        schema("shop-db", "1", added),
+        schema("shop-db", "null", ",{`name`:`t`,`type`:`string`,`default`:null}"),
+    ];
+    run(&format!(
+        "POST /subjects/a/versions {{{first}}} => INVALID_SCHEMA
+        PUT /mode/a {{'mode':'IMPORT'}} => IMPORT
+        POST /subjects/a/versions {{{first},'id':1,'version':1}} => 'id':1
+        PUT /mode/a {{'mode':'READWRITE'}} => READWRITE
+        POST /subjects/a/versions {{{other_name}}} => INVALID_SCHEMA
+        POST /subjects/a/versions {{{other_default}}} => INVALID_SCHEMA
+        POST /subjects/a/versions {{{other_field}}} => INVALID_SCHEMA
+        POST /compatibility/subjects/a/versions/latest {{{second}}} => 'is_compatible':true
+        POST /subjects/a/versions {{{second}}} => 'version':2"
+    ));
+}
+
+#[test]
+fn the_checks_of_new_schemas_can_be_disabled() {
+    let schema = "{'schema':'{`type`:`record`,`name`:`a-b`,`fields`:[]}'}";
+    run(&format!(
+        "PUT /config/a {{'validateNewSchemas':false}} => {{'validateNewSchemas':false}}
+        POST /subjects/a/versions {schema} => 'version':1
+        POST /subjects/a/versions {{$INT}} => INCOMPATIBLE_SCHEMA
+        POST /subjects/b/versions {schema} => INVALID_SCHEMA
+        PUT /config {{'compatibility':'FULL','validateNewSchemas':false}} => 'validateNewSchemas':false
+        GET /config/b?defaultToGlobal=true => 'validateNewSchemas':false
+        POST /subjects/b/versions {schema} => 'version':1
+        PUT /config/c {{'validateNewSchemas':true}} => true
+        POST /subjects/c/versions {schema} => INVALID_SCHEMA"
+    ));
+}
+
+#[test]
+fn a_configuration_field_takes_effect_or_is_rejected() {
+    run("PUT /config {'compatibility':'FULL','validateFields':true} => INVALID_LEVEL
+        PUT /config {'compatibility':'FULL','compatibilityPolicy':'LENIENT'} => INVALID_LEVEL
+        PUT /config {'compatibility':'FULL','unknown':1} => INVALID_LEVEL
+        PUT /config {'compatibility':'FULL','validateNewSchemas':'no'} => INVALID_LEVEL
+        GET /config => BACKWARD
+        PUT /config {'compatibility':'FULL','validateFields':false,'compatibilityPolicy':'STRICT','alias':null} => FULL");
+}
+
+#[test]
 fn a_deleted_id_is_never_assigned_to_another_schema() {
     run("POST /subjects/a/versions {$INT} => 'id':1
         POST /subjects/a/versions {$LONG} => 'id':2

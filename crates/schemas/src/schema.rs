@@ -75,14 +75,17 @@ impl Schema {
         }
     }
 
-    /// Applies the stricter checks for a new schema. A `$ref` may resolve in the lenient way of earlier releases if it does so in
-    /// `previous`, the latest version of the subject.
+    /// Applies the stricter checks for a new schema. It may keep what is irregular in `previous`, the latest version of the
+    /// subject: an invalid Avro name or default, or a `$ref` that resolves only in the lenient way of earlier releases.
     ///
     /// # Errors
     /// A name, default value or keyword is invalid, or a `$ref` does not resolve.
     pub fn validate(&self, previous: Option<&Schema>) -> Result<()> {
         match &self.parsed {
-            Parsed::Avro(schema) => schema.validate(),
+            Parsed::Avro(schema) => schema.validate(match previous {
+                Some(Schema { parsed: Parsed::Avro(previous), .. }) => Some(previous),
+                _ => None,
+            }),
             Parsed::Protobuf(_) => Ok(()),
             Parsed::Json(schema) => schema.validate(match previous {
                 Some(Schema { parsed: Parsed::Json(previous), .. }) => Some(previous),

@@ -1,11 +1,12 @@
 //! Converts JSON to Avro's binary encoding. A default value is valid if it can be encoded.
-use super::{Avro, Decimal, Field, Node};
+use super::{Avro, Decimal, Field, INVALID_NAMES_MAX, Node};
 use crate::binary::put_zigzag;
 use crate::json::Json;
 use crate::limits::Budget;
 use crate::output::Output;
 use crate::{Encoded, Error, Result, Rounding, Style, TimeEncoding, decimal, error, exact};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use std::collections::HashMap;
 use std::collections::HashSet;
 
 /// The number of string bytes that cost one step.
@@ -50,18 +51,39 @@ impl Avro {
         String::from_utf8(json).ok().filter(|it| it != "null")
     }
 
-    pub(crate) fn validate(&self) -> Result<()> {
-        self.invalid_name.clone().map_or(Ok(()), Err)?;
-        let mut encoder = Encoder { accepts_any_string: true, ..self.encoder(true, Budget::default()) };
-        for node in &self.nodes[self.first_own..] {
-            let Node::Record(record, fields) = node else { continue };
-            for Field { name, node, default, .. } in fields {
-                let encoded = default.as_ref().map_or(Ok(()), |default| encoder.value(*node, default, 0));
-                encoded.map_err(|error| error!("invalid default for {}.{name}: {error}", record.full))?;
-                encoder.out.clear();
-            }
+    /// Checks the names and the defaults. Those that `previous` has too may be invalid, because older parsers accepted them.
+    pub(crate) fn validate(&self, previous: Option<&Avro>) -> Result<()> {
+        let may_keep = previous.filter(|_| self.invalid_names.len() <= INVALID_NAMES_MAX);
+        let is_kept = |name: &String| may_keep.is_some_and(|it| it.invalid_names.contains(name));
+        if let Some(name) = self.invalid_names.iter().find(|name| !is_kept(name)) {
+            return Err(error!("invalid name {name:?}; use letters, digits and underscores"));
         }
-        Ok(())
+        let kept: HashMap<_, _> = previous
+            .iter()
+            .flat_map(|it| it.invalid_defaults())
+            .map(|(field, default, _)| (field, default))
+            .collect();
+        let is_kept =
+            |field, default: &Json| kept.get(&field).is_some_and(|it| it.text(true) == default.text(true));
+        match self.invalid_defaults().find(|(field, default, _)| !is_kept(*field, default)) {
+            Some(((record, name), _, error)) => Err(error!("invalid default for {record}.{name}: {error}")),
+            None => Ok(()),
+        }
+    }
+
+    /// The names of the record and the field of each invalid default, the default, and why it is invalid.
+    fn invalid_defaults(&self) -> impl Iterator<Item = ((&str, &str), &Json, Error)> {
+        let mut encoder = Encoder { accepts_any_string: true, ..self.encoder(true, Budget::default()) };
+        let records = self.nodes[self.first_own..].iter().filter_map(|node| match node {
+            Node::Record(record, fields) => Some(fields.iter().map(move |field| (record, field))),
+            _ => None,
+        });
+        records.flatten().filter_map(move |(record, field)| {
+            let default = field.default.as_ref()?;
+            encoder.out.clear();
+            let error = encoder.value(field.node, default, 0).err()?;
+            Some(((&*record.full, &*field.name), default, error))
+        })
     }
 }
 

@@ -10,7 +10,7 @@ mod union;
 use crate::json::Json;
 use crate::limits::NAME_BYTES_MAX;
 use crate::types::Expansion;
-use crate::{Error, TimeEncoding, Type};
+use crate::{TimeEncoding, Type};
 use std::collections::{BTreeMap, HashSet};
 
 #[derive(Debug)]
@@ -24,9 +24,12 @@ pub(crate) struct Avro {
     source: Json,
     /// The names that `source` uses before it defines them.
     used_early: HashSet<String>,
-    /// The first invalid name, which only matters for a new schema.
-    invalid_name: Option<Error>,
+    /// The invalid names, which only matter for a new schema. At most one more than [`INVALID_NAMES_MAX`] is recorded.
+    invalid_names: Vec<String>,
 }
+
+/// The number of different invalid names that a new version may keep.
+const INVALID_NAMES_MAX: usize = 100;
 
 #[derive(Debug)]
 enum Node {

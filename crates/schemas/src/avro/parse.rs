@@ -1,9 +1,12 @@
 //! Builds the type table of an Avro schema. The recursion is bounded by the nesting limit of JSON.
-use super::{Avro, Decimal, Field, Name, Node, declared_name, full_name, split_name, visit_definitions};
+use super::{
+    Avro, Decimal, Field, INVALID_NAMES_MAX, Name, Node, declared_name, full_name, split_name,
+    visit_definitions,
+};
 use crate::decimal::DIGITS_MAX;
 use crate::json::Json;
 use crate::limits::NAME_BYTES_MAX;
-use crate::{Dependency, Error, Result, TimeEncoding, ensure, error};
+use crate::{Dependency, Result, TimeEncoding, ensure, error};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 #[derive(Default)]
@@ -13,7 +16,7 @@ struct Parser {
     times: BTreeMap<usize, TimeEncoding>,
     /// The index of the first type of the current document. Documents may repeat each other's types.
     first_own: usize,
-    invalid_name: Option<Error>,
+    invalid_names: Vec<String>,
     /// The types that the current document defines further on, each with its index once it is used.
     upcoming: HashMap<String, Option<usize>>,
     /// Those that it has used before their definitions.
@@ -29,12 +32,12 @@ impl Avro {
             Json::parse_with_comments(text)
                 .and_then(|json| parser.add_document(&json))
                 .map_err(|error| error.at(name))?;
-            (parser.first_own, parser.invalid_name) = (parser.nodes.len(), None);
+            (parser.first_own, parser.invalid_names) = (parser.nodes.len(), Vec::new());
         }
         let source = Json::parse_with_comments(text)?;
         let root = parser.add_document(&source)?;
-        let Parser { nodes, times, first_own, invalid_name, used_early, .. } = parser;
-        Ok(Avro { nodes, root, times, first_own, source, used_early, invalid_name })
+        let Parser { nodes, times, first_own, invalid_names, used_early, .. } = parser;
+        Ok(Avro { nodes, root, times, first_own, source, used_early, invalid_names })
     }
 }
 
@@ -171,9 +174,9 @@ impl Parser {
         ensure!(name.len() <= NAME_BYTES_MAX, "a name exceeds {NAME_BYTES_MAX} bytes");
         let is_valid = name.starts_with(|it: char| !it.is_numeric())
             && name.chars().all(|it| it.is_alphanumeric() || it == '_');
-        if !is_valid {
-            self.invalid_name
-                .get_or_insert_with(|| error!("invalid name {name:?}; use letters, digits and underscores"));
+        let known = &mut self.invalid_names;
+        if !is_valid && known.len() <= INVALID_NAMES_MAX && known.iter().all(|it| it != name) {
+            known.push(name.to_owned());
         }
         Ok(())
     }
