@@ -39,8 +39,33 @@ jobs:
           name: ${{ matrix.runner }}
           path: target/release-files
           if-no-files-found: error
+  macos:
+    needs: check
+    runs-on: macos-15
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup default 1.95
+      - run: cargo build --profile dist --locked --package zoolog --bin zoolog
+      - name: Test the binary with its own client
+        run: |
+          PATH="$PWD/target/dist:$PATH"
+          cd "$RUNNER_TEMP"
+          zoolog serve &
+          zoolog status --wait
+          zoolog write orders apples
+          test "$(zoolog read orders --group billing --count 1)" = apples
+          zoolog ls /brokers/topics | grep -x orders
+          kill "$!"
+          wait "$!"
+      - run: cp target/dist/zoolog "target/zoolog-${GITHUB_REF_NAME#v}-aarch64-macos"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: macos
+          path: target/zoolog-*-macos
+          if-no-files-found: error
   publish:
-    needs: [test, soak, build]
+    needs: [test, soak, build, macos]
     runs-on: ubuntu-24.04
     permissions:
       contents: write

@@ -14,6 +14,7 @@ from harness.paths import ROOT, TOOLS
 
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 DEBIAN = {"x86_64": "amd64", "aarch64": "arm64"}
+MACOS = f"zoolog-{VERSION}-aarch64-macos"
 
 
 def names(architecture):
@@ -41,7 +42,7 @@ def release(files, *step, tag=f"v{VERSION}"):
 def files(tmp_path):
     directory = tmp_path / "files"
     directory.mkdir()
-    for name in names("x86_64") | names("aarch64"):
+    for name in names("x86_64") | names("aarch64") | {MACOS}:
         (directory / name).write_text(name)
     return directory
 
@@ -55,7 +56,7 @@ def test_publish_uploads_every_file_with_its_checksum_and_can_be_repeated(files)
     for _ in range(2):
         done = release(files, "publish")
         assert done.returncode == 0, done.stderr
-    expected = names("x86_64") | names("aarch64") | {f"zoolog-{VERSION}.tgz"}
+    expected = names("x86_64") | names("aarch64") | {MACOS, f"zoolog-{VERSION}.tgz"}
     checked = subprocess.check_output(["sha256sum", "--check", "SHA256SUMS"], cwd=files, text=True)
     assert {line.split(":")[0] for line in checked.splitlines()} == expected
     arguments = files.with_name("gh.arguments").read_text().split("\0")[:-1]

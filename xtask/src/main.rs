@@ -10,6 +10,7 @@ mod compat;
 mod debug;
 mod guard;
 mod kubernetes;
+mod macos;
 mod model;
 mod package;
 mod process;
@@ -53,6 +54,8 @@ enum Command {
     Package(package::Arguments),
     /// Run a step of the release workflow
     Release(package::release::Arguments),
+    /// Type-check the server for macOS; installs Rust for that target into target/
+    Macos,
     /// Check the project's rules for source files and documentation
     Tidy,
     /// Compare the server with Apache ZooKeeper and Apache Kafka, and write bench/results/peers.md and its plots
@@ -141,6 +144,7 @@ fn main() -> ExitCode {
         Command::Sql(arguments) => sql::run(&root, &arguments),
         Command::Package(arguments) => package::run(&root, &arguments),
         Command::Release(arguments) => package::release::run(&root, arguments),
+        Command::Macos => macos::run(&root),
         Command::Tidy => tidy::run(&root),
         Command::Bench { report: true, .. } => bench::report(&root),
         Command::Bench { arguments, .. } => bench::peers(&root, &arguments),

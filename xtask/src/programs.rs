@@ -47,6 +47,7 @@ const UNSHARE: Tool = Tool { probe: "command -v unshare", packages: &["util-linu
 const DPKG: Tool =
     Tool { probe: "command -v dpkg-deb && command -v objcopy", packages: &["dpkg", "binutils"] };
 const CONTAINERS: Tool = Tool { probe: "command -v umoci && command -v runc", packages: &["umoci", "runc"] };
+const SHELLCHECK: Tool = Tool { probe: "command -v shellcheck", packages: &["shellcheck"] };
 const KERBEROS: Tool = Tool {
     probe: "export PATH=$PATH:/usr/sbin; for tool in krb5kdc kadmin.local kinit krb5-config; do command -v $tool || exit 1; done",
     packages: &["krb5-kdc", "krb5-admin-server", "krb5-user", "libkrb5-dev", "libclang-dev"],
@@ -109,6 +110,7 @@ pub(crate) fn for_suites(root: &Path, dirs: &[&str], extent: Extent) -> Result<(
             _ => Vec::new(),
         });
     }
+    tools.extend(dirs.contains(&"packages").then_some(SHELLCHECK));
     require(&tools)?;
     if dirs.contains(&"packages") || dirs.contains(&"security") {
         helm(root)?;
@@ -227,7 +229,7 @@ fn postgresql(root: &Path) -> Result<()> {
 }
 
 /// Installs `packages`, which are separated by spaces.
-fn conda_forge(packages: &str, prefix: &Path) -> Result<()> {
+pub(crate) fn conda_forge(packages: &str, prefix: &Path) -> Result<()> {
     println!("installing {packages}");
     let arguments = ["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"];
     process::run(Command::new("micromamba").args(arguments).arg(prefix).args(packages.split(' ')))

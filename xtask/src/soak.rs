@@ -56,7 +56,7 @@ enum Part {
     Suites,
     /// The instruction counts of the hot paths
     Guard,
-    /// The release build, the fuzz targets and the API documentation must build
+    /// The release build, the fuzz targets and the API documentation must build, and the server must type-check for macOS
     Builds,
     /// Planted bugs, each of which must be found
     Mutants,
@@ -139,6 +139,7 @@ impl Part {
                 "cargo run --release --locked -- --version".to_owned(),
                 "cargo build --manifest-path fuzz/Cargo.toml".to_owned(),
                 "env RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps --locked".to_owned(),
+                "cargo xtask macos".to_owned(),
             ],
             Part::Model => one("cargo xtask model --large".to_owned()),
         }

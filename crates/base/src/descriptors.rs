@@ -19,7 +19,10 @@ impl Descriptors {
     /// Raises the soft limit to the hard limit.
     pub fn raise() -> io::Result<Descriptors> {
         let maximum = getrlimit(Resource::Nofile).maximum;
-        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
+        // The hard limit of macOS is usually infinite, but the kernel has a limit of its own.
+        let of_kernel = crate::sysctl::number(c"kern.maxfilesperproc");
+        let current = [maximum, of_kernel].into_iter().flatten().min();
+        setrlimit(Resource::Nofile, Rlimit { current, maximum })?;
         Ok(Descriptors::of_process())
     }
 

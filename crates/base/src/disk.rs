@@ -10,6 +10,7 @@ use std::fs;
 use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::os::fd::AsFd;
+#[cfg(target_os = "linux")]
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -315,6 +316,7 @@ impl File for SystemFile {
         self.file.sync_data()
     }
 
+    #[cfg(target_os = "linux")]
     fn forget(&self, offset: u64, length: u64) {
         let length = std::num::NonZeroU64::new(length);
         let _advisory = rustix::fs::fadvise(&self.file, offset, length, rustix::fs::Advice::DontNeed);

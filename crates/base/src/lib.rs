@@ -25,6 +25,7 @@ pub mod random;
 pub mod read_buffers;
 mod removal;
 pub mod reserve;
+mod sysctl;
 mod task;
 pub mod test_disk;
 mod unflushed;

@@ -9,7 +9,12 @@ pub(crate) fn of_process() -> u64 {
     static LIMIT: OnceLock<u64> = OnceLock::new();
     *LIMIT.get_or_init(|| {
         let root = Path::new("/");
-        let limits = [of_cgroups(root), getrlimit(Resource::Data).current, of_host(root)];
+        let limits = [
+            of_cgroups(root),
+            getrlimit(Resource::Data).current,
+            of_host(root),
+            crate::sysctl::number(c"hw.memsize"),
+        ];
         limits.into_iter().flatten().min().unwrap_or(u64::MAX)
     })
 }

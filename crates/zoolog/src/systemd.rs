@@ -5,6 +5,7 @@
 use ensemble::{Ensemble, Mode};
 use std::ffi::OsStr;
 use std::io;
+#[cfg(target_os = "linux")]
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -66,8 +67,9 @@ fn notify(message: &str) {
 
 fn send(place: &OsStr, message: &str) -> io::Result<()> {
     let address = match place.as_bytes().strip_prefix(b"@") {
+        #[cfg(target_os = "linux")]
         Some(name) => SocketAddr::from_abstract_name(name)?,
-        None => SocketAddr::from_pathname(place)?,
+        _ => SocketAddr::from_pathname(place)?,
     };
     let socket = UnixDatagram::unbound()?;
     socket.set_nonblocking(true)?;

@@ -137,6 +137,8 @@ fn verified_names(files: &Path) -> Result<BTreeSet<String>> {
             fixtures::jar_name(architecture),
         ]);
     }
+    // The workflow builds it with Cargo alone.
+    expected.insert(format!("zoolog-{VERSION}-aarch64-macos"));
     let mut missing = expected.clone();
     for entry in fs::read_dir(files).with_context(|| format!("cannot list {}", files.display()))? {
         let entry = entry?;
