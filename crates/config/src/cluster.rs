@@ -385,7 +385,9 @@ impl ClusterSettings<'_> {
         let of_brokers = broker.listener_protocol(&broker.inter_broker_listener_name);
         let requested = self.secured.map_or(SecurityProtocol::Plaintext, |secured| secured.protocol);
         let mut settings = Vec::new();
-        let protocol = match (requested, of_brokers.is_some_and(SecurityProtocol::is_encrypted)) {
+        let is_fixed = self.secured.is_some_and(|secured| secured.is_fixed);
+        let protocol = match (requested, !is_fixed && of_brokers.is_some_and(SecurityProtocol::is_encrypted))
+        {
             (SecurityProtocol::Plaintext, true) => SecurityProtocol::Ssl,
             (SecurityProtocol::SaslPlaintext, true) => {
                 // A SASL_SSL listener ignores the key without its prefix.
@@ -409,8 +411,10 @@ impl ClusterSettings<'_> {
             set("listeners", listeners.join(","));
         }
         if given != Some(name) {
-            let names = broker.controller_listener_names.iter().map(String::as_str).chain([name]);
-            set("controller.listener.names", names.collect::<Vec<_>>().join(","));
+            let mut names: Vec<&str> = broker.controller_listener_names.iter().map(String::as_str).collect();
+            // A node without its own server entry connects with the settings of the first.
+            names.insert(if is_fixed { 0 } else { names.len() }, name);
+            set("controller.listener.names", names.join(","));
         }
         const MAP: &str = "listener.security.protocol.map";
         let is_explicit = protocol.is_encrypted() || broker.file_value(MAP).is_some();

@@ -164,11 +164,13 @@ impl NodeConfig {
     }
 
     /// The image gives a standalone ZooKeeper a listener for brokers, which must not bypass the restrictions of its client port.
+    /// It stays open if it has a login of its own.
     fn restrict_join_port(&mut self) {
         let is_for_brokers = self.frontends.kafka == PortSetting::Closed
             && self.cluster.is_standalone()
             && self.broker.file_value("process.roles").is_none();
-        let listeners = self.broker.listeners.iter_mut().filter(|_| is_for_brokers);
+        let listeners =
+            self.broker.listeners.iter_mut().filter(|it| is_for_brokers && !it.protocol.has_logins());
         for listener in listeners.filter(|it| it.host.as_deref().is_none_or(is_unspecified)) {
             listener.host = Some(LOCAL_HOST.to_owned());
         }

@@ -49,6 +49,10 @@ fn built_in(name: &str) -> Option<String> {
 impl Loading {
     /// Reads the JAAS file. Keys that exist only for it are removed from the entries, so that they are neither shown nor reported as unknown.
     pub(super) fn take_jaas(&mut self, disk: &dyn Disk, is_known: fn(&str) -> bool) -> Option<JaasSource> {
+        if let Some(text) = self.jaas.take() {
+            let path = PathBuf::from("the accounts in the container's variables");
+            return Some(JaasSource { path, text: Ok(text), properties: BTreeMap::new() });
+        }
         let entry =
             self.entries.iter().rfind(|entry| entry.key.trim_start_matches("zookeeper.") == JAAS_KEY)?;
         // Java also accepts a file URL, and a leading `=` that excludes other JAAS files.

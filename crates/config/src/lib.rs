@@ -7,6 +7,7 @@
 //!
 //! Invariant: no file is written and no listener is opened, so a configuration can be checked beside a running node.
 mod access_check;
+mod accounts;
 mod advertised;
 mod certificates;
 mod client_ports;
@@ -38,6 +39,7 @@ mod variables;
 pub mod wiring;
 mod zoo;
 
+pub use accounts::Account;
 pub use client_ports::{ClientPorts, PortSetting};
 pub use cluster::Cluster;
 pub use diagnostic::Diagnostic;

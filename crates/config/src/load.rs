@@ -47,6 +47,8 @@ pub fn load_given(disk: &dyn Disk, given: &ConfigSources) -> Result<NodeConfig, 
         is_no_broker: given.is_no_broker,
         is_container: given.is_container,
         java_properties: given.java_properties.clone(),
+        jaas: given.jaas.clone(),
+        join_security: given.join_security.clone(),
         ..Loading::default()
     };
     for (key, value) in &given.defaults {
@@ -168,6 +170,7 @@ impl Loading {
             cluster,
             member_files: self.member_files,
             new_cluster_id: None,
+            scram_users: Vec::new(),
             frontends,
             has_files: self.has_files,
             permissions,
@@ -275,6 +278,7 @@ impl Loading {
     ) -> (BrokerConfig, Cluster) {
         let secured = zoo.quorum.resolve(disk, zoo.proofs.jaas_file.as_ref());
         let secured = secured.map_err(|error| self.refuse(error)).unwrap_or_default();
+        let secured = secured.or_else(|| self.join_security.take()?.unless_usual_for(&broker));
         let settings = ClusterSettings {
             zoo,
             broker: &broker,

@@ -13,6 +13,8 @@ use std::sync::Arc;
 pub(crate) struct Loading {
     pub(crate) entries: Vec<Entry>,
     pub(crate) java_properties: BTreeMap<String, security::Secret>,
+    pub(crate) jaas: Option<security::Secret>,
+    pub(crate) join_security: Option<crate::quorum::Secured>,
     pub(crate) has_files: bool,
     pub(crate) is_no_broker: bool,
     pub(crate) is_container: bool,

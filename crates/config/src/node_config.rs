@@ -35,6 +35,8 @@ pub struct NodeConfig {
     pub member_files: MemberFiles,
     /// The cluster ID to use if the cluster is new.
     pub new_cluster_id: Option<String>,
+    /// The SCRAM users whose passwords are set at each start.
+    pub scram_users: Vec<(security::sasl::ScramMechanism, crate::Account)>,
     /// Which of the two front ends accept clients.
     pub frontends: ClientPorts,
     /// Whether any setting comes from a file.

@@ -3,6 +3,7 @@
 //!
 //! Invariants: the configured security is enforced, or the node does not start. Without TLS, nodes authenticate with SCRAM, which
 //! sends no password. With TLS they use PLAIN.
+use super::accounts::{Account, escaped, login_module};
 use super::jaas::JaasSource;
 use super::loading::Loading;
 use super::tls::store;
@@ -12,7 +13,7 @@ use ensemble::Member;
 use net::{ClientAuth, Password, Store, StoreSource, TlsOptions, is_unspecified};
 use security::Secret;
 use security::jaas::{JaasFile, LoginModule, LoginModuleKind};
-use settings::{SecurityProtocol, ServerSettings};
+use settings::{BrokerConfig, SecurityProtocol, ServerSettings};
 use std::collections::BTreeMap;
 
 /// The quorum security settings in zoo.cfg.
@@ -36,17 +37,42 @@ pub(crate) struct QuorumSecurity {
 }
 
 /// The resulting listener settings.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Secured {
     /// The protocol for outgoing connections. Without TLS, the key store is still used for peers that connect with TLS.
     pub(super) protocol: SecurityProtocol,
     /// Whether it only prepares for SASL and demands nothing of the others.
     pub(super) is_optional: bool,
+    /// Whether the protocol is that of another container's port, so that the inter-broker listener must not affect it.
+    pub(super) is_fixed: bool,
     /// Kafka's keys without the listener's prefix.
     keys: Vec<(String, Secret)>,
 }
 
 impl Secured {
+    /// The connection between a broker and the ZooKeeper container that it joins.
+    pub(super) fn for_joining(login: Option<&Account>) -> Secured {
+        let keys = login.map(|login| {
+            let entry = login_module("scram.ScramLoginModule", Some(login), &[]);
+            vec![
+                ("sasl.enabled.mechanisms".to_owned(), "SCRAM-SHA-256".into()),
+                ("scram-sha-256.sasl.jaas.config".to_owned(), entry.as_str().into()),
+            ]
+        });
+        let protocol =
+            if login.is_some() { SecurityProtocol::SaslPlaintext } else { SecurityProtocol::Plaintext };
+        Secured { protocol, is_optional: false, is_fixed: true, keys: keys.unwrap_or_default() }
+    }
+
+    /// None if the broker connects in plaintext anyway, as is required.
+    pub(super) fn unless_usual_for(self, broker: &BrokerConfig) -> Option<Secured> {
+        let usual = broker.controller_listener_names.first().unwrap_or(&broker.inter_broker_listener_name);
+        let is_plaintext = |protocol| protocol == SecurityProtocol::Plaintext;
+        let is_usual =
+            is_plaintext(self.protocol) && broker.listener_protocol(usual).is_none_or(is_plaintext);
+        (!is_usual).then_some(self)
+    }
+
     /// The settings of a listener of this name.
     pub(super) fn settings(&self, listener: &str) -> impl Iterator<Item = (String, String)> {
         let prefix = format!("listener.name.{}.", listener.to_lowercase());
@@ -151,7 +177,7 @@ impl QuorumSecurity {
             (false, false) => return Ok(None),
         };
         keys.extend(sasl.into_iter().flatten());
-        Ok(Some(Secured { protocol, is_optional: !has_stores && !self.sends_login, keys }))
+        Ok(Some(Secured { protocol, is_optional: !has_stores && !self.sends_login, is_fixed: false, keys }))
     }
 
     /// While an ensemble changes to TLS, its servers use both mechanisms.
@@ -224,14 +250,12 @@ impl QuorumSecurity {
         let (name, password) = known.ok_or_else(|| {
             format!("the JAAS file's section {learner} needs the username and password of a user of its section {server}")
         })?;
-        let quoted = |text: &str| {
-            text.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n").replace('\r', r"\r")
-        };
         let mut options = vec![
-            format!(r#"username="{}" password="{}""#, quoted(name), quoted(password.expose())),
+            format!(r#"username="{}" password="{}""#, escaped(name), escaped(password.expose())),
             format!("serverRequireSasl={} learnerRequireSasl={}", self.requires_login, self.sends_login),
         ];
-        let user = |name| Some(format!(r#""user_{}"="{}""#, quoted(name), quoted(users.get(name)?.expose())));
+        let user =
+            |name| Some(format!(r#""user_{}"="{}""#, escaped(name), escaped(users.get(name)?.expose())));
         options.extend(users.users().filter_map(user));
         Ok(options.join(" ").as_str().into())
     }

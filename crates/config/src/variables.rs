@@ -70,7 +70,7 @@ impl Loading {
         for Entry { key, value, origin, .. } in self.entries.clone() {
             if matches!(origin, Origin::Variable(_)) && is_unknown_security_setting(&key, &value) {
                 let text = format!(
-                    "{key} looks like a security setting, but is not a ZooKeeper or Kafka key; correct or remove the variable. The variables of Bitnami's images are not supported"
+                    "{key} looks like a security setting, but is not a ZooKeeper or Kafka key; correct or remove the variable"
                 );
                 self.refuse_at(&origin, text);
             }

@@ -47,6 +47,14 @@ fn text(places: &NodeEndpoints, port_notes: &[String]) -> String {
     text
 }
 
+/// The messages of Kafka's log that Testcontainers and the scripts of other images wait for.
+pub(crate) fn kafka_log_messages(node_id: i32) -> String {
+    format!(
+        "for scripts that wait for Kafka: [KafkaServer id={node_id}] started (kafka.server.KafkaServer); \
+         Transitioning from RECOVERY to RUNNING; Kafka Server started"
+    )
+}
+
 /// A warning if other hosts can reach the node without authentication.
 pub(crate) fn warning(places: &NodeEndpoints) -> Option<String> {
     let is_open = |address: &&SocketAddr| {

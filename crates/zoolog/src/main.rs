@@ -25,6 +25,7 @@ mod recover;
 mod restart;
 mod revert;
 mod run_as;
+mod scram_users;
 mod signals;
 mod sql;
 mod systemd;
@@ -149,6 +150,7 @@ async fn prepared(world: &World, serve: &Serve) -> Result<NodeConfig, ExitCode> 
             image::read(&serve.files, &serve.overrides, &serve.join).await.map_err(|reason| fail(&reason))?;
         let mut config = report_diagnostics(config::load_given(&*world.disk, &reading.given))?;
         config.new_cluster_id = reading.cluster_id;
+        config.scram_users = reading.scram_users;
         config
     } else if serve.is_temporary {
         let mut loaded = config::load(&*world.disk, &serve.files, &[], &[]);
@@ -184,8 +186,11 @@ async fn run_node(world: World, serve: &Serve, signals: &mut Signals) -> ExitCod
     systemd::starting();
     let begun_ms = world.clock.monotonic_ms();
     let membership = membership::LocalMembership::of(&config);
-    let port_notes = config.port_notes.clone();
+    let (mut port_notes, scram_users) = (config.port_notes.clone(), config.scram_users.clone());
     let mut settings = wiring::settings(config);
+    if serve.env && settings.is_broker {
+        port_notes.push(banner::kafka_log_messages(settings.ensemble.node_id));
+    }
     let is_open = sql::is_open(&settings);
     let starting = async {
         let preloaded = serve.migration.run(&world, &mut settings).await?;
@@ -198,7 +203,9 @@ async fn run_node(world: World, serve: &Serve, signals: &mut Signals) -> ExitCod
         if node.ensemble().must_restart() {
             return Err(restart::restart(ManuallyDrop::into_inner(node), None).await);
         }
-        served.map(|()| (node, membership))
+        served?;
+        scram_users::store(&node, &scram_users, &*world.random).await?;
+        Ok((node, membership))
     };
     let node = tokio::select! {
         node = starting => node,

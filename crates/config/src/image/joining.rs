@@ -1,12 +1,20 @@
 //! `KAFKA_ZOOKEEPER_CONNECT`: a broker whose ZooKeeper is a Zoolog container joins that container's cluster.
 //!
 //! Invariants: a broker never runs standalone instead of joining, because several brokers would then form separate clusters. It
-//! keeps its ID unless a server in the ensemble has the same one.
+//! keeps its ID unless a server in the ensemble has the same one. It connects to the quorum port as that port requires, whatever its own
+//! listeners are, or it stops.
+use super::container::Container;
+use crate::accounts::Account;
+use crate::quorum::Secured;
 use crate::sources::{ConfigSources, STANDALONE_PEER_PORT, Variable};
-use client::Access;
 use client::zookeeper::{Ensemble, ZooKeeper, four_letter_command};
-use net::{Address, is_unspecified};
+use client::{Access, ZooKeeperLogin};
+use kafka_wire::Request;
+use kafka_wire::messages::DescribeQuorumRequest;
+use net::{Address, CallError, Lane, NodeLogin, Tcp, TcpOptions, Transport as _, is_unspecified};
+use security::sasl::{Mechanism, ScramMechanism};
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 const VARIABLE: &str = "KAFKA_ZOOKEEPER_CONNECT";
@@ -17,6 +25,10 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(250);
 /// How long the leader of a new ensemble may take to publish its server entries.
 const LINES_TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often the quorum ports of servers that are serving clients may fail. Once is not enough, because a server may be restarting.
+const FAILURES_MAX: u32 = 3;
+const WITHOUT_ZOOKEEPER: &str = "remove the variable, so that the broker runs its own ZooKeeper";
 /// The offset added to an ID that is taken. Kafka also generates IDs from 1001.
 const NUMBER_SHIFT: i32 = 1000;
 
@@ -41,36 +53,114 @@ pub(super) fn take_connect(given: &mut ConfigSources) -> Option<String> {
     Some(connect)
 }
 
+/// The account for the ZooKeeper servers, from Bitnami's variables. Fails if the broker is to use TLS with them.
+pub(super) fn login(container: &Container<'_>, given: &ConfigSources) -> Result<Option<Account>, String> {
+    let protocol = container.get("KAFKA_ZOOKEEPER_PROTOCOL").unwrap_or_default();
+    let has_tls =
+        given.value("zookeeper.ssl.client.enable").is_some_and(|it| it.eq_ignore_ascii_case("true"));
+    if has_tls || protocol.contains("SSL") {
+        return Err(format!(
+            "{VARIABLE}: a broker cannot join its ZooKeeper container over TLS; {WITHOUT_ZOOKEEPER}"
+        ));
+    }
+    if !protocol.contains("SASL") {
+        return Ok(None);
+    }
+    let account = container.account("KAFKA_ZOOKEEPER_USER", "KAFKA_ZOOKEEPER_PASSWORD")?;
+    account.map(Some).ok_or_else(|| "KAFKA_ZOOKEEPER_PROTOCOL=SASL requires KAFKA_ZOOKEEPER_USER".to_owned())
+}
+
 /// Waits for the servers, and configures this node to join them.
-pub(super) async fn join(connect: &str, given: &mut ConfigSources) -> Result<(), String> {
+pub(super) async fn join(
+    connect: &str,
+    login: Option<&Account>,
+    given: &mut ConfigSources,
+) -> Result<(), String> {
     let ensemble = Ensemble::parse(connect).map_err(|error| format!("{VARIABLE}: {error}"))?;
     let deadline = Instant::now() + TIMEOUT;
     tracing::info!("{VARIABLE} is {connect}; this node will join that cluster when it is ready");
+    let has_own_settings = ["controller.listener.names", "sslQuorum", "quorum.auth.enableSasl"]
+        .iter()
+        .any(|key| given.variables.iter().any(|it| it.key.trim_start_matches("zookeeper.") == *key));
+    let mut failures = 0;
     let servers = loop {
-        let mut last_error = String::new();
-        let mut found = None;
-        for server in &ensemble.servers {
-            match query_servers(server).await {
-                Err(error) if error.is_retriable() => last_error = error.to_string(),
-                response => found = found.or(Some(response)),
+        let servers = wait_for_servers(&ensemble, login, deadline).await?;
+        match quorum_security(&servers.addresses, login).await {
+            Ok(security) => given.join_security = Some(security),
+            Err(_) if has_own_settings => {}
+            Err(error) if failures + 1 == FAILURES_MAX => {
+                return Err(format!(
+                    "{VARIABLE}: the quorum port does not accept this broker ({error}). A ZooKeeper container that requires \
+                     authentication or TLS accepts brokers only with ZOO_ENABLE_AUTH=yes and one user in ZOO_SERVER_USERS, \
+                     which the broker names in KAFKA_ZOOKEEPER_PROTOCOL=SASL, KAFKA_ZOOKEEPER_USER and \
+                     KAFKA_ZOOKEEPER_PASSWORD. Set these, or {WITHOUT_ZOOKEEPER}"
+                ));
+            }
+            Err(_) => {
+                failures += 1;
+                tokio::time::sleep(PAUSE).await;
+                continue;
             }
         }
-        match found {
-            Some(response) => break response.map_err(|error| format!("{VARIABLE}: {error}"))?,
-            None if Instant::now() >= deadline => {
-                return Err(format!("{VARIABLE}: after {TIMEOUT:?}, {last_error}"));
-            }
-            None => tokio::time::sleep(PAUSE).await,
-        }
+        break servers;
     };
     choose_node_id(&servers.numbers, given);
     given.join = servers.addresses;
     Ok(())
 }
 
-async fn query_servers(server: &Address) -> Result<Servers, client::Error> {
-    let access = Access { timeout: Duration::from_secs(5), ..Access::default() };
-    let output = four_letter_command(server, &access, "srvr").await?;
+async fn wait_for_servers(
+    ensemble: &Ensemble,
+    login: Option<&Account>,
+    deadline: Instant,
+) -> Result<Servers, String> {
+    let login =
+        login.cloned().map(|Account { name, password }| ZooKeeperLogin { by_sasl: true, name, password });
+    let access = Access { timeout: REQUEST_TIMEOUT, login, tls: None };
+    loop {
+        let mut last_error = String::new();
+        let mut found = None;
+        for server in &ensemble.servers {
+            match query_servers(server, &access).await {
+                Err(error) if error.is_retriable() => last_error = error.to_string(),
+                response => found = found.or(Some(response)),
+            }
+        }
+        match found {
+            Some(response) => return response.map_err(|error| format!("{VARIABLE}: {error}")),
+            None if Instant::now() >= deadline => {
+                return Err(format!("{VARIABLE}: after {TIMEOUT:?}, {last_error}"));
+            }
+            None => tokio::time::sleep(PAUSE).await,
+        }
+    }
+}
+
+/// Finds out whether the quorum ports accept this node without a login, or else with it.
+async fn quorum_security(ports: &[Address], login: Option<&Account>) -> Result<Secured, CallError> {
+    let attempt = async |login: Option<&Account>| {
+        let mechanism = Mechanism::Scram(ScramMechanism::Sha256);
+        let sasl = login.cloned().map(|Account { name, password }| NodeLogin { mechanism, name, password });
+        // The node has no ID yet.
+        let transport = Tcp::new(TcpOptions { login: sasl, ..TcpOptions::new(-1, Handle::current()) });
+        let mut result = Ok(());
+        for port in ports {
+            let request = Request::DescribeQuorum(DescribeQuorumRequest::default());
+            result = transport.call(port, Lane::Quorum, 0, request, REQUEST_TIMEOUT).await.map(drop);
+            if result.is_ok() {
+                break;
+            }
+        }
+        result.map(|()| Secured::for_joining(login))
+    };
+    match attempt(None).await {
+        Err(_) if login.is_some() => attempt(login).await,
+        result => result,
+    }
+}
+
+async fn query_servers(server: &Address, access: &Access<ZooKeeperLogin>) -> Result<Servers, client::Error> {
+    let output = four_letter_command(server, access, "srvr").await?;
     let not_yet =
         || client::Error::Lost { to: server.clone(), reason: "it is not serving requests yet".to_owned() };
     let version = output.lines().find(|line| line.starts_with("Zookeeper version")).ok_or_else(not_yet)?;
@@ -80,7 +170,7 @@ async fn query_servers(server: &Address) -> Result<Servers, client::Error> {
     }
     let is = |mode: &str| output.lines().any(|line| line.strip_prefix("Mode: ") == Some(mode));
     let alone = Ensemble { servers: vec![server.clone()], chroot: String::new() };
-    let mut session = ZooKeeper::connect(&alone, &access).await?;
+    let mut session = ZooKeeper::connect(&alone, access).await?;
     // A standalone server has no server entries, and may not allow reading them.
     let lines = if is("standalone") { Ok(String::new()) } else { members(&mut session, is("leader")).await };
     let number = session.server_id();

@@ -1,9 +1,10 @@
-//! The variables `KAFKA_*` of apache/kafka and confluentinc/cp-kafka.
+//! The variables `KAFKA_*` of apache/kafka and confluentinc/cp-kafka, and `KAFKA_CFG_*` of bitnami/kafka.
+use super::bitnami_kafka;
 use super::container::{Container, unescape};
+use crate::host;
 use crate::sources::{ConfigSources, Variable};
-use base::properties::{FILE_BYTES_MAX, text_of};
-use base::{Disk as _, SystemDisk};
-use std::path::Path;
+use client::zookeeper::Ensemble;
+use net::is_loopback;
 
 /// Where apache/kafka looks for a configuration file.
 const FILE: &str = "/mnt/shared/config/server.properties";
@@ -11,8 +12,8 @@ const FILE: &str = "/mnt/shared/config/server.properties";
 const SECRETS: &str = "/etc/kafka/secrets";
 /// The names and prefixes, after `KAFKA_`, of variables that configure Java or the image.
 const NO_KEYS: [&str; 5] = ["VERSION", "OPTS", "HOME", "DEBUG", "PORT"];
-const NO_KEYS_BEGIN: [&str; 6] =
-    ["HEAP_OPTS", "LOG4J_", "JMX_", "JVM_PERFORMANCE_OPTS", "GC_LOG_OPTS", "TOOLS_LOG4J_"];
+const NO_KEYS_BEGIN: [&str; 7] =
+    ["HEAP_OPTS", "REST_", "LOG4J_", "JMX_", "JVM_PERFORMANCE_OPTS", "GC_LOG_OPTS", "TOOLS_LOG4J_"];
 /// Variables that specify a key or trust store in the secrets directory.
 const STORES: [(&str, &str); 2] = [
     ("SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
@@ -25,44 +26,85 @@ const PASSWORDS: [(&str, &str); 3] = [
     ("SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
 ];
 
-/// Adds the settings from these variables. Returns false if nothing indicates a Kafka container.
-pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Result<bool, String> {
-    let before = given.variables.len();
-    let is_key =
-        |rest: &str| !NO_KEYS.contains(&rest) && !NO_KEYS_BEGIN.iter().any(|it| rest.starts_with(it));
-    for (name, rest, value) in container.all("KAFKA_").filter(|(_, rest, _)| is_key(rest)) {
+/// The variables that set keys, each also with its name after the prefix. Bitnami's `KAFKA_CFG_*` come last.
+fn variables<'a>(container: &'a Container<'_>) -> impl Iterator<Item = (&'a str, &'a str, &'a str)> {
+    let is_key = |(name, rest, _): &(&str, &str, &str)| {
+        !NO_KEYS.contains(rest)
+            && !NO_KEYS_BEGIN.iter().any(|it| rest.starts_with(it))
+            && !name.strip_prefix("KAFKA_").is_some_and(bitnami_kafka::is_own)
+    };
+    let usual = container.all("KAFKA_").filter(|(_, rest, _)| !rest.starts_with("CFG_"));
+    usual.chain(container.all("KAFKA_CFG_")).filter(is_key)
+}
+
+/// The mounted configuration file.
+fn file(container: &Container<'_>) -> Option<String> {
+    let of_apache = container.has(FILE).then(|| FILE.to_owned());
+    of_apache.or_else(|| bitnami_kafka::mounted(container, "server.properties"))
+}
+
+/// Whether the container has settings for Kafka.
+pub(super) fn is_configured(container: &Container<'_>) -> bool {
+    file(container).is_some() || variables(container).next().is_some()
+}
+
+/// Whether the container's ZooKeeper is on another host.
+pub(super) fn has_remote_zookeeper(container: &Container<'_>) -> bool {
+    let connect = variables(container).filter(|(_, rest, _)| *rest == "ZOOKEEPER_CONNECT").last();
+    let servers = connect.and_then(|(.., value)| Ensemble::parse(value).ok()).map(|it| it.servers);
+    let is_local = |host: &str| is_loopback(host) || host::is_own_name(host) || host::has_address(host);
+    servers.is_some_and(|servers| servers.iter().all(|server| !is_local(&server.host)))
+}
+
+/// Adds the settings from these variables.
+pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Result<(), String> {
+    let renamed: &[_] = if bitnami_kafka::is_indicated(container) { &bitnami_kafka::RENAMED } else { &[] };
+    for (name, rest, value) in variables(container) {
         let among =
             |table: &[(&str, &'static str)]| table.iter().find(|(it, _)| *it == rest).map(|(_, key)| *key);
-        let secret = container.path(&format!("{SECRETS}/{value}"));
-        given.variables.push(match (among(&STORES), among(&PASSWORDS)) {
-            (Some(key), _) => Variable::new(name, key, &secret),
-            (_, Some(key)) => {
-                let text =
-                    SystemDisk.read_file(Path::new(&secret), FILE_BYTES_MAX).and_then(|it| Ok(text_of(&it)?));
-                let text = text.map_err(|error| format!("{name}: {secret} cannot be read: {error}"))?;
-                Variable::new(name, key, text.trim_end_matches(['\r', '\n']))
+        let secret = format!("{SECRETS}/{value}");
+        let variable = match (among(&STORES), among(&PASSWORDS), among(renamed)) {
+            (Some(key), ..) => Variable::new(name, key, &container.path(&secret)),
+            (_, Some(key), _) => Variable::new(
+                name,
+                key,
+                &container.text(&secret).map_err(|error| format!("{name}: {error}"))?,
+            ),
+            (.., Some(key)) => Variable::new(name, key, value),
+            // Bitnami's image keeps the underscore in the names of these listeners.
+            _ if name.starts_with("KAFKA_CFG_LISTENER_NAME_") => {
+                let rest = rest.replace("NAME_SASL_SSL", "NAME_SASL__SSL");
+                Variable::new(
+                    name,
+                    &key_of(&rest.replace("NAME_SASL_PLAINTEXT", "NAME_SASL__PLAINTEXT")),
+                    value,
+                )
             }
             _ => Variable::new(name, &key_of(rest), value),
-        });
+        };
+        given.variables.retain(|earlier| earlier.key != variable.key);
+        given.variables.push(variable);
     }
-    let has_file = container.has(FILE);
-    if has_file {
-        given.files.push(container.path(FILE).into());
-    }
-    if let Some(advertised) = container.get("KAFKA_ADVERTISED_LISTENERS") {
+    given.files.extend(file(container).map(|file| container.path(&file).into()));
+    if let Some(advertised) = given.value("advertised.listeners") {
         // An invalid escape is reported for the variable itself.
-        let advertised = &unescape(advertised).unwrap_or_default();
-        given.defaults.push(("listeners".to_owned(), on_every_address(advertised)));
+        let advertised = unescape(advertised).unwrap_or_default();
+        // Bitnami's image keeps the default listener, whichever port is published for it.
+        let is_default = container.get("KAFKA_CFG_ADVERTISED_LISTENERS").is_some()
+            && advertised.starts_with("PLAINTEXT:")
+            && !advertised.contains(',');
+        let listeners =
+            if is_default { "PLAINTEXT://:9092".to_owned() } else { on_every_address(&advertised) };
+        given.set_default("listeners", &listeners);
     }
-    let roles = container.get("KAFKA_PROCESS_ROLES");
-    given.is_no_broker = roles.is_some_and(|roles| !roles.contains("broker"));
-    Ok(has_file || given.variables.len() > before)
+    given.is_no_broker = given.value("process.roles").is_some_and(|roles| !roles.contains("broker"));
+    Ok(())
 }
 
 /// Whether any variable concerns authentication, TLS or ACLs. A mounted configuration file is assumed to, without being read.
 pub(super) fn may_be_secured(container: &Container<'_>) -> bool {
     let mentions_security = |text: &str| ["SASL", "SSL", "AUTHORIZER"].iter().any(|word| text.contains(word));
-    container.has(FILE)
+    file(container).is_some()
         || container.all("KAFKA_").any(|(name, _, value)| mentions_security(name) || mentions_security(value))
 }
 

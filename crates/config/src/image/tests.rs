@@ -176,8 +176,8 @@ fn values_have_the_escapes_of_a_properties_file() {
 
 #[test]
 fn an_unknown_security_variable_stops_the_start() {
-    let refused = "ZOO_ENABLE_AUTH=yes ZOO_SERVER_USERS=ann ZOO_SERVER_PASSWORDS=hidden ZOO_TLS_CLIENT_ENABLE=true \
-        KAFKA_CFG_AUTHORIZER_CLASS_NAME=x KAFKA_CFG_LISTENERS=SASL_SSL://:1 KAFKA_SSL_CLIENTAUTH=required";
+    let refused = "ZOO_AUTH_ENABLED=yes ZOO_USERS=ann ZOO_PASSWORDS=hidden ZOO_TLS_ENABLE=true \
+        KAFKA_CFG_AUTHORIZER_CLASS=x KAFKA_CFG_CLIENT_LISTENERS=SASL_SSL://:1 KAFKA_SSL_CLIENTAUTH=required";
     for files in [&[][..], &[("conf/zoo.cfg", "clientPort=1")]] {
         let (_root, read) = reading(files, refused);
         let errors =
@@ -185,7 +185,7 @@ fn an_unknown_security_variable_stops_the_start() {
         assert_eq!(errors.len(), refused.split_whitespace().count(), "{errors:?}");
         assert!(!format!("{errors:?}").contains("hidden"));
     }
-    let harmless = "ZOO_ENABLE_AUTH=no ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl KAFKA_CONFLUENT_METRICS_REPORTER_SASL_MECHANISM=PLAIN";
+    let harmless = "ZOO_AUTH_ENABLED=no ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl KAFKA_CONFLUENT_METRICS_REPORTER_SASL_MECHANISM=PLAIN";
     assert_eq!(node(&[], harmless).1.warnings.len(), 3);
     assert!(
         node(&[], "KAFKA_MY_PASSWORD=a KAFKA_SSL_KEY_PASSWORD=${env:KAFKA_MY_PASSWORD}")
@@ -193,7 +193,6 @@ fn an_unknown_security_variable_stops_the_start() {
             .warnings
             .is_empty()
     );
-    assert!(reading(&[], "ZOO_SERVERS=a:2888:3888::1").1.expect_err("it is refused").contains("Bitnami"));
 }
 
 #[test]
@@ -261,4 +260,149 @@ fn data_in_two_default_directories_stops_the_start_unless_one_is_configured() {
         "{error}"
     );
     assert_eq!((check("log.dirs=/d", ""), check("", "KAFKA_LOG_DIRS=/d")), (Ok(()), Ok(())));
+}
+
+const BITNAMI_SASL: &str = "KAFKA_CFG_LISTENERS=INTERNAL://:9092,SASL_PLAINTEXT://:9094 \
+    KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=INTERNAL:SASL_PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT";
+
+#[test]
+fn bitnamis_kafka_variables_become_keys_and_its_volume_is_used() {
+    let variables = "KAFKA_NUM_PARTITIONS=2 KAFKA_CFG_NUM_PARTITIONS=3 KAFKA_ENABLE_KRAFT=yes KAFKA_KRAFT_CLUSTER_ID=abc \
+        KAFKA_CFG_ADVERTISED_LISTENERS=PLAINTEXT://localhost:29092 ALLOW_ANONYMOUS_LOGIN=yes KAFKA_MAX_MESSAGE_BYTES=7";
+    let (root, config) = node(&[("bitnami/x", "")], variables);
+    assert_eq!((config.broker.topics.partitions, &*listeners(&config)), (3, "PLAINTEXT://:9092"));
+    assert_eq!(config.broker.file_value("message.max.bytes"), Some("7"));
+    assert_eq!(config.log_dirs, [root.path().join("bitnami/kafka/data")]);
+    assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+    assert_eq!(reading(&[], variables).1.expect("it is read").cluster_id.as_deref(), Some("abc"));
+    let file = ("bitnami/kafka/config/server.properties", "num.partitions=4");
+    assert_eq!(node(&[file], "").1.broker.topics.partitions, 4);
+    let quorum = "KAFKA_CFG_NODE_ID=1 KAFKA_CFG_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093 \
+        KAFKA_INITIAL_CONTROLLERS=1@a:9093:x,2@b:9093:y";
+    assert_eq!(node(&[], quorum).1.cluster.voters.len(), 2);
+}
+
+#[test]
+fn bitnamis_default_password_is_only_for_clients_of_a_file_without_other_users() {
+    let users = |more: &str| {
+        let read = reading(&[("pw", "b\n")], &format!("{BITNAMI_SASL} {more}")).1?;
+        Ok::<Vec<_>, String>(
+            read.scram_users
+                .iter()
+                .step_by(2)
+                .map(|(_, it)| format!("{}:{}", it.name, it.password.expose()))
+                .collect(),
+        )
+    };
+    assert_eq!(users(""), Ok(vec!["user:bitnami".to_owned()]));
+    assert_eq!(users("KAFKA_CLIENT_USERS=a KAFKA_CLIENT_PASSWORDS_FILE=/pw"), Ok(vec!["a:b".to_owned()]));
+    for own in ["KAFKA_OPTS=-Djava.security.auth.login.config=/j", "KAFKA_CFG_SASL_JAAS_CONFIG=x"] {
+        assert_eq!(users(own), Ok(Vec::new()));
+    }
+    for (more, named) in [
+        ("KAFKA_CFG_ZOOKEEPER_CONNECT=zookeeper:2181", "KAFKA_INTER_BROKER_PASSWORD"),
+        ("KAFKA_CLIENT_USERS=a,b KAFKA_CLIENT_PASSWORDS=c", "KAFKA_CLIENT_PASSWORDS"),
+    ] {
+        assert!(users(more).is_err_and(|error| error.contains(named)), "{more}");
+    }
+    let stray = "ALLOW_PLAINTEXT_LISTENER=yes KAFKA_LISTENERS=SASL_PLAINTEXT://:9092";
+    assert!(reading(&[], stray).1.expect("it is read").scram_users.is_empty());
+    let config =
+        node(&[], &format!("{BITNAMI_SASL} KAFKA_CFG_LISTENER_NAME_SASL_PLAINTEXT_MAX_CONNECTIONS=5")).1;
+    assert_eq!(config.broker.file_value("listener.name.sasl_plaintext.max.connections"), Some("5"));
+    assert!(kafka_login(&config, "INTERNAL").is_err(), "the nodes have no account");
+}
+
+fn kafka_login(config: &NodeConfig, listener: &str) -> Result<Option<String>, ::kafka::LoginsError> {
+    Ok(::kafka::node_login(&config.broker, None, listener)?.map(|login| login.name))
+}
+
+#[test]
+fn bitnamis_certificates_are_found_and_clients_need_one_by_default() {
+    let tls = "KAFKA_CFG_LISTENERS=SSL://:9092 KAFKA_CFG_INTER_BROKER_LISTENER_NAME=SSL KAFKA_CERTIFICATE_PASSWORD=p";
+    let given = |names: &[&str], more: &str| {
+        let paths: Vec<_> =
+            names.iter().map(|name| format!("opt/bitnami/kafka/config/certs/kafka.{name}")).collect();
+        let files: Vec<_> = paths.iter().map(|path| (path.as_str(), "text")).collect();
+        reading(&files, &format!("{tls} {more}")).1.map(|read| read.given)
+    };
+    let jks = given(&["keystore.jks", "truststore.jks"], "").expect("it is read");
+    assert!(jks.value("ssl.truststore.location").is_some_and(|it| it.ends_with("kafka.truststore.jks")));
+    assert_eq!(
+        (jks.value("ssl.keystore.password"), jks.value("ssl.client.auth")),
+        (Some("p"), Some("required"))
+    );
+    let pem = given(&["keystore.pem", "keystore.key"], "KAFKA_TLS_CLIENT_AUTH=none").expect("it is read");
+    assert_eq!((pem.value("ssl.keystore.key"), pem.value("ssl.client.auth")), (Some("text"), Some("none")));
+    assert!(given(&[], "").is_err_and(|error| error.contains("kafka.keystore.jks")));
+}
+
+#[test]
+fn bitnamis_zookeeper_variables_become_keys() {
+    let (root, config) = node(&[("bitnami/x", "")], "ALLOW_ANONYMOUS_LOGIN=yes");
+    assert_eq!(
+        (config.frontends.kafka, &config.znodes_dir),
+        (PortSetting::Closed, &root.path().join("bitnami/zookeeper/data"))
+    );
+    for (servers, id) in [("a:2888:3888,b:2888:3888", 2), ("a:2888:3888::5~b:2888:3888::7", 7)] {
+        let more = "ZOO_PORT_NUMBER=2182 ZOO_ENABLE_ADMIN_SERVER=no ZOO_AUTOPURGE_RETAIN_COUNT=5 ZOO_HEAP_SIZE=1 \
+            ZOO_RECONFIG_ENABLED=no ZOO_CFG_maxCnxns=9 ZOO_ENABLE_AUTH=no";
+        let config = node(&[], &format!("ZOO_SERVERS={servers} ZOO_SERVER_ID={id} {more}")).1;
+        assert_eq!(
+            (config.node_id, config.cluster.host(), config.zookeeper.client_port),
+            (id, Some("b"), 2182)
+        );
+        assert!(config.admin.is_empty() && config.warnings.is_empty(), "{:?}", config.warnings);
+    }
+    for refused in ["ALLOW_ANONYMOUS_LOGIN=no", "ZOO_ENABLE_AUTH=yes", "ZOO_ENABLE_QUORUM_AUTH=yes"] {
+        assert!(reading(&[], refused).1.is_err(), "{refused}");
+    }
+}
+
+#[test]
+fn bitnamis_zookeeper_security_applies_also_with_a_zoo_cfg() {
+    let variables = "ZOO_ENABLE_AUTH=yes ZOO_SERVER_USERS=a,b ZOO_SERVER_PASSWORDS=c,d\"";
+    for files in [&[][..], &[("opt/bitnami/zookeeper/conf/zoo.cfg", "clientPort=1")]] {
+        let config = node(files, variables).1;
+        assert_eq!(config.zookeeper.required_schemes, ["sasl"]);
+        assert!(listeners(&config).ends_with("CONTROLLER://localhost:2888"), "{}", listeners(&config));
+        assert!(config.zookeeper.logins.expect("users").fit("b", "d\""));
+        let tls = "ZOO_TLS_CLIENT_ENABLE=true ZOO_TLS_CLIENT_KEYSTORE_FILE=/k ZOO_TLS_CLIENT_AUTH=none";
+        let given = reading(files, tls).1.expect("it is read").given;
+        let values =
+            ["secureClientPort", "ssl.keyStore.location", "ssl.clientAuth"].map(|key| given.value(key));
+        assert_eq!(values, ["3181", "/k", "none"].map(Some));
+    }
+}
+
+#[test]
+fn variables_for_a_brokers_zookeeper_client_do_not_make_it_a_server() {
+    let read = reading(&[], "KAFKA_ZOOKEEPER_CONNECT=192.0.2.1:2181 ZOOKEEPER_SASL_ENABLED=false").1;
+    assert_eq!(read.expect("it is read").outside.as_deref(), Some("192.0.2.1:2181"));
+    for tls in ["KAFKA_ZOOKEEPER_PROTOCOL=SASL_SSL", "KAFKA_ZOOKEEPER_SSL_CLIENT_ENABLE=true"] {
+        let read = reading(&[], &format!("KAFKA_ZOOKEEPER_CONNECT=192.0.2.1:2181 {tls}")).1;
+        assert!(read.is_err_and(|error| error.contains("TLS")), "{tls}");
+    }
+}
+
+#[test]
+fn a_broker_with_tls_between_brokers_joins_a_plaintext_quorum_port() {
+    let variables =
+        "KAFKA_NODE_ID=1 KAFKA_ADVERTISED_LISTENERS=SSL://k:9093 KAFKA_SECURITY_INTER_BROKER_PROTOCOL=SSL";
+    let mut given = reading(&[], variables).1.expect("it is read").given;
+    given.join = vec![net::parse_address("192.0.2.1:2888").expect("an address")];
+    given.join_security = Some(crate::quorum::Secured::for_joining(None));
+    let broker = load_given(&base::SystemDisk, &given).expect("a configuration").broker;
+    let protocol = broker.listener_protocol(&broker.controller_listener_names[0]);
+    assert_eq!((protocol, broker.listeners.len()), (Some(settings::SecurityProtocol::Plaintext), 1));
+}
+
+#[test]
+fn the_scram_users_of_a_start_script_are_read() {
+    let users = |text| reading(&[("etc/kafka/scram-users", text)], "").1.map(|read| read.scram_users);
+    let [(mechanism, user)] = &users("SCRAM-SHA-512\tann\ta b\n").expect("it is read")[..] else {
+        panic!("one user")
+    };
+    assert_eq!((mechanism.name(), &*user.name, user.password.expose()), ("SCRAM-SHA-512", "ann", "a b"));
+    assert!(users("PLAIN\tann\thidden").is_err_and(|error| !error.contains("hidden")));
 }
