@@ -55,10 +55,10 @@ class Compose:
         run("nsenter", "--net", "--target", network, "ip", *command.split())
 
     def up(self, name: str, variables: Mapping[str, object], volumes: Sequence[str] = (), command: Sequence[str] = (),
-           user: int = 0) -> None:
+           user: int = 0, writable: bool = False) -> None:
         """Starts a service. Its volumes are subdirectories of `name`, and remain when it is stopped."""
         config = json.loads((self._bundle / "config.json").read_text(encoding="utf-8"))
-        config["root"] = {"path": str(self._bundle / "rootfs"), "readonly": True}
+        config["root"] = {"path": str(self._bundle / "rootfs"), "readonly": not writable}
         config["hostname"] = name.partition(".")[0]
         process = config["process"]
         process.update(terminal=False, args=list(command) or process["args"], user={"uid": user, "gid": user}, rlimits=[])
@@ -81,7 +81,7 @@ class Compose:
         # The mount points of one service must not show in another.
         own_root = self.folder / name / "rootfs"
         if not own_root.exists():
-            run("cp", "--archive", "--link", self._bundle / "rootfs", own_root)
+            run("cp", "--archive", "--reflink=auto" if writable else "--link", self._bundle / "rootfs", own_root)
         config["root"]["path"] = str(own_root)
         (self.folder / name / "config.json").write_text(json.dumps(config), encoding="utf-8")
         with open(self.folder / name / "log", "ab") as log:
@@ -99,14 +99,30 @@ class Compose:
         """What a service has printed."""
         return (self.folder / name / "log").read_text(encoding="utf-8")
 
+    def _exec(self, name: str, command: str) -> subprocess.CompletedProcess[str]:
+        line = self._runc("exec", self._id(name), "/bin/sh", "-c", command)
+        return subprocess.run(line, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+
+    def once(self, name: str, command: str) -> str:
+        """The output of a shell command that must succeed at its first attempt."""
+        self.healthy(name, "true")
+        done = self._exec(name, command)
+        assert done.returncode == 0, (command, done.stdout, done.stderr)
+        return done.stdout
+
+    def exit_code(self, name: str) -> int:
+        """Waits until a service ends by itself."""
+        code = self._running[name].wait(SECONDS)
+        del self._running[name]
+        return code
+
     def healthy(self, name: str, check: str) -> str:
         """Waits until a health check of the kind CMD-SHELL passes; gives what it has printed."""
         tries: list[subprocess.CompletedProcess[str]] = []
 
         def passes() -> bool:
             assert self._running[name].poll() is None, self.log(name)
-            line = self._runc("exec", self._id(name), "/bin/sh", "-c", check)
-            tries.append(subprocess.run(line, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False))
+            tries.append(self._exec(name, check))
             return tries[-1].returncode == 0
 
         try:
@@ -118,7 +134,7 @@ class Compose:
     def stop(self, name: str) -> int:
         """SIGTERM; gives the exit code."""
         run(*self._runc("kill", self._id(name), "TERM"))
-        return self._running.pop(name).wait(SECONDS)
+        return self.exit_code(name)
 
     def __enter__(self) -> "Compose":
         """Leaving the block ends all containers."""

@@ -1,10 +1,15 @@
-"""The services of compose files for apache/kafka, confluentinc/cp-kafka and zookeeper, with our image in their place."""
+"""The services of compose files for the images of Apache, Confluent and Bitnami, with our image in their place."""
 
 import base64
 import hashlib
+from pathlib import Path
 
 import pytest
-from packages.compose import Compose
+from packages import tool_scripts
+from packages.compose import Compose, unpack
+from packages.tools import XTASK, needs, run
+
+from harness.paths import server_binary
 
 from harness.waiting import wait_until
 
@@ -15,7 +20,7 @@ def test_without_variables_both_protocols_are_served_and_the_node_is_not_root(bu
     with Compose(bundle, ["broker"]) as compose:
         compose.up("broker", {})
         for check in (
-            "/opt/kafka/bin/kafka-topics.sh --bootstrap-server localhost:9092 --list | grep -x __znodes",
+            "/opt/kafka/bin/kafka-topics.sh --bootstrap-server localhost:9092 --list --topic __znodes | grep -x __znodes",
             "kafka-broker-api-versions.sh --bootstrap-server=localhost:9092", "nc -z localhost 9092",
             "nc -vz -w 2 localhost 2181 && ! nc -z localhost 1",
             "bash -c '</dev/tcp/localhost/9092'", "zkServer.sh status | grep standalone", "zkCli.sh ls /",
@@ -118,3 +123,89 @@ def test_controllers_apart_from_brokers(bundle):
         output = compose.healthy("broker", "kafka-cluster.sh cluster-id --bootstrap-server localhost:9092")
         assert output == f"Cluster ID: {common['CLUSTER_ID']}\n"
         assert compose.healthy("broker", "zoolog write t x >&2 && zoolog read t && zoolog ls /brokers/ids") == "x\n4\n"
+
+
+def test_the_lines_of_init_scripts_work_with_the_programs_of_the_image(bundle):
+    with Compose(bundle, ["broker"]) as compose:
+        compose.up("broker", {**tool_scripts.BROKER, "B": "localhost:9092", "Z": "localhost:2181"})
+        compose.healthy("broker", "zoolog status")
+        tool_scripts.check(lambda line: compose.once("broker", line))
+        for line in (
+            "/bin/kafka-topics --list && /opt/bitnami/kafka/bin/kafka-topics.sh --list", "timeout 5 nc -z localhost 9092",
+            "env A=b nc -z localhost 9092 && /usr/bin/env bash -c true", "timeout 5 sh -c 'nc -z localhost 9092'",
+            "kafka-reassign-partitions.sh --list 2>&1 | grep 'zoolog partition'",
+        ):
+            compose.once("broker", line)
+
+
+def test_zoolog_finds_the_sql_binary_of_the_image(tmp_path):
+    needs("buildah", "umoci", "runc", "ip", "busybox", "bash-static", root=True)
+    # Building the real one takes longer than this suite.
+    sql = tmp_path / "zoolog-sql"
+    sql.write_text('#!/bin/sh\necho "$0"\n')
+    archive = run(*XTASK, "package", "image", "--binary", server_binary(), f"--sql={sql}", "--into", tmp_path).splitlines()[-1]
+    with Compose(unpack(Path(archive), tmp_path), ["client"]) as compose:
+        compose.up("client", {}, command=["sleep", "900"])
+        assert compose.once("client", "zoolog sql 'SELECT 1'") == "/usr/bin/zoolog-sql\n"
+
+
+def test_a_broker_with_one_sasl_listener_and_its_init_service(bundle):
+    login = "org.apache.kafka.common.security.plain.PlainLoginModule required username=ann password=secret"
+    start = f"echo 'KafkaServer {{ {login} user_ann=secret; }};' > /tmp/jaas.conf && exec /etc/confluent/docker/run"
+    client = rf"printf 'security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={login};' > /tmp/client"
+    with Compose(bundle, ["zookeeper", "kafka", "init"]) as compose:
+        compose.up("zookeeper", {"ZOOKEEPER_CLIENT_PORT": 2181})
+        compose.up("kafka", {
+            "KAFKA_ZOOKEEPER_CONNECT": "zookeeper:2181", "KAFKA_ADVERTISED_LISTENERS": "SASL_PLAINTEXT://kafka:9093",
+            "KAFKA_SECURITY_INTER_BROKER_PROTOCOL": "SASL_PLAINTEXT", "KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "PLAIN",
+            "KAFKA_SASL_ENABLED_MECHANISMS": "PLAIN", "KAFKA_OPTS": "-Djava.security.auth.login.config=/tmp/jaas.conf",
+            "ZOOKEEPER_SASL_ENABLED": "false"}, command=["sh", "-c", start])
+        compose.up("init", {}, command=["sleep", "900"])
+        create = "kafka-topics --bootstrap-server kafka:9093 --command-config /tmp/client --create --topic t"
+        assert compose.once("init", f"{client} && {create}") == "Created topic t.\n"
+
+
+def test_a_start_script_creates_scram_users_before_the_broker(bundle):
+    start = ("kafka-configs --zookeeper zookeeper:2181 --alter --entity-type users --entity-name ann"
+             " --add-config 'SCRAM-SHA-256=[password=a],SCRAM-SHA-512=[password=b]'"
+             " && kafka-storage format -t x --add-scram 'SCRAM-SHA-256=[name=bob,password=c]' && exec /entrypoint.sh /run.sh")
+    with Compose(bundle, ["kafka"]) as compose:
+        compose.up("kafka", {
+            "KAFKA_LISTENERS": "SASL_PLAINTEXT://:9092", "KAFKA_SECURITY_INTER_BROKER_PROTOCOL": "SASL_PLAINTEXT",
+            "KAFKA_SASL_ENABLED_MECHANISMS": "SCRAM-SHA-256,SCRAM-SHA-512",
+            "KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL": "SCRAM-SHA-256"}, command=["sh", "-c", start], writable=True)
+        for user, bits, password in [("ann", 256, "a"), ("ann", 512, "b"), ("bob", 256, "c")]:
+            compose.healthy("kafka", f"ZOOLOG_PASSWORD={password} zoolog topic list --user {user} --mechanism SCRAM-SHA-{bits}")
+
+
+def test_bitnamis_ensemble_and_broker_keep_their_data_in_their_volumes(bundle):
+    names = ["zoo1", "zoo2", "zoo3"]
+    with Compose(bundle, [*names, "kafka"]) as compose:
+        for number, name in enumerate(names, 1):
+            compose.up(name, {"ALLOW_ANONYMOUS_LOGIN": "yes", "ZOO_SERVER_ID": number,
+                              "ZOO_SERVERS": ",".join(f"{it}:2888:3888" for it in names)}, ["/bitnami"])
+        scripts = compose.folder / "kafka/docker-entrypoint-initdb.d"
+        scripts.mkdir(parents=True)
+        (scripts / "topics.sh").write_text("kafka-topics.sh --bootstrap-server localhost:9092 --create --topic t &\n")
+        compose.up("kafka", {"KAFKA_CFG_ZOOKEEPER_CONNECT": "zoo1:2181,zoo2:2181", "ALLOW_PLAINTEXT_LISTENER": "yes",
+                             "KAFKA_BROKER_ID_COMMAND": "echo 7"}, ["/bitnami/kafka", "/docker-entrypoint-initdb.d"],
+                   ["/opt/bitnami/scripts/kafka/entrypoint.sh", "/opt/bitnami/scripts/kafka/run.sh"])
+        for name in names:
+            compose.healthy(name, "/opt/bitnami/scripts/zookeeper/healthcheck.sh && test -d /bitnami/zookeeper/data/__znodes-0")
+        assert compose.healthy("kafka", "test -d /bitnami/kafka/data/t-0 && zoolog ls /brokers/ids --zk zoo3") == "7\n"
+
+
+@pytest.mark.parametrize("users", ["kafka", "kafka,other"])
+def test_a_broker_joins_an_authenticating_zookeeper_only_as_its_sole_user(bundle, users):
+    with Compose(bundle, ["zookeeper", "kafka"]) as compose:
+        compose.up("zookeeper", {"ZOO_ENABLE_AUTH": "yes", "ZOO_SERVER_USERS": users, "ZOO_SERVER_PASSWORDS": users.upper(),
+                                 "ZOO_CLIENT_USER": "kafka", "ZOO_CLIENT_PASSWORD": "KAFKA"})
+        compose.healthy("zookeeper", "zkServer.sh status && zkCli.sh ls / && ! zoolog ls /")
+        broker = {"KAFKA_CFG_ZOOKEEPER_CONNECT": "zookeeper:2181", "KAFKA_ZOOKEEPER_USER": "kafka", "KAFKA_ZOOKEEPER_PASSWORD": "KAFKA"}
+        compose.up("kafka", broker)
+        assert compose.exit_code("kafka") == 1 and "does not accept this broker" in compose.log("kafka")
+        compose.up("kafka", {**broker, "KAFKA_ZOOKEEPER_PROTOCOL": "SASL"})
+        if users == "kafka":
+            assert compose.healthy("kafka", "zoolog write t x >&2 && zoolog read t") == "x\n"
+        else:
+            assert compose.exit_code("kafka") == 1 and compose.log("kafka").count("does not accept this broker") == 2
