@@ -195,13 +195,28 @@ def test_bitnamis_ensemble_and_broker_keep_their_data_in_their_volumes(bundle):
         assert compose.healthy("kafka", "test -d /bitnami/kafka/data/t-0 && zoolog ls /brokers/ids --zk zoo3") == "7\n"
 
 
+def test_bitnamis_certificates_secure_a_listener(bundle):
+    with Compose(bundle, ["kafka"]) as compose:
+        certs = compose.folder / "kafka/bitnami/kafka/config/certs"
+        certs.mkdir(parents=True)
+        run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=kafka", "-addext",
+            "subjectAltName=DNS:kafka", "-keyout", certs / "kafka.keystore.key", "-out", certs / "kafka.keystore.pem")
+        (certs / "kafka.truststore.pem").write_bytes((certs / "kafka.keystore.pem").read_bytes())
+        compose.up("kafka", {"KAFKA_CFG_LISTENERS": "INTERNAL://kafka:9092", "KAFKA_TLS_TYPE": "PEM",
+                             "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP": "INTERNAL:SSL"}, ["/bitnami"])
+        client = "cd /bitnami/kafka/config/certs && zoolog topic list -b kafka:9092 --ca kafka.truststore.pem"
+        compose.healthy("kafka", f"{client} --cert kafka.keystore.pem --cert-key kafka.keystore.key")
+        compose.once("kafka", f"! ({client})")
+
+
 @pytest.mark.parametrize("users", ["kafka", "kafka,other"])
 def test_a_broker_joins_an_authenticating_zookeeper_only_as_its_sole_user(bundle, users):
     with Compose(bundle, ["zookeeper", "kafka"]) as compose:
         compose.up("zookeeper", {"ZOO_ENABLE_AUTH": "yes", "ZOO_SERVER_USERS": users, "ZOO_SERVER_PASSWORDS": users.upper(),
                                  "ZOO_CLIENT_USER": "kafka", "ZOO_CLIENT_PASSWORD": "KAFKA"})
         compose.healthy("zookeeper", "zkServer.sh status && zkCli.sh ls / && ! zoolog ls /")
-        broker = {"KAFKA_CFG_ZOOKEEPER_CONNECT": "zookeeper:2181", "KAFKA_ZOOKEEPER_USER": "kafka", "KAFKA_ZOOKEEPER_PASSWORD": "KAFKA"}
+        broker = {"KAFKA_CFG_ZOOKEEPER_CONNECT": "zookeeper:2181", "KAFKA_ZOOKEEPER_USER": "kafka",
+                  "KAFKA_ZOOKEEPER_PASSWORD": "KAFKA"}
         compose.up("kafka", broker)
         assert compose.exit_code("kafka") == 1 and "does not accept this broker" in compose.log("kafka")
         compose.up("kafka", {**broker, "KAFKA_ZOOKEEPER_PROTOCOL": "SASL"})

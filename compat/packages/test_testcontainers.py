@@ -27,7 +27,7 @@ ZOOKEEPER = [
     "zookeeper-server-start zookeeper.properties &", "export KAFKA_ZOOKEEPER_CONNECT=localhost:2181"]
 FORMAT = [
     f"sed -i /KAFKA_ZOOKEEPER_CONNECT/d {DOCKER}/configure",
-    f"echo 'kafka-storage format --ignore-formatted -t \"$(kafka-storage random-uuid)\" -c kafka.properties' >> {DOCKER}/configure"]
+    f"echo 'kafka-storage format --ignore-formatted -t \"$(kafka-storage random-uuid)\" -c properties' >> {DOCKER}/configure"]
 NO_CHECKS = f"echo > {DOCKER}/ensure"
 STEPS = [f". {DOCKER}/bash-config", f"{DOCKER}/configure", f"{DOCKER}/launch"]
 RUNNING, STARTED = "Transitioning from RECOVERY to RUNNING", r"\[KafkaServer id=\d+\] started"
@@ -54,4 +54,5 @@ def test_the_start_script_of_a_module_starts_a_broker(bundle, module):
         wait_until(lambda: re.search(message, compose.log("broker")), SECONDS, message)
         assert "not found" not in compose.log("broker")
         compose.up("client", {}, command=["sleep", "900"])
-        assert compose.once("client", "zoolog write t x -b broker:9093 >&2 && zoolog read t --group g -n 1 -b broker:9093") == "x\n"
+        compose.once("client", "zoolog write t x -b broker:9093")
+        assert compose.once("client", "zoolog read t --group g -n 1 -b broker:9093") == "x\n"

@@ -18,7 +18,8 @@ SCRIPTS = ROOT / "packaging/image/bin"
 def variables(tmp_path):
     (tmp_path / "zoolog").symlink_to(server_binary())
     port = ports.block(2)
-    return environment({"PATH": f"{tmp_path}:{SCRIPTS}:{os.environ['PATH']}", "B": f"localhost:{port}", "Z": f"localhost:{port + 1}"})
+    path = f"{tmp_path}:{SCRIPTS}:{os.environ['PATH']}"
+    return environment({"PATH": path, "B": f"localhost:{port}", "Z": f"localhost:{port + 1}"})
 
 
 def broker(variables, directory):

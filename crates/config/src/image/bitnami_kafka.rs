@@ -71,9 +71,7 @@ pub(super) fn mounted(container: &Container<'_>, name: &str) -> Option<String> {
 /// Adds what Bitnami's start script derives from the variables. Returns the SCRAM users to create.
 pub(super) fn complete(container: &Container<'_>, given: &mut ConfigSources) -> Result<Vec<Account>, String> {
     complete_quorum(container, given);
-    if let Some(file) = mounted(container, "kafka_jaas.conf") {
-        given.set_default(JAAS_KEY, &container.path(&file));
-    }
+    resolve_files(container, given);
     let names = listener_names(given);
     if names.iter().any(|name| protocol(given, name).is_encrypted()) {
         add_certificates(container, given)?;
@@ -103,6 +101,23 @@ pub(super) fn complete(container: &Container<'_>, given: &mut ConfigSources) -> 
         }
     };
     add_accounts(container, given, &with_sasl, clients)
+}
+
+/// Bitnami's script copies the volume's configuration directory to the other one, and generates a JAAS file there.
+fn resolve_files(container: &Container<'_>, given: &mut ConfigSources) {
+    const JAAS_FILE: &str = "kafka_jaas.conf";
+    given.variables.retain_mut(|variable| {
+        let Some(name) = variable.value.strip_prefix(CONFIG_DIRS[1]).and_then(|it| it.strip_prefix('/'))
+        else {
+            return true;
+        };
+        let Some(file) = mounted(container, name) else { return name != JAAS_FILE };
+        variable.value = container.path(&file);
+        true
+    });
+    if let Some(file) = mounted(container, JAAS_FILE) {
+        given.set_default(JAAS_KEY, &container.path(&file));
+    }
 }
 
 fn complete_quorum(container: &Container<'_>, given: &mut ConfigSources) {

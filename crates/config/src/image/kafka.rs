@@ -1,6 +1,6 @@
 //! The variables `KAFKA_*` of apache/kafka and confluentinc/cp-kafka, and `KAFKA_CFG_*` of bitnami/kafka.
 use super::bitnami_kafka;
-use super::container::{Container, unescape};
+use super::container::{Container, items, unescape};
 use crate::host;
 use crate::sources::{ConfigSources, Variable};
 use client::zookeeper::Ensemble;
@@ -97,8 +97,29 @@ pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Resu
             if is_default { "PLAINTEXT://:9092".to_owned() } else { on_every_address(&advertised) };
         given.set_default("listeners", &listeners);
     }
+    adapt_common_values(given);
     given.is_no_broker = given.value("process.roles").is_some_and(|roles| !roles.contains("broker"));
     Ok(())
+}
+
+/// Handles two settings that are common in Compose files, and that a configuration file may not have.
+fn adapt_common_values(given: &mut ConfigSources) {
+    // A client's key, which Kafka ignores. It is still rejected if no listener has that protocol.
+    let lists =
+        ["listeners", "listener.security.protocol.map"].map(|key| given.value(key).unwrap_or_default());
+    let pairs = |list| items(list).filter_map(|item| item.split_once(':'));
+    let protocols: Vec<String> = pairs(lists[0])
+        .map(|(name, _)| {
+            pairs(lists[1]).find(|(it, _)| *it == name).map_or(name, |(_, protocol)| protocol).to_owned()
+        })
+        .collect();
+    given.variables.retain(|it| it.key != "security.protocol" || !protocols.contains(&it.value));
+    for variable in &mut given.variables {
+        // Its name in the images of Kafka 2.
+        if variable.value == "kafka.security.auth.SimpleAclAuthorizer" {
+            "kafka.security.authorizer.AclAuthorizer".clone_into(&mut variable.value);
+        }
+    }
 }
 
 /// Whether any variable concerns authentication, TLS or ACLs. A mounted configuration file is assumed to, without being read.

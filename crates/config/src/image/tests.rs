@@ -406,3 +406,36 @@ fn the_scram_users_of_a_start_script_are_read() {
     assert_eq!((mechanism.name(), &*user.name, user.password.expose()), ("SCRAM-SHA-512", "ann", "a b"));
     assert!(users("PLAIN\tann\thidden").is_err_and(|error| !error.contains("hidden")));
 }
+
+#[test]
+fn a_clients_protocol_is_accepted_only_if_a_listener_has_it() {
+    let loads = |protocol: &str| {
+        let variables = format!(
+            "KAFKA_SECURITY_PROTOCOL={protocol} KAFKA_LISTENERS=PLAINTEXT://:1,OUT://:2 \
+             KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=PLAINTEXT:PLAINTEXT,OUT:SASL_PLAINTEXT,SSL:SSL"
+        );
+        load_given(&base::SystemDisk, &reading(&[], &variables).1.expect("it is read").given).is_ok()
+    };
+    assert!(loads("SASL_PLAINTEXT") && !loads("SSL"));
+    assert!(
+        node(&[], "KAFKA_AUTHORIZER_CLASS_NAME=kafka.security.auth.SimpleAclAuthorizer")
+            .1
+            .broker
+            .access
+            .has_authorizer
+    );
+}
+
+#[test]
+fn files_that_bitnamis_script_copies_or_generates_need_not_exist() {
+    let options =
+        "KAFKA_CFG_NODE_ID=1 KAFKA_OPTS=-Djava.security.auth.login.config=/opt/bitnami/kafka/config";
+    let jaas = |name: &str| {
+        let (root, read) = reading(&[("bitnami/kafka/config/own.conf", "")], &format!("{options}/{name}"));
+        let given = read.expect("it is read").given;
+        given.value(crate::jaas::JAAS_KEY).map(|it| it.replace(&root.path().display().to_string(), ""))
+    };
+    assert_eq!(jaas("own.conf").as_deref(), Some("/bitnami/kafka/config/own.conf"));
+    assert_eq!(jaas("other.conf").as_deref(), Some("/opt/bitnami/kafka/config/other.conf"));
+    assert_eq!(jaas("kafka_jaas.conf"), None);
+}
