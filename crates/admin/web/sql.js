@@ -10,7 +10,7 @@ const ROWS_MAX = 1000;
 const DRAFT = "zoolog-sql";
 const STARTS = ["SHOW TOPICS", "SHOW JOBS", "SELECT * FROM __groups"];
 
-const newest = (topic) => `SELECT * FROM "${topic}" ORDER BY _timestamp DESC LIMIT 20`;
+const newest = (topic) => `SELECT * FROM "${topic.replaceAll('"', '""')}" ORDER BY _timestamp DESC LIMIT 20`;
 const text = (value, indent) => (typeof value === "string" ? value : JSON.stringify(value, null, indent));
 
 /** A button that leads to the newest records of a topic in the editor. */

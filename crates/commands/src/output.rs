@@ -69,7 +69,13 @@ impl Output {
             let lines: Result<Vec<_>, _> = rows.iter().map(|row| template.render(row)).collect();
             return lines.map_err(Failure::Usage)?.iter().try_for_each(|line| self.line(&[line]));
         }
-        serde_json::to_writer(&mut self.out, value).map_err(io::Error::from)?;
+        if self.is_terminal {
+            let escape =
+                |c: char| if is_unprintable(c) { format!("\\u{:04x}", u32::from(c)) } else { c.into() };
+            self.out.write_all(value.to_string().chars().map(escape).collect::<String>().as_bytes())?;
+        } else {
+            serde_json::to_writer(&mut self.out, value).map_err(io::Error::from)?;
+        }
         Ok(self.out.write_all(self.delimiter.as_bytes())?)
     }
 
@@ -118,9 +124,14 @@ pub(crate) fn put_bytes(object: &mut Value, name: &str, bytes: Option<&[u8]>) {
     }
 }
 
+/// Whether a character controls the terminal, or changes the direction of the text after it.
+fn is_unprintable(c: char) -> bool {
+    c.is_control() || matches!(c, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
 /// Bytes as text, with escapes such as `\x1b` for invalid UTF-8 and for control characters other than those `kept`.
 pub fn printable<'a>(bytes: &'a [u8], kept: &[char]) -> Cow<'a, str> {
-    let is_escaped = |c: char| c.is_control() && !kept.contains(&c);
+    let is_escaped = |c: char| is_unprintable(c) && !kept.contains(&c);
     if let Some(text) = std::str::from_utf8(bytes).ok().filter(|text| !text.contains(is_escaped)) {
         return Cow::Borrowed(text);
     }
