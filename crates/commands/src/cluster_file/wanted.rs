@@ -62,7 +62,7 @@ pub(super) struct Znode {
 
 /// A `CREATE STREAM` or `CREATE TABLE` statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Statement {
+pub(crate) struct Statement {
     /// The text after `CREATE` or `CREATE OR REPLACE`.
     pub(super) rest: String,
     /// Its position in the file, or the zxid that created it. A statement can depend on earlier ones.

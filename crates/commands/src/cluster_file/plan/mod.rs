@@ -1,130 +1,27 @@
 //! Compares a file with the state of a cluster. It does no I/O.
 //!
 //! Invariants: the plan for the state after a plan is empty. What grants access comes before what revokes it, and a deletion comes last.
+mod step;
+mod znodes;
+
+pub(super) use step::{Change, Step};
+pub(super) use znodes::masked;
+
 use super::Mistake;
 use super::state::State;
 use super::tree::ancestors;
-use super::wanted::{Section, Statement, Subject, Wanted, Znode};
-use crate::output::counted;
-use crate::setting_effects::Change as Setting;
-use crate::{acl, quota};
-use base64::Engine as _;
-use bytes::Bytes;
-use client::kafka::{NewTopic, QuotaEntity, Record, ScramUser};
-use jute::Acl;
-use schemas::{Compatibility, Definition};
-use security::Secret;
-use security::authorizer::AclBinding;
+use super::wanted::{Section, Subject, Wanted};
+use crate::quota;
+use client::kafka::{NewTopic, ScramUser};
+use schemas::Compatibility;
 use security::sasl::ScramMechanism;
 use security::sasl::scram::ITERATIONS_MIN;
-use serde_json::{Value, json};
-use sha1::{Digest as _, Sha1};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// What ZooKeeper shows instead of the hash in a `digest` entry.
-pub(super) const MASK: &str = "x";
-/// ZooKeeper's permission bits to create children and to set the ACL.
-const CREATE: i32 = 4;
-const ADMIN: i32 = 16;
 
 #[derive(Clone, Copy, Default)]
 pub(super) struct Options {
     pub(super) prunes: bool,
     pub(super) writes_records: bool,
-}
-
-pub(super) struct Step {
-    /// The line that asks for it; 0 for what the file lacks.
-    pub(super) line: u64,
-    pub(super) name: String,
-    pub(super) change: Change,
-}
-
-pub(super) enum Change {
-    CreateTopic(NewTopic),
-    SetTopic(Vec<Setting>),
-    Grow(i32),
-    Replicate(usize),
-    /// With the latest schemas of the keys and the values, if the file has their subjects.
-    WriteRecords(Vec<(u64, Record)>, [Option<Definition>; 2]),
-    DeleteTopic,
-    SetLevel(Option<Compatibility>),
-    /// `follows_latest` if the registry can check it now, because nothing else changes before it.
-    Register {
-        definition: Definition,
-        follows_latest: bool,
-    },
-    DeleteSubject,
-    SetPassword {
-        credentials: Vec<ScramUser>,
-        password: Secret,
-        is_new: bool,
-    },
-    DeleteUser(Vec<ScramUser>),
-    CreateAcl(AclBinding),
-    DeleteAcl(AclBinding),
-    SetQuotas(QuotaEntity, Vec<(String, Option<f64>)>),
-    CreateZnode(Option<Bytes>, Vec<Acl>),
-    SetData(Bytes, i32),
-    SetAcl(Vec<Acl>),
-    DeleteZnode,
-    RunSql {
-        statement: Statement,
-        is_new: bool,
-    },
-    DropSql,
-}
-
-impl Step {
-    pub(super) fn row(&self) -> Value {
-        fn settings<T: ToString>(changes: &[(String, Option<T>)]) -> String {
-            let each = changes.iter().map(|(key, value)| match value {
-                Some(value) => format!("{key}={}", value.to_string()),
-                None => format!("unset {key}"),
-            });
-            Vec::from_iter(each).join(" ")
-        }
-        let action = |is_new: &bool| if *is_new { "create" } else { "set" };
-        let acl_text = |acl: &[Acl]| Vec::from_iter(acl.iter().map(|it| acl::format(&masked(it)))).join(",");
-        let binding = |AclBinding { pattern, entry }: &AclBinding| {
-            let (kind, pattern_type) = (pattern.resource_type, pattern.pattern_type.name());
-            format!(
-                "{} {} on {kind}:{pattern_type}:{} from {}",
-                entry.permission_type, entry.operation, pattern.name, entry.host
-            )
-        };
-        let (change, resource, detail) = match &self.change {
-            Change::CreateTopic(new) => {
-                let counts = [("partitions", new.partitions), ("replicas", new.replicas.map(i32::from))];
-                let counts =
-                    counts.into_iter().filter_map(|(key, count)| Some((key.to_owned(), count?.to_string())));
-                let all = counts.chain(new.settings.iter().cloned()).map(|(key, value)| (key, Some(value)));
-                ("create", "topic", settings(&Vec::from_iter(all)))
-            }
-            Change::SetTopic(changes) => ("set", "topic", settings(changes)),
-            Change::Grow(count) => ("set", "topic", format!("partitions={count}")),
-            Change::Replicate(count) => ("set", "topic", format!("replicas={count}")),
-            Change::WriteRecords(records, _) => ("write", "topic", counted(records.len(), "record")),
-            Change::DeleteTopic => ("delete", "topic", String::new()),
-            Change::SetLevel(level) => {
-                ("set", "subject", settings(&[("compatibility".to_owned(), level.map(|it| it.name()))]))
-            }
-            Change::Register { .. } => ("create", "schema", format!("line {}", self.line)),
-            Change::DeleteSubject => ("delete", "subject", String::new()),
-            Change::SetPassword { is_new, .. } => (action(is_new), "user", "password".to_owned()),
-            Change::DeleteUser(_) => ("delete", "user", String::new()),
-            Change::CreateAcl(acl) => ("create", "acl", binding(acl)),
-            Change::DeleteAcl(acl) => ("delete", "acl", binding(acl)),
-            Change::SetQuotas(_, changes) => ("set", "quota", settings(changes)),
-            Change::CreateZnode(_, acl) => ("create", "znode", acl_text(acl)),
-            Change::SetData(data, _) => ("set", "znode", counted(data.len(), "byte")),
-            Change::SetAcl(acl) => ("set", "znode", acl_text(acl)),
-            Change::DeleteZnode => ("delete", "znode", String::new()),
-            Change::RunSql { is_new, .. } => (action(is_new), "sql", String::new()),
-            Change::DropSql => ("delete", "sql", String::new()),
-        };
-        json!({"change": change, "resource": resource, "name": self.name, "detail": Some(detail).filter(|it| !it.is_empty())})
-    }
 }
 
 struct Planner<'a> {
@@ -321,90 +218,6 @@ impl Planner<'_> {
         self.mistakes.extend(stuck.map(|(line, _)| Mistake(*line, "the references form a cycle".to_owned())));
     }
 
-    fn znodes(&mut self, znodes: &Section<String, Znode>) {
-        let tree = &self.state.tree;
-        let mut paths = BTreeMap::new();
-        for (path, (line, _)) in znodes {
-            if tree.is_reserved(path) || tree.znodes.get(path).is_some_and(|it| it.is_ephemeral) {
-                self.mistakes.push(Mistake(
-                    *line,
-                    format!("{path} belongs to ZooKeeper, Kafka, the SQL jobs or a session"),
-                ));
-            } else {
-                paths.extend(
-                    ancestors(path)
-                        .filter(|it| !znodes.contains_key(*it))
-                        .chain([&**path])
-                        .map(|it| (it, *line)),
-                );
-            }
-        }
-        let parents_of_new = BTreeSet::from_iter(
-            paths.keys().filter(|it| !tree.znodes.contains_key(**it)).filter_map(|it| ancestors(it).next()),
-        );
-        let (mut acls, mut last) = (BTreeMap::<&str, Vec<Acl>>::new(), Vec::new());
-        // A parent sorts before its children.
-        for (path, line) in paths {
-            let (znode, current) = (znodes.get(path).map(|it| &it.1), tree.znodes.get(path));
-            let old = current.map_or(&[][..], |it| &it.acl);
-            let inherited = || {
-                ancestors(path).next().filter(|it| *it != "/").and_then(|parent| acls.get(parent).cloned())
-            };
-            let acl = match (znode.and_then(|it| it.acl.clone()), current) {
-                (None, Some(_)) => Ok(old.to_vec()),
-                (Some(acl), _) => self.resolved(acl, old),
-                (None, None) => {
-                    self.resolved(inherited().unwrap_or_else(|| Vec::from_iter(acl::parse(acl::OPEN))), old)
-                }
-            };
-            let Ok(acl) =
-                acl.map_err(|reason| self.mistakes.push(Mistake(line, format!("{path}: {reason}"))))
-            else {
-                continue;
-            };
-            let data = znode.and_then(|it| it.data.clone());
-            let mut stored = old.to_vec();
-            if let Some(current) = current {
-                if let Some(data) = data.filter(|it| *it != current.data) {
-                    self.add(line, path, Change::SetData(data, current.version));
-                }
-            } else {
-                stored.clone_from(&acl);
-                if parents_of_new.contains(path) && acl.iter().all(|it| it.perms & CREATE == 0) {
-                    stored.iter_mut().for_each(|it| it.perms |= CREATE | ADMIN);
-                }
-                self.add(line, path, Change::CreateZnode(data, stored.clone()));
-            }
-            if !is_same_acl(&acl, &stored) {
-                last.push(Step { line, name: path.to_owned(), change: Change::SetAcl(acl.clone()) });
-            }
-            acls.insert(path, acl);
-        }
-        // An ACL can take the permission for the other changes away.
-        self.steps.extend(last.into_iter().rev());
-    }
-
-    /// Replaces each masked hash with that of the user's password in the file, or else with the one that the znode has.
-    fn resolved(&self, mut acl: Vec<Acl>, old: &[Acl]) -> Result<Vec<Acl>, String> {
-        if acl.is_empty() {
-            return Err("the ACL of its parent cannot be read; give it an acl".to_owned());
-        }
-        for entry in &mut acl {
-            let Some((user, MASK)) = digest_of(entry) else { continue };
-            let password = self.wanted.users.as_ref().and_then(|users| users.get(user)?.1.as_ref().ok());
-            let hash = password.map(|it| {
-                base64::engine::general_purpose::STANDARD
-                    .encode(Sha1::digest(format!("{user}:{}", it.expose())))
-            });
-            let hash =
-                hash.or_else(|| Some(old.iter().filter_map(digest_of).find(|it| it.0 == user)?.1.to_owned()));
-            let hash =
-                hash.ok_or_else(|| format!("its ACL needs the password of {user}; add that user to users"))?;
-            entry.id.id = Some(format!("{user}:{hash}").as_str().into());
-        }
-        Ok(acl)
-    }
-
     fn sql(&mut self) {
         let mut statements = Vec::from_iter(self.wanted.sql.iter().flatten());
         statements.sort_by_key(|(_, (_, it))| it.order);
@@ -463,29 +276,4 @@ impl Planner<'_> {
             self.add(0, &acl.entry.principal.to_string(), Change::DeleteAcl(acl.clone()));
         }
     }
-}
-
-/// The user and the hash of a `digest` entry.
-fn digest_of(entry: &Acl) -> Option<(&str, &str)> {
-    entry.id.id.as_deref().filter(|_| entry.id.scheme.as_deref() == Some("digest"))?.split_once(':')
-}
-
-/// The entry without the hash of a password.
-pub(super) fn masked(entry: &Acl) -> Acl {
-    let mut masked = entry.clone();
-    if let Some((user, _)) = digest_of(entry) {
-        masked.id.id = Some(format!("{user}:{MASK}").as_str().into());
-    }
-    masked
-}
-
-/// The server masks the hashes for a client without the permission to change them.
-fn is_same_acl(new: &[Acl], old: &[Acl]) -> bool {
-    let is_masked = old.iter().filter_map(digest_of).any(|it| it.1 == MASK);
-    let texts = |acl: &[Acl]| {
-        BTreeSet::from_iter(
-            acl.iter().map(|it| if is_masked { acl::format(&masked(it)) } else { acl::format(it) }),
-        )
-    };
-    texts(new) == texts(old)
 }
