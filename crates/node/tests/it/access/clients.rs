@@ -157,7 +157,10 @@ impl Client {
 
     /// A request to the schema registry, with a body that fits every route.
     pub(super) async fn registry(self, node: &Node, method: &str, path: &str) -> (u16, String) {
-        let body = r#"{"schema": "\"int\"", "compatibility": "FULL", "mode": "READWRITE"}"#;
+        let body = match path.starts_with("/config") {
+            true => r#"{"compatibility": "FULL"}"#,
+            false => r#"{"schema": "\"int\"", "mode": "READWRITE"}"#,
+        };
         self.registry_with(node, method, path, body).await
     }
 
