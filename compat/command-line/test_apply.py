@@ -122,7 +122,8 @@ def test_a_dump_of_every_feature_gives_an_equal_cluster(secured, file):
 def test_a_changed_password_replaces_the_old_one(secured, file):
     cluster, scram = secured(), ("--mechanism", "SCRAM-SHA-512")
     path = file("users:\n  admin: {password-env: PASSWORD_ADMIN}\n  shop: {password-env: PASSWORD_SHOP}\n")
-    assert "cluster.yaml:3: set PASSWORD_SHOP" in Zoolog(ZOOLOG_KAFKA=cluster.zoolog.variables["ZOOLOG_KAFKA"]).fails(1, "apply", path)
+    without_passwords = Zoolog(ZOOLOG_KAFKA=cluster.zoolog.variables["ZOOLOG_KAFKA"])
+    assert "cluster.yaml:3: set PASSWORD_SHOP" in without_passwords.fails(1, "apply", path)
     cluster.zoolog("apply", path)
     assert b"not compared" in cluster.zoolog.run("apply", path).stderr
     admin = cluster.as_user("admin", "admin secret", **PASSWORDS | {"PASSWORD_SHOP": "second"})
@@ -153,7 +154,8 @@ def test_only_prune_deletes_and_only_after_a_confirmation(secured, file):
 
 def test_topics_and_znodes_change_in_place(zoolog, file, name):
     def text(partitions, retention, data):
-        return f"topics:\n  {name}: {{partitions: {partitions}, settings: {{retention.ms: {retention}}}}}\nznodes:\n  /{name}: {{data: {data}}}\n"
+        topic = f"{{partitions: {partitions}, settings: {{retention.ms: {retention}}}}}"
+        return f"topics:\n  {name}: {topic}\nznodes:\n  /{name}: {{data: {data}}}\n"
     zoolog("apply", file(text(1, "1d", "a")))
     zoolog("write", name, "x")
     assert changes(zoolog, file(text(2, "2d", "b"))) == [f"set topic {name}", f"set topic {name}", f"set znode /{name}"]

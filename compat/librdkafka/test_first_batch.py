@@ -16,7 +16,8 @@ def produce(address, topic, sequence):
     builder = DefaultRecordBatchBuilder(2, 0, False, 4711, 0, sequence, 1000)
     builder.append(0, None, None, str(sequence).encode(), [])
     batch = bytes(builder.build())
-    request = struct.pack(f">hhihhhiih{len(topic)}siii", 0, 3, 1, -1, -1, -1, 30_000, 1, len(topic), topic.encode(), 1, 0, len(batch))
+    request = struct.pack(
+        f">hhihhhiih{len(topic)}siii", 0, 3, 1, -1, -1, -1, 30_000, 1, len(topic), topic.encode(), 1, 0, len(batch))
     host, port = address.split(",")[0].rsplit(":", 1)
     with socket.create_connection((host, int(port))) as connection, connection.makefile("rb") as responses:
         connection.sendall(struct.pack(">i", len(request + batch)) + request + batch)

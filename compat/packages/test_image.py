@@ -10,7 +10,6 @@ from packages.compose import Compose, unpack
 from packages.tools import XTASK, needs, run
 
 from harness.paths import server_binary
-
 from harness.waiting import wait_until
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]

@@ -22,7 +22,8 @@ JOBS = yaml.safe_load((ROOT / ".github/workflows/release.yml").read_text())["job
 IMAGE = "rust:1.95-bookworm"
 IN_IMAGE = """
     sh bash id env cat cp mv rm ls ln mkdir chmod touch find grep sed awk sort tr cut xargs uname dirname basename readlink
-    expr sha256sum which timeout tar gzip git openssl cc gcc as ld ldd objcopy strip file dpkg dpkg-deb dpkg-query cargo rustc rustup
+    expr sha256sum which timeout tar gzip git openssl cc gcc as ld ldd objcopy strip file dpkg dpkg-deb dpkg-query
+    cargo rustc rustup
 """.split()  # noqa: SIM905
 PROGRAMS = {
     "python3-venv": ["python3"], "default-jdk-headless": ["java", "javac", "keytool"], "maven": ["mvn"],

@@ -10,7 +10,8 @@ from harness.waiting import wait_until
 def test_jobs_and_declarations_follow_the_file(program, node, jobs):
     def zoolog(*words, file=None):
         variables = environment({"ZOOLOG_KAFKA": node.kafka, "ZOOLOG_ZK": node.zk})
-        done = subprocess.run([program, *words], input=json.dumps(file), env=variables, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            [program, *words], input=json.dumps(file), env=variables, capture_output=True, text=True, check=False)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
