@@ -85,7 +85,7 @@ def test_a_standalone_server_with_restricted_znodes_accepts_only_known_brokers(b
         compose.healthy("zookeeper", restrict)
         compose.up("kafka", broker)
         wait_until(lambda: "znodes that ACLs protect" in compose.log("zookeeper"), what="the rejection")
-        compose.healthy("zookeeper", "! zoolog ls /brokers/ids/1 && zoolog rm /secret")
+        compose.healthy("zookeeper", "! zoolog ls /brokers/ids/1 && zoolog rm --yes /secret")
         compose.healthy("kafka", "zoolog ls /brokers/ids --zk zookeeper | grep -x 1")
         compose.healthy("zookeeper", restrict)
         assert compose.stop("kafka") == 0

@@ -232,8 +232,11 @@ impl Acceptor {
             && self.file_config.quorum_voters.is_empty()
             && peer.subject.ids().is_empty()
             && self.ensemble.standing().1 <= 1
-            && self.frontend().is_none_or(|frontend| frontend.view().broker_ids().is_empty())
-            && self.ensemble.read(|view| view.tree().has_restricted_znodes())
+            && self.frontend().is_none()
+            && self.ensemble.read(|view| {
+                // The leader creates this znode when a second node joins, and no client can.
+                view.tree().get(ensemble::LEVELS_ZNODE).is_none() && view.tree().has_restricted_znodes()
+            })
     }
 
     /// Whether `peer` is on a client listener of a standalone node, where it could pose as a joining node. In a cluster, such a
