@@ -14,7 +14,7 @@ PAGES = [
     "docs/operating/security-tutorial.md", "docs/using/history.md",
     "docs/using/schemas.md", "docs/using/apply.md",
     "docs/operating/cluster-setup.md docs/operating/cluster-membership.md docs/operating/cluster-maintenance.md",
-    "docs/operating/monitoring.md docs/operating/troubleshooting.md docs/operating/backup-and-restore.md",
+    "docs/operating/monitoring.md docs/operating/troubleshooting.md docs/operating/znode-snapshots.md",
     "docs/operating/quotas.md", "docs/operating/tiered-storage.md", "docs/operating/disaster-recovery.md",
 ]
 LONG_PAGES = [

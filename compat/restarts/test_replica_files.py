@@ -1,4 +1,4 @@
-"""The files of one replica differ from the others', are missing or are corrupt. The tests follow docs/operating/failures.md."""
+"""The files of one replica differ from the others', are missing or are corrupt. The tests follow docs/operating/corruption.md."""
 
 import re
 import shutil

@@ -1,4 +1,4 @@
-"""The procedures under "Lost disks" in failures.md."""
+"""The procedures of quorum-recovery.md."""
 
 import shutil
 import signal

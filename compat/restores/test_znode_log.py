@@ -1,4 +1,4 @@
-"""The procedures under "Corruption in `__znodes`" in failures.md, and reverts of the znodes alone."""
+"""The procedures under "Corruption in `__znodes`" in corruption.md, and reverts of the znodes alone."""
 
 import re
 import shutil

@@ -1,4 +1,4 @@
-"""Copies and older states of a cluster or its bucket, with the commands of docs/operating/backup-and-restore.md."""
+"""Copies and older states of a cluster or its bucket, with the commands of bucket-backup.md and bucket-ownership.md."""
 
 import json
 import re
@@ -25,13 +25,13 @@ from tiered.test_restore import (
     wait_uploads,
 )
 
-PAGE = Path(__file__).parents[2] / "docs/operating/backup-and-restore.md"
+PAGES = Path(__file__).parents[2] / "docs/operating"
 BEHIND, MOVED = "behind the bucket's owner", "other addresses and other directories"
 
 
-def commands(heading: str) -> list[list[str]]:
-    """The arguments of the commands in a section of the page."""
-    section = PAGE.read_text().split(f"# {heading}\n")[1].split("\n#")[0]
+def commands(page: str, heading: str) -> list[list[str]]:
+    """The arguments of the commands in a section of a page."""
+    section = (PAGES / page).read_text().split(f"# {heading}\n")[1].split("\n#")[0]
     found = [line.split() for line in re.findall(r"^ *zoolog (.*)$", section, re.MULTILINE)]
     assert found
     return found
@@ -39,7 +39,7 @@ def commands(heading: str) -> list[list[str]]:
 
 def take_over(cluster: TieredCluster) -> str:
     """Types the documented take-over, and returns its output."""
-    output = "".join(cluster.zoolog(*command) for command in commands("Take over the bucket"))
+    output = "".join(cluster.zoolog(*command) for command in commands("bucket-ownership.md", "Take over the bucket"))
     cluster.zoolog("status", "--wait")
     return output
 
@@ -49,7 +49,7 @@ def import_bucket(cluster: TieredCluster) -> str:
     destroy(cluster)
     node = cluster.nodes[1]
     values = {"server.properties": node.arguments(), "s3://bucket/prefix": [node.settings["remote.log.storage.url"]]}
-    for command in commands("Restore from the bucket"):
+    for command in commands("bucket-backup.md", "Restore from the bucket"):
         report = Zoolog()(*(value for word in command for value in values.get(word, [word])))
     cluster.start()
     return report
@@ -112,7 +112,7 @@ def test_a_staging_system_reads_and_changes_nothing(bucket: Bucket) -> None:
         offload(original, range(35))
         wait_backup(original)
         with copy_of(original, bucket) as staging:
-            (command,) = commands("Start a backup as a staging system")
+            (command,) = commands("bucket-ownership.md", "Start a backup as a staging system")
             assert command[:3] == ["serve", "server.properties", "--override"]
             staging.nodes[1].settings.update([command[3].split("=")])
             objects = contents(bucket)

@@ -49,7 +49,7 @@ fn advice(view: &ClusterView, found: &FoundLog) -> String {
             "the partition is assigned to other nodes. If it has no leader, run `zoolog partition move {topic} {partition} --to \
              NODES` with all nodes that report this, plus current replicas if that is needed to keep the replication factor. Then \
              run `zoolog partition elect {topic} {partition} --unclean`. If it has a leader, that replica may lack records: see \
-             \"Replicas that moved after the backup\" in docs/operating/failures.md"
+             \"Replicas that moved after the backup\" in docs/operating/lost-records.md"
         ),
         false => format!("`zoolog loss restore {topic}` serves it again"),
     }

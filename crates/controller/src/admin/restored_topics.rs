@@ -132,7 +132,7 @@ fn assignment(
     else {
         return refuse(format!(
             "The topic {name} already has these partitions. To use their stray directories, see \"Replicas that moved \
-             after the backup\" in docs/operating/failures.md."
+             after the backup\" in docs/operating/lost-records.md."
         ));
     };
     for index in first..=last {

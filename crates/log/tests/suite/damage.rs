@@ -83,7 +83,7 @@ fn flushed_data_is_set_aside_and_can_be_restored() {
     for base in &bases[3..] {
         assert_eq!(found[&format!("{}.damaged", log_file(*base))], whole[&log_file(*base)], "segment {base}");
     }
-    // An operator repairs the bit and restores the files, as docs/operating/failures.md describes.
+    // An operator repairs the bit and restores the files, as docs/operating/corruption.md describes.
     for (name, content) in found {
         if let Some(name) = name.strip_suffix(".damaged") {
             std::fs::write(bench.log_path().join(name), content).expect("put back");
