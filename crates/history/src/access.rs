@@ -11,7 +11,7 @@ use ensemble::{Ensemble, Identities, RetainedLog};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::Arc;
-use tree::{AclList, Change, Perms, Zxid};
+use tree::{Acl, AclList, AuthId, Change, Perms, Zxid};
 
 const PERMS: [Perms; 2] = [Perms::READ, Perms::ADMIN];
 /// The estimated memory of a [`LastAcls`] without its path.
@@ -47,6 +47,15 @@ impl Access {
     /// transaction creates the znode.
     pub(crate) fn may_raise_counters(&self, acl: &AclList, is_created: bool) -> bool {
         self.permits(acl, Perms::ADMIN) || is_created || self.permits(acl, tree::COUNTER_PERMS)
+    }
+
+    /// An identity of the client that an ACL entry can match: an authenticated one, or else its address.
+    pub(crate) fn narrowest_identity(&self) -> Option<AuthId> {
+        let is_matched = |id: &&AuthId| {
+            self.permits(&vec![Acl { perms: Perms::CREATE, id: (*id).clone() }].into(), Perms::CREATE)
+        };
+        let usable = self.identities.iter().filter(|id| &*id.scheme != "world").filter(is_matched);
+        usable.min_by_key(|id| &*id.scheme == "ip").cloned()
     }
 
     pub(crate) fn current_acl(&self, path: &str) -> Option<AclList> {

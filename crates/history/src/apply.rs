@@ -3,17 +3,22 @@
 //! Invariants: all writes to one znode are in one transaction, so old data never appears under the wrong ACL. The
 //! transaction that restores a child also raises the sequence counter of its parent, so no committed state has a
 //! child whose name the parent would issue. A znode that was modified after the plan becomes a conflict.
+//! The exception to the first rule is the final ACL of a large subtree's parent; see `interim_acls`.
 //! Tested in `crates/node/tests/it/history`.
 use crate::access::Access;
 use crate::counters::Counters;
 use crate::error::Error;
+use crate::interim_acls::FinalAcls;
 use crate::plan::{self, COUNTERS, Plan};
-use crate::replay::Node;
+use crate::replay::{Node, is_within};
 use crate::response::Item;
 use crate::znodes::parent_of;
 use ensemble::Refusal;
 use std::collections::{HashMap, HashSet};
-use tree::{AclList, Create, ExtensionOp, Op, Owner, Perms, RawStat, Refused, Stat, TreeError, ZnodePath};
+use std::ops::Range;
+use tree::{
+    ANY_VERSION, AclList, Create, ExtensionOp, Op, Owner, Perms, RawStat, Refused, Stat, TreeError, ZnodePath,
+};
 
 /// The znodes and bytes after which a transaction ends. Other writes wait while it is validated and applied.
 const BATCH_ZNODES: usize = 512;
@@ -24,13 +29,18 @@ const JAMS_PARENT: &str = "the sequence counter of the parent cannot be raised w
 /// Items whose write is rejected become conflicts.
 pub(crate) async fn apply<F: Future<Output = Result<(), Refusal>>>(
     access: &Access,
-    Plan { items, counters }: &mut Plan,
+    Plan { items, counters, final_acls }: &mut Plan,
     write: impl Fn(Vec<Op>) -> F,
     is_cancelled: impl Fn() -> bool,
 ) -> Result<(), Error> {
     let (mut next, mut size) = (0, BATCH_ZNODES);
+    // The indexes of the items whose znodes have their interim ACL.
+    let mut unfinished = Vec::new();
     while next < items.len() {
-        let (count, batch) = next_batch(access, counters, &mut items[next..], size);
+        let (count, mut batch) = next_batch(access, counters, &mut items[next..], size);
+        batch.iter_mut().for_each(|(index, _)| *index += next);
+        let remaining =
+            add_final_acls(access, final_acls, items, &unfinished, next..next + count, &mut batch);
         let (owners, ops): (Vec<usize>, Vec<Op>) = batch.into_iter().unzip();
         let result = match ops.is_empty() {
             _ if is_cancelled() => Err(Refusal::SessionMoved),
@@ -38,12 +48,12 @@ pub(crate) async fn apply<F: Future<Output = Result<(), Refusal>>>(
             false => write(ops).await,
         };
         match result {
-            Ok(()) => (next, size) = (next + count, (size * 2).min(BATCH_ZNODES)),
+            Ok(()) => (next, size, unfinished) = (next + count, (size * 2).min(BATCH_ZNODES), remaining),
             Err(Refusal::Tree(Refused { error, index }))
                 if index < owners.len()
                     && !matches!(error, TreeError::SessionExpired | TreeError::SessionMoved) =>
             {
-                let item = &mut items[next + owners[index]];
+                let item = &mut items[owners[index]];
                 match error {
                     // Only the counters of this conflict were to be raised. They are left alone now.
                     _ if !item.kind.is_change() => item.after = None,
@@ -65,6 +75,45 @@ pub(crate) async fn apply<F: Future<Output = Result<(), Refusal>>>(
     Ok(())
 }
 
+fn writes_content(item: &Item) -> bool {
+    item.kind.is_change() && item.detail != COUNTERS
+}
+
+/// Ends the transaction of the items `covered` with the ACL of each znode whose subtree it completes. Returns the items whose
+/// znodes still have their interim ACL after it.
+fn add_final_acls(
+    access: &Access,
+    final_acls: &FinalAcls,
+    items: &mut [Item],
+    unfinished: &[usize],
+    covered: Range<usize>,
+    batch: &mut Vec<(usize, Op)>,
+) -> Vec<usize> {
+    let mut remaining = Vec::new();
+    for index in unfinished.iter().copied().chain(covered.clone()) {
+        let item = &items[index];
+        let Some(acl) = final_acls.get(&item.path).filter(|_| writes_content(item)) else { continue };
+        if items.get(covered.end).is_some_and(|next| is_within(&next.path, &item.path)) {
+            remaining.push(index);
+            continue;
+        }
+        let version = match covered.contains(&index) {
+            true => Some(ANY_VERSION),
+            false => access.ensemble.read(|view| {
+                let (live, interim) = view.tree().get(&item.path).zip(item.after.as_ref())?;
+                (*live.acl() == interim.acl).then(|| live.raw_stat().aversion)
+            }),
+        };
+        match version {
+            Some(version) => {
+                batch.push((index, Op::SetAcl { path: (&*item.path).into(), acl: acl.clone(), version }))
+            }
+            None => items[index].set_conflict(MODIFIED),
+        }
+    }
+    remaining
+}
+
 /// The number of items that the next transaction covers, and its operations with the indexes of their items.
 fn next_batch(
     access: &Access,
@@ -77,7 +126,6 @@ fn next_batch(
     let (mut acls, mut parents) = (HashMap::<Box<str>, AclList>::new(), HashSet::<Box<str>>::new());
     for (index, item) in items.iter_mut().enumerate() {
         count += 1;
-        let writes_content = |item: &Item| item.kind.is_change() && item.detail != COUNTERS;
         if writes_content(item) && is_modified(access, item) {
             item.set_conflict(MODIFIED);
         }

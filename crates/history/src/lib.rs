@@ -4,7 +4,7 @@
 //! tree from a snapshot and the log. `reads` and `changes` serve the read-only requests. `plan` and `undo` compute
 //! the writes of a restore or an undo, and `apply` executes them. `accident` finds the transactions
 //! of the last deletion or update, `counters` keeps versions and sequence numbers unique, and `reserved` names what is
-//! never written. `access` has the permission rules.
+//! never written. `access` has the permission rules, and `interim_acls` handles parents whose ACL forbids children.
 //!
 //! [`Znodes`] is a copy of a whole tree, independent of any file format. [`Restore`] computes the writes that turn
 //! the tree of a running cluster into such a copy. [`link`] serves the standby of a cluster link.
@@ -14,6 +14,7 @@ mod apply;
 mod changes;
 mod counters;
 mod error;
+mod interim_acls;
 pub mod link;
 mod plan;
 mod query;

@@ -8,11 +8,13 @@
 use crate::access::Access;
 use crate::counters::{Counters, Write};
 use crate::error::Error;
+use crate::interim_acls::FinalAcls;
 use crate::query::Query;
 use crate::replay::{Budget, State, is_within};
 use crate::reserved::Reserved;
 use crate::response::Item;
 use crate::znodes::{QUOTA, QUOTA_STATS, ROOT, parent_of};
+use ensemble::TxnInfo;
 use jute::history::{EPHEMERAL, EntryKind};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,6 +29,7 @@ pub(crate) struct Plan {
     pub(crate) items: Vec<Item>,
     /// For each znode to restore, and the parent of each one to create.
     pub(crate) counters: Counters,
+    pub(crate) final_acls: FinalAcls,
 }
 
 /// The znodes that are never restored. Fails if the request covers nothing else.
@@ -38,7 +41,8 @@ pub(crate) fn reserved(query: &Query<'_>) -> Result<Reserved, Error> {
     }
 }
 
-pub(crate) fn restore(query: &Query<'_>) -> Result<Plan, Error> {
+/// Also returns the transaction that produced the state to restore.
+pub(crate) fn restore(query: &Query<'_>) -> Result<(Plan, TxnInfo), Error> {
     let reserved = reserved(query)?;
     let states = State::at_both(&query.log, &query.scope, query.from, query.to)?;
     let [wanted, current] = &states;
@@ -48,7 +52,7 @@ pub(crate) fn restore(query: &Query<'_>) -> Result<Plan, Error> {
     let describe =
         |path: &str| Item::change(path, current.get(path), wanted.get(path)).filter(may_need_write);
     query.walk(&states, &[query.from, query.to], describe, |item| items.push(item))?;
-    finish(query, &reserved, query.from.min(query.to), items)
+    Ok((finish(query, &reserved, query.from.min(query.to), items)?, wanted.last_change(&query.log)?))
 }
 
 /// False if the znode has the state to restore and has not been recreated, or if the server maintains its data.
@@ -125,6 +129,7 @@ pub(crate) fn finish(
         item.detail = COUNTERS.to_owned();
         raise(access, &counters, item).is_some()
     });
+    let final_acls = FinalAcls::defer(access, &mut items);
     let (mut plan, mut others): (Vec<Item>, Vec<Item>) =
         items.into_iter().partition(|item| item.kind == EntryKind::Delete);
     plan.reverse();
@@ -159,7 +164,7 @@ pub(crate) fn finish(
         "a plan changes a reserved znode"
     );
     items.append(&mut notes);
-    Ok(Plan { items, counters })
+    Ok(Plan { items, counters, final_acls })
 }
 
 /// Tracks the effects of earlier writes of the plan. The quorum leader checks every write again.

@@ -5,7 +5,7 @@
 use crate::error::Error;
 use crate::znodes::{QUOTA, ROOT, ZOOKEEPER, parent_of};
 use bytes::Bytes;
-use ensemble::RetainedLog;
+use ensemble::{RetainedLog, TxnInfo};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use tree::{AclList, Change, Owner, RawStat, Txn, Zxid};
@@ -150,6 +150,8 @@ pub(crate) struct State<'a> {
     nodes: BTreeMap<Arc<str>, Arc<Node>>,
     data_bytes_max: usize,
     budget: Budget,
+    /// The last replayed change of an ACL, which no stat records.
+    acl_zxid: Zxid,
 }
 
 impl<'a> State<'a> {
@@ -159,7 +161,13 @@ impl<'a> State<'a> {
         zxid: Zxid,
         data_bytes_max: usize,
     ) -> Result<State<'a>, Error> {
-        let mut state = State { scope, nodes: BTreeMap::new(), data_bytes_max, budget: Budget::default() };
+        let mut state = State {
+            scope,
+            nodes: BTreeMap::new(),
+            data_bytes_max,
+            budget: Budget::default(),
+            acl_zxid: Zxid::NONE,
+        };
         // A snapshot may have a child before its parent.
         let (mut children, mut budget) = (HashMap::<Box<str>, usize>::new(), Budget::default());
         let mut unlisted = 0;
@@ -212,6 +220,17 @@ impl<'a> State<'a> {
         self.nodes.get(path)
     }
 
+    /// The transaction that produced this state. Before the retained history, only the newest data has a known zxid and time.
+    pub(crate) fn last_change(&self, log: &RetainedLog<'_>) -> Result<TxnInfo, Error> {
+        let stats = || self.nodes.values().map(|node| node.stat);
+        let zxid = stats().map(|it| it.mzxid.max(it.pzxid)).fold(self.acl_zxid, Zxid::max);
+        if zxid > log.oldest_zxid() {
+            return Ok(log.transaction_at(zxid)?);
+        }
+        let newest = stats().max_by_key(|it| it.mzxid).unwrap_or_default();
+        Ok(TxnInfo { zxid: newest.mzxid, time_ms: newest.mtime_ms, session: None })
+    }
+
     /// The paths of all given states, in depth-first order.
     pub(crate) fn paths<'s>(states: &'s [State<'_>]) -> Vec<&'s str> {
         let mut paths: Vec<&str> =
@@ -262,6 +281,9 @@ impl<'a> State<'a> {
                     node.stat = RawStat { version: *version, mzxid: zxid, mtime_ms: time_ms, ..node.stat };
                 })?,
                 Change::SetAcl { path, acl, aversion, .. } => {
+                    if self.nodes.contains_key(&**path) {
+                        self.acl_zxid = zxid;
+                    }
                     self.update(path, |node| (node.acl, node.stat.aversion) = (acl.clone(), *aversion))?
                 }
                 Change::SetUsage { path, data, .. } => {

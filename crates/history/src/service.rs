@@ -76,6 +76,7 @@ impl History {
         }
         let respond = move || {
             let mut items = plan.items;
+            plan.final_acls.put_back(&mut items);
             // A truncated response still lists the conflicts.
             items.sort_by_key(|item| !item.kind.is_failure());
             for item in &items {
@@ -125,13 +126,13 @@ fn read(
         Operation::Changes => return changes::list(&query, &mut out).map(|()| (out, Plan::default())),
         Operation::Diff => return reads::diff(&query, &mut out).map(|()| (out, Plan::default())),
         Operation::Restore => {
-            let last = query.log.transaction_at(query.from)?;
+            let (plan, last) = plan::restore(&query)?;
             let time_ms = match request.from {
                 Point::Time(ms) => ms,
                 Point::Ago(ms) => now_ms.saturating_sub(ms),
                 _ => last.time_ms,
             };
-            (plan::restore(&query)?, TxnInfo { time_ms, ..last })
+            (plan, TxnInfo { time_ms, ..last })
         }
         Operation::Undo if query.session.is_none() => {
             return Err(Error::Invalid("an undo needs a session ID".to_owned()));

@@ -79,6 +79,55 @@ async fn a_reader_can_neither_restore_nor_see_digests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn children_are_restored_below_parents_whose_acl_forbids_them() {
+    let node = node().await;
+    let (client, other) = (&mut node.client().await, &mut node.client().await);
+    other.auth("digest", "ann:secret").await;
+    // The children of `/a/large` need several transactions, and `/a` stays.
+    let children: Vec<String> = (0..5).map(|number| format!("/a/large/{number}")).collect();
+    let parents = ["/a/large", "/a/small", "/a/small/nested"];
+    let all = parents.into_iter().chain(["/a/small/nested/leaf"]).chain(children.iter().map(String::as_str));
+    let mut all: Vec<&str> = all.collect();
+    create_all(client, &["/a"]).await;
+    create_all(client, &all).await;
+    for path in &children {
+        client.set(path, &[7; 200_000]).await;
+    }
+    let frozen = [acl(Perms::READ.0, "world", "anyone"), acl(Perms::ADMIN.0, "auth", "")].concat();
+    for path in parents.into_iter().chain(["/a"]) {
+        set_acl(other, path, frozen.clone()).await;
+    }
+    let zxid = last_zxid(client).await;
+    all.reverse();
+    // The first client has neither an identity nor ADMIN on the znodes that it restores.
+    for (root, is_anonymous) in [("/a/large", true), ("/a", false)] {
+        for path in parents.into_iter().chain(["/a"]) {
+            set_acl(other, path, open_acl()).await;
+        }
+        delete_all(client, if is_anonymous { &all[..5] } else { &all }).await;
+        if is_anonymous {
+            delete_all(client, &["/a/large"]).await;
+        }
+        let restorer = if is_anonymous { &mut *client } else { &mut *other };
+        let preview = HistoryRequest { apply: false, ..request(Operation::Restore, root, zxid) };
+        assert_eq!(call(restorer, preview).await.failures, 0);
+        let response = call(restorer, request(Operation::Restore, root, zxid)).await;
+        assert_eq!((response.changes, response.failures), (if is_anonymous { 6 } else { 10 }, 0));
+        assert!(!format!("{:?}", response.entries[0].after.as_ref().unwrap().acl).contains("ip"));
+        assert_eq!(list(restorer, request(Operation::Diff, root, zxid)).await, [""; 0]);
+    }
+
+    // A parent whose ACL the restore does not set keeps forbidding children.
+    set_acl(other, "/a/small/nested", open_acl()).await;
+    delete_all(client, &["/a/small/nested/leaf"]).await;
+    set_acl(other, "/a/small/nested", frozen).await;
+    assert_eq!(
+        list(other, request(Operation::Restore, "/a/small", zxid)).await,
+        ["conflict /a/small/nested/leaf"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn deleting_or_recreating_a_znode_does_not_open_its_history() {
     let node = node().await;
     let (owner, other) = (&mut node.client().await, &mut node.client().await);
