@@ -12,6 +12,7 @@ mod failover;
 mod framed;
 pub mod http;
 pub mod kafka;
+pub mod names;
 mod oauth;
 pub mod properties;
 pub mod registry;

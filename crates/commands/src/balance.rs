@@ -46,6 +46,8 @@ impl Balance {
         }
         kafka.alter_balancer(BalancerAction::Balance).await?;
         if !self.waiting.is_requested() {
+            // A run that can move nothing ends at once, and `--status` then no longer has the reason.
+            query(&kafka, BalancerQuery::DryRun).await.iter().for_each(print_warnings);
             return out.done(
                 "Balancing started. Follow it with `zoolog balance --status`.",
                 &json!({"requested": true}),

@@ -126,6 +126,9 @@ impl Acls {
             Action::List(selection) => find(&selection).await?,
             Action::Create(selection) => {
                 let acls = selection.expand().map_err(Failure::Usage)?;
+                acls.iter()
+                    .try_for_each(|it| client::names::check("resource", &it.pattern.name))
+                    .map_err(Failure::Usage)?;
                 kafka.on_controller(async |broker| broker.create_acls(&acls).await).await?;
                 acls
             }

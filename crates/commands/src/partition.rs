@@ -66,7 +66,7 @@ struct Scope {
 /// Selects partitions by their health.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub(crate) struct Health {
-    /// Only those with a replica outside the ISR
+    /// Only those with a replica outside the ISR, except the new replicas of reassignments
     #[arg(long, alias = "under-replicated-partitions")]
     under_replicated: bool,
     /// Only those that lack a leader
@@ -84,7 +84,7 @@ impl Health {
     pub(crate) fn matches(self, partition: &Partition) -> bool {
         !self.is_set()
             || (self.offline && partition.replication(0).is(PartitionState::Offline))
-            || (self.under_replicated && partition.replication(0).is(PartitionState::UnderReplicated))
+            || (self.under_replicated && partition.is_under_replicated())
     }
 }
 
@@ -140,6 +140,7 @@ impl List {
             ongoing => ongoing?,
         };
         partitions.retain(|key, it| {
+            it.adding = ongoing.get(key).map(|it| it.adding_replicas.clone()).unwrap_or_default();
             self.health.matches(it)
                 && (!self.reassigning || ongoing.contains_key(key))
                 && self.node.is_none_or(|id| it.replicas.contains(&id))

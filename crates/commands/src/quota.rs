@@ -112,6 +112,7 @@ impl Quotas {
                 if entity.values().any(|name| name.as_deref() == Some("*")) {
                     return Err(Failure::Usage("* is not a wildcard in quotas; use --default".to_owned()));
                 }
+                client::names::check_quota_entity(&entity).map_err(Failure::Usage)?;
                 (entity, quotas)
             }
             Action::Delete { keys, entity, confirmation } => {

@@ -74,7 +74,7 @@ fn resize(cluster: &Cluster, topic: &Topic, factor: usize) -> Option<Targets> {
     let rack = |id: i32| cluster.brokers.iter().find(|it| it.id == id).and_then(|it| it.rack.as_ref());
     let in_rack = |replicas: &[i32], id: i32| replicas.iter().filter(|it| rack(**it) == rack(id)).count();
     let mut targets = Targets::new();
-    for Partition { index, leader, replicas, in_sync } in
+    for Partition { index, leader, replicas, in_sync, .. } in
         topic.partitions.iter().filter(|it| it.replicas.len() != factor)
     {
         let mut new = replicas.clone();
@@ -236,6 +236,7 @@ mod tests {
             leader: isr[0],
             replicas: replicas.to_vec(),
             in_sync: isr.to_vec(),
+            adding: Vec::new(),
         });
         let topic = Topic {
             name: "t".to_owned(),

@@ -153,6 +153,7 @@ impl Submission {
     }
 
     async fn add(&self, registry: &Registry, out: &mut Output) -> Result<(), Failure> {
+        client::names::check("subject", &self.subject).map_err(Failure::Usage)?;
         let (Submission { subject, normalize, .. }, body) = (self, json!(self.read()?));
         let path = |suffix| format!("/subjects/{}{suffix}?normalize={normalize}", escape(subject));
         let mut response: Value = registry.request("POST", &path("/versions"), Some(&body)).await?;
@@ -209,6 +210,8 @@ impl Schemas {
                     .as_deref()
                     .map_or_else(|| "/config".to_owned(), |it| format!("/config/{}", escape(it)));
                 if let Some(level) = set {
+                    client::names::check("subject", subject.as_deref().unwrap_or_default())
+                        .map_err(Failure::Usage)?;
                     registry
                         .request::<Value>("PUT", &path, Some(&json!({"compatibility": level.name()})))
                         .await?;

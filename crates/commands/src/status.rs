@@ -151,6 +151,7 @@ pub(crate) async fn check_kafka(
         return Ok(());
     }
     let mut cluster = kafka.cluster().await?;
+    kafka.find_new_replicas(&mut cluster).await;
     let mut metadata = cluster.health_facts(|_| 0);
     // The survey also counts topics that this client may not see.
     let under_min_isr = facts.survey.as_ref().map_or(0, |survey| survey.under_min_isr);

@@ -116,6 +116,7 @@ impl Topics {
         match self.action {
             Action::List { pattern, health, all } => {
                 let mut cluster = kafka.cluster().await?;
+                kafka.find_new_replicas(&mut cluster).await;
                 cluster.topics.retain(|topic| {
                     let is_selected = if health.is_set() {
                         topic.partitions.iter().any(|it| health.matches(it))
@@ -317,7 +318,7 @@ fn summary(topic: &Topic) -> Value {
         "partitions": topic.partitions.len(),
         "replicas": partitions().map(|partition| partition.replicas.len()).max(),
         "offline": partitions().filter(|partition| partition.leader < 0).count(),
-        "under_replicated": partitions().filter(|it| it.in_sync.len() < it.replicas.len()).count(),
+        "under_replicated": partitions().filter(|it| it.is_under_replicated()).count(),
     })
 }
 

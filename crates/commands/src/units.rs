@@ -1,50 +1,13 @@
 //! Sizes and durations with units, in arguments and in the values of settings.
 //!
 //! Invariants: a plain number keeps its meaning. A setting is printed with a unit only if that is exact, so it can be typed back.
-use crate::time;
 use settings::Quantity;
+pub(crate) use settings::units::parse_bytes;
+use settings::units::{BYTE_UNITS, DURATION_FORMS, SIZE_FORMS, parse_duration, parse_steps};
 use std::ops::RangeInclusive;
 
-/// The largest first, and binary before decimal.
-const BYTE_UNITS: [(&str, u64); 9] = [
-    ("TiB", 1 << 40),
-    ("TB", 1_000_000_000_000),
-    ("GiB", 1 << 30),
-    ("GB", 1_000_000_000),
-    ("MiB", 1 << 20),
-    ("MB", 1_000_000),
-    ("KiB", 1 << 10),
-    ("kB", 1_000),
-    ("B", 1),
-];
 const TIME_UNITS: [(&str, u64); 5] =
     [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
-
-const SIZE_FORMS: &str = "a size such as 512kB, 10GB, 10G or 1.5GiB";
-const DURATION_FORMS: &str = "a duration such as 500ms, 30s, 15m, 1.5h, 1h30m, 7d or 2w";
-
-/// The bytes in a unit. A single letter is binary, as in the options of the JVM.
-fn byte_factor(unit: &str) -> Option<u64> {
-    // These may mean minutes and bits.
-    if ["m", "Kb", "Mb", "Gb", "Tb"].contains(&unit) {
-        return None;
-    }
-    let find = |name: &str| BYTE_UNITS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-    let found = find(unit).or_else(|| find(&format!("{}iB", unit.strip_suffix('i').unwrap_or(unit))));
-    found.map(|(_, factor)| *factor)
-}
-
-/// Parses a size that has a unit, such as `50MB`, `10G` or `1.5 GiB`.
-pub(crate) fn parse_bytes(text: &str) -> Option<u64> {
-    let (number, unit) = text.split_at(text.trim_end_matches(|c: char| c.is_ascii_alphabetic()).len());
-    let (number, factor) = (number.trim(), byte_factor(unit)?);
-    if let Ok(whole) = number.parse::<u64>() {
-        return whole.checked_mul(factor);
-    }
-    let bytes = (number.parse::<f64>().ok()? * factor as f64).round();
-    // `1.000B` may mean a thousand.
-    (factor > 1 && (1.0..i64::MAX as f64).contains(&bytes)).then_some(bytes as u64)
-}
 
 /// A rounded size, as the console shows it.
 pub(crate) fn format_bytes(bytes: u64) -> String {
@@ -52,23 +15,6 @@ pub(crate) fn format_bytes(bytes: u64) -> String {
         Some((unit, factor)) => format!("{:.1} {unit}", bytes as f64 / *factor as f64),
         None => format!("{bytes} B"),
     }
-}
-
-/// Parses a duration such as `1h30m` or `1.5h` as milliseconds. A fraction must be a whole number of them.
-fn parse_duration(text: &str) -> Option<i64> {
-    let Some((whole, rest)) = text.trim().split_once('.') else { return time::parse_duration(text) };
-    let decimals = rest.find(|c: char| !c.is_ascii_digit()).filter(|count| *count > 0)?;
-    let is_one_number = whole.bytes().all(|it| it.is_ascii_digit())
-        && !rest[decimals..].contains(|c: char| c.is_ascii_digit());
-    let scaled = time::parse_duration(&format!("{whole}{rest}")).filter(|_| is_one_number)?;
-    let scale = 10_i64.checked_pow(u32::try_from(decimals).ok()?)?;
-    (scaled % scale == 0).then_some(scaled / scale)
-}
-
-/// Parses a duration with units as a whole number of steps.
-fn parse_steps(text: &str, step_ms: u64) -> Option<u64> {
-    let ms = u64::try_from(parse_duration(text)?).ok()?;
-    ms.is_multiple_of(step_ms).then_some(ms / step_ms)
 }
 
 /// A parser for a number of seconds, or a duration such as `5m`.
@@ -97,18 +43,15 @@ pub fn mebibytes(text: &str) -> Result<u64, String> {
 /// The other forms that this program accepts, if a broker's message says that a size or a duration is not a number.
 pub(crate) fn accepted_forms(message: &str) -> Option<&'static str> {
     let (key, _) = message.split_once(" for configuration ")?.1.split_once(": Not a number")?;
-    Quantity::of(key).map(|quantity| if quantity == Quantity::Bytes { SIZE_FORMS } else { DURATION_FORMS })
+    Quantity::of(key).map(Quantity::forms)
 }
 
 /// Parses `KEY=VALUE`, and converts a value with a unit to the plain number that brokers expect. Any other value is left for the
 /// broker to validate.
 pub(crate) fn parse_setting(text: &str) -> Result<(String, String), String> {
     let (key, value) = crate::config::parse_setting(text)?;
-    let number = Quantity::of(&key).and_then(|quantity| match quantity {
-        Quantity::Bytes => parse_bytes(&value),
-        Quantity::Time(step_ms) => parse_steps(&value, step_ms),
-    });
-    Ok((key, number.map_or(value, |number| number.to_string())))
+    let value = settings::units::without_unit(&key, value);
+    Ok((key, value))
 }
 
 /// The value of a setting in the largest unit that is exact; `None` if it is better left as it is.

@@ -85,9 +85,7 @@ impl Users {
                 out.show(&rows.collect())
             }
             Action::Create(Credential { name, scram, iterations }) => {
-                if let Some(bare) = name.strip_prefix("User:") {
-                    return Err(Failure::Usage(format!("{name} is a principal; its user name is {bare}")));
-                }
+                client::names::check_user(&name).map_err(Failure::Usage)?;
                 if find(&name, scram).is_ok() {
                     return Err(Failure::Failed(format!(
                         "the user {name} exists; `zoolog user set` changes its password"

@@ -155,12 +155,21 @@ impl Facts {
             && self.current_metadata().is_some_and(|it| !it.brokers.contains(&id));
         let effect = (replicas > 0).then(|| format!(", with {}", counted(replicas, "replica")));
         let summary = format!("node {id} is {state}{}", effect.unwrap_or_default());
+        // This replaces the line for the drained node.
+        let advice = match member.filter(|it| is_drained_and_down(it)) {
+            Some(it) if it.is_voter => {
+                "it is drained but still votes, so start it, and remove it from the voters before you stop it"
+                    .to_owned()
+            }
+            Some(_) => format!("it is drained, so run `zoolog node remove {id}`"),
+            None => advice.to_owned(),
+        };
         // This replaces the line for the missing voter.
         let is_missing =
             member.is_some_and(|it| it.is_voter && it.is_caught_up == Some(false) && has_failed(it));
         let advice = match is_missing && self.is_current() {
             true => format!("{advice}; do not stop another voter until it is back"),
-            false => advice.to_owned(),
+            false => advice,
         };
         Some(Finding::new(cause, if is_unused { Notice } else { Error }, summary).on(id).advise(advice))
     }
@@ -192,6 +201,11 @@ impl Facts {
         }));
         let names = &partitions.under_replicated;
         findings.extend(named(cause::PARTITIONS_UNDER_REPLICATED, Warning, "under-replicated", names));
+        findings.extend((partitions.filling > 0).then(|| {
+            let summary = format!("reassignments are filling {}", counted(partitions.filling, "new replica"));
+            Finding::new(cause::REPLICAS_MOVING, Notice, summary)
+                .advise("follow them with `zoolog balance --status`")
+        }));
         findings
     }
 }
@@ -259,6 +273,10 @@ fn has_failed(member: &Member) -> bool {
     matches!(member.state, Some(NodeState::Down | NodeState::Unresponsive | NodeState::Disconnected))
 }
 
+fn is_drained_and_down(member: &Member) -> bool {
+    member.desired_state.as_deref() == Some("drained") && member.state == Some(NodeState::Down)
+}
+
 /// The states that last until an operator ends them.
 fn operator_states(survey: &Survey) -> Vec<Finding> {
     let nodes = survey.members.iter().filter_map(|member| {
@@ -274,6 +292,11 @@ fn operator_states(survey: &Survey) -> Vec<Finding> {
                 "draining",
                 format!("follow it with `zoolog balance --status`, or run {resume}"),
             ),
+            "drained" if member.is_voter => (
+                cause::NODE_DRAINING,
+                "drained",
+                format!("it still votes, so remove it from the voters before you stop it, or run {resume}"),
+            ),
             "drained" => (
                 cause::NODE_DRAINING,
                 "drained",
@@ -281,7 +304,8 @@ fn operator_states(survey: &Survey) -> Vec<Finding> {
             ),
             _ => return None,
         };
-        Some(Finding::new(cause, Notice, format!("node {id} is {state}")).on(id).advise(advice))
+        let finding = Finding::new(cause, Notice, format!("node {id} is {state}")).on(id).advise(advice);
+        Some(Finding { implied: is_drained_and_down(member), ..finding })
     });
     let link = [
         (survey.link.is_read_only, cause::LINK_READ_ONLY, "this cluster is a read-only copy of another"),

@@ -59,6 +59,8 @@ pub mod cause {
         UPLOADS_STALLED "uploads_stalled"
         /// Less than a tenth of a disk is left for producers.
         DISK_SPACE_LOW "disk_space_low"
+        /// Reassignments are filling new replicas.
+        REPLICAS_MOVING "replicas_moving"
         /// An operator has put a node into maintenance.
         NODE_MAINTENANCE "node_maintenance"
         /// An operator has started to drain a node. The drain may be complete.

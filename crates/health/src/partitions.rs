@@ -1,4 +1,6 @@
 //! The replication states of partitions, and their totals.
+//!
+//! Invariant: a replica that a reassignment is still filling is not a fault, and counts for no state.
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -22,6 +24,8 @@ pub struct Replication<'a> {
     /// The assigned replicas.
     pub replicas: &'a [i32],
     pub isr: &'a [i32],
+    /// The replicas that a reassignment adds; empty if that is unknown.
+    pub adding: &'a [i32],
     /// `min.insync.replicas`; 0 if it is unknown or does not apply.
     pub min_isr: usize,
 }
@@ -32,15 +36,25 @@ impl Replication<'_> {
         match state {
             PartitionState::Offline => self.leader < 0,
             PartitionState::UnderMinIsr => {
-                self.leader >= 0 && self.isr.len() < self.min_isr.min(self.replicas.len())
+                self.leader >= 0 && self.isr.len() < self.min_isr.min(self.expected().count())
             }
-            PartitionState::UnderReplicated => self.isr.len() < self.replicas.len(),
+            PartitionState::UnderReplicated => self.isr.len() < self.expected().count(),
         }
     }
 
     /// Whether a node has a replica that is outside the ISR or has no leader.
     pub fn is_out_of_sync(self, node: i32) -> bool {
-        self.replicas.contains(&node) && (self.leader < 0 || !self.isr.contains(&node))
+        self.expected().any(|id| id == node) && (self.leader < 0 || !self.isr.contains(&node))
+    }
+
+    /// Whether a reassignment is still filling the replica of a node.
+    pub fn is_filling(self, node: i32) -> bool {
+        self.adding.contains(&node) && !self.isr.contains(&node)
+    }
+
+    /// The replicas that should be in the ISR.
+    fn expected(self) -> impl Iterator<Item = i32> {
+        self.replicas.iter().copied().filter(move |id| !self.is_filling(*id))
     }
 }
 
@@ -55,6 +69,8 @@ pub struct Partitions {
     pub under_min_isr: usize,
     /// The number of out-of-sync replicas of each node that has any.
     pub out_of_sync: BTreeMap<i32, usize>,
+    /// The number of replicas that reassignments are filling.
+    pub filling: usize,
 }
 
 impl Partitions {
@@ -64,6 +80,7 @@ impl Partitions {
         self.offline.extend(name(PartitionState::Offline));
         self.under_replicated.extend(name(PartitionState::UnderReplicated));
         self.under_min_isr += usize::from(partition.is(PartitionState::UnderMinIsr));
+        self.filling += partition.replicas.iter().filter(|node| partition.is_filling(**node)).count();
         for node in partition.replicas.iter().filter(|node| partition.is_out_of_sync(**node)) {
             *self.out_of_sync.entry(*node).or_default() += 1;
         }

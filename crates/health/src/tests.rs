@@ -15,7 +15,7 @@ fn cluster(leader: Option<i32>, states: [NodeState; 3], brokers: &[i32]) -> Fact
     partitions.add(
         "t",
         0,
-        Replication { leader: brokers[0], replicas: &[1, 2, 3], isr: brokers, min_isr: 2 },
+        Replication { leader: brokers[0], replicas: &[1, 2, 3], isr: brokers, adding: &[], min_isr: 2 },
     );
     Facts {
         survey: Some(Survey { node: 1, leader, members: members.collect(), ..Survey::default() }),
@@ -179,6 +179,49 @@ fn the_states_that_an_operator_has_set_are_notices() {
     facts.survey.as_mut().unwrap().link = LinkMode { is_read_only: true, is_paused: true };
     assert_eq!(causes(&facts), ["node_maintenance 2", "node_draining 3", "link_read_only", "link_paused"]);
     assert!(is_healthy(&facts.diagnose()));
+}
+
+#[test]
+fn a_new_replica_is_a_notice_and_hides_no_fault_of_an_old_one() {
+    let moving = |isr| {
+        let mut facts = cluster(Some(1), [Up; 3], &[1, 2, 3]);
+        let partition = Replication { leader: 1, replicas: &[1, 2, 3], isr, adding: &[3], min_isr: 3 };
+        facts.metadata.as_mut().unwrap().partitions.add("moving", 0, partition);
+        facts
+    };
+    assert_eq!(causes(&moving(&[1, 2])), ["replicas_moving"]);
+    assert!(is_healthy(&moving(&[1, 2]).diagnose()));
+    assert_eq!(
+        causes(&moving(&[1])),
+        [
+            "replicas_out_of_sync 2",
+            "partitions_under_min_isr",
+            "partitions_under_replicated",
+            "replicas_moving"
+        ]
+    );
+}
+
+#[test]
+fn a_drained_node_gets_one_next_step() {
+    for (is_voter, state, expected) in [
+        (true, Up, "node 4 is drained; it still votes, so remove it from the voters before you stop it"),
+        (
+            true,
+            Down,
+            "node 4 is down; it is drained but still votes, so start it, and remove it from the voters",
+        ),
+        (false, Up, "node 4 is drained; stop it and run `zoolog node remove 4`"),
+        (false, Down, "node 4 is down; it is drained, so run `zoolog node remove 4`"),
+    ] {
+        let (mut facts, desired_state) = (cluster(Some(1), [Up; 3], &[1, 2, 3]), Some("drained".to_owned()));
+        let member = Member { id: 4, is_voter, state: Some(state), desired_state, ..Member::default() };
+        facts.survey.as_mut().unwrap().members.push(member);
+        let findings = facts.diagnose();
+        let lines: Vec<_> = findings.iter().filter(|it| !it.implied).map(Finding::to_string).collect();
+        assert!(matches!(&lines[..], [line] if line.starts_with(expected)), "{lines:?}");
+        assert_eq!(is_healthy(&findings), !is_voter || state == Up);
+    }
 }
 
 #[test]

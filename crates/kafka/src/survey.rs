@@ -4,6 +4,7 @@
 use crate::frontend::Node;
 use client::kafka::Quorum;
 use controller::ClusterView;
+use controller::view::PartitionView;
 use ensemble::{Ensemble, ZNODES_TOPIC};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
@@ -225,21 +226,21 @@ pub fn durability(view: &ClusterView, is_visible: impl Fn(&str) -> bool) -> Dura
     found
 }
 
-/// The brokers and the unhealthy partitions of a view. A replica that a reassignment is still filling does not count.
+/// The replication state of a partition in a view.
+pub fn replication(partition: &PartitionView, min_isr: usize) -> Replication<'_> {
+    let PartitionView { leader, replicas, isr, adding, .. } = partition;
+    Replication { leader: *leader, replicas, isr, adding, min_isr }
+}
+
+/// The brokers and the unhealthy partitions of a view.
 pub fn metadata(view: &ClusterView, voters: &[i32]) -> Metadata {
-    let (mut partitions, mut replicas) = (Partitions::default(), Vec::new());
+    let mut partitions = Partitions::default();
     let znodes = view.listed_znodes_partition(voters);
     for topic in view.topics.values() {
         let listed = if &*topic.name == ZNODES_TOPIC { znodes.as_slice() } else { &topic.partitions[..] };
         let min_isr = min_isr(view, &topic.name);
         for (index, it) in (0..).zip(listed) {
-            replicas.clone_from(&it.replicas);
-            replicas.retain(|id| !it.adding.contains(id) || it.isr.contains(id));
-            partitions.add(
-                &topic.name,
-                index,
-                Replication { leader: it.leader, replicas: &replicas, isr: &it.isr, min_isr },
-            );
+            partitions.add(&topic.name, index, replication(it, min_isr));
         }
     }
     Metadata {

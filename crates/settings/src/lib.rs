@@ -26,6 +26,7 @@ mod support;
 mod tables;
 mod tiering;
 mod topic;
+pub mod units;
 mod value;
 mod zookeeper;
 

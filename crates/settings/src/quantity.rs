@@ -1,4 +1,5 @@
 //! What the value of a key counts, according to its name.
+use crate::units::{DURATION_FORMS, SIZE_FORMS};
 
 /// A size or a duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +22,11 @@ impl Quantity {
             _ => None,
         });
         named.or(is_size.then_some(Quantity::Bytes))
+    }
+
+    /// The forms with a unit that [`crate::units::without_unit`] converts, for messages.
+    pub fn forms(self) -> &'static str {
+        if self == Quantity::Bytes { SIZE_FORMS } else { DURATION_FORMS }
     }
 
     /// The unit of a plain number, in the plural.

@@ -61,6 +61,8 @@ pub struct Partition {
     pub replicas: Vec<i32>,
     /// Those of them that are in sync.
     pub in_sync: Vec<i32>,
+    /// Those of them that a reassignment adds. Metadata lacks them; see [`Kafka::find_new_replicas`].
+    pub adding: Vec<i32>,
 }
 
 impl Cluster {
@@ -172,6 +174,7 @@ fn topic_of(topic: MetadataResponseTopic) -> Topic {
         leader: partition.leader_id,
         replicas: partition.replica_nodes,
         in_sync: partition.isr_nodes,
+        adding: Vec::new(),
     });
     let mut partitions: Vec<Partition> = partitions.collect();
     partitions.sort_unstable_by_key(|partition| partition.index);

@@ -3,7 +3,10 @@ use super::{Broker, BrokerClient, Cluster, Kafka, Partition, Quorum, address};
 use crate::Error;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use health::{Disk, Member, Metadata, NodeProblem, NodeReport, Partitions, Replication, Responder, Survey};
+use health::{
+    Disk, Member, Metadata, NodeProblem, NodeReport, PartitionState, Partitions, Replication, Responder,
+    Survey,
+};
 use kafka_wire::messages::{DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest};
 use net::Address;
 use std::collections::BTreeSet;
@@ -17,6 +20,8 @@ const CAUGHT_UP_WITHIN_MS: i64 = 3_000;
 const ATTEMPT_DELAY: Duration = Duration::from_millis(200);
 /// The minimum timeout of a survey, in which the node itself waits for unresponsive members.
 const SURVEY_TIMEOUT_MIN: Duration = Duration::from_secs(4);
+/// How long the controller may take to list reassignments. It may be the node that has failed.
+const REASSIGNMENTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Kafka {
     /// The survey of the best-informed node, which then also receives this client's requests for metadata. A node without a quorum
@@ -84,6 +89,34 @@ impl Kafka {
         NodeReport { responder, ..NodeReport::default() }
     }
 
+    /// Finds the new replicas of reassignments, which Metadata shows as out of sync. They stay so if the controller does not
+    /// respond, or the client may not describe the cluster. It sends no request unless a partition seems under-replicated.
+    pub async fn find_new_replicas(&self, cluster: &mut Cluster) {
+        let topics =
+            cluster.topics.iter().filter(|topic| topic.partitions.iter().any(Partition::is_under_replicated));
+        let names: Vec<&str> = topics.map(|topic| &*topic.name).collect();
+        let Some(address) = cluster.address_of(cluster.controller).filter(|_| !names.is_empty()) else {
+            return;
+        };
+        let controller = self.at(address.clone());
+        // A reassignment that has ended since `cluster` was fetched is not listed, but the later metadata shows its result.
+        let query = async {
+            Ok::<_, Error>((controller.reassignments().await?, controller.cluster(Some(&names)).await?))
+        };
+        let Ok(Ok((ongoing, later))) = tokio::time::timeout(REASSIGNMENTS_TIMEOUT, query).await else {
+            return;
+        };
+        for topic in &mut cluster.topics {
+            let Ok(later) = later.topic(&topic.name) else { continue };
+            for (partition, later) in topic.partitions.iter_mut().zip(&later.partitions) {
+                let adding =
+                    ongoing.get(&(topic.name.clone(), partition.index)).map(|it| &it.adding_replicas[..]);
+                partition
+                    .reassess(Replication { adding: adding.unwrap_or_default(), ..later.replication(0) });
+            }
+        }
+    }
+
     /// The response is empty if the server does not support the request.
     async fn describe_cluster(
         &self,
@@ -144,7 +177,25 @@ impl BrokerClient<'_> {
 impl Partition {
     /// Its replication state. `min_isr` is 0 if it is unknown.
     pub fn replication(&self, min_isr: usize) -> Replication<'_> {
-        Replication { leader: self.leader, replicas: &self.replicas, isr: &self.in_sync, min_isr }
+        let Partition { leader, replicas, in_sync, adding, .. } = self;
+        Replication { leader: *leader, replicas, isr: in_sync, adding, min_isr }
+    }
+
+    /// Whether a replica is outside the ISR, except those in `adding`.
+    pub fn is_under_replicated(&self) -> bool {
+        self.replication(0).is(PartitionState::UnderReplicated)
+    }
+
+    /// Corrects a partition that seems under-replicated, given a later state that has the new replicas of its reassignment.
+    pub fn reassess(&mut self, later: Replication<'_>) {
+        if !self.is_under_replicated() {
+            return;
+        }
+        self.adding = later.adding.to_vec();
+        if !later.is(PartitionState::UnderReplicated) {
+            (self.leader, self.replicas, self.in_sync) =
+                (later.leader, later.replicas.to_vec(), later.isr.to_vec());
+        }
     }
 }
 
@@ -218,6 +269,18 @@ mod tests {
         let replicas = others.into_iter().chain(third.iter().map(|state| replica(3, *state))).collect();
         let survey = Some(Quorum { leader: 1, epoch: 1, replicas, listener: None }.survey(configured));
         health::Facts { survey, ..Default::default() }.diagnose().iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn a_reassignment_is_no_fault_even_if_it_ends_between_two_requests() {
+        let is_fault = |replicas, isr, adding| {
+            let mut partition =
+                Partition { index: 0, leader: 1, replicas: vec![1, 2], in_sync: vec![1], adding: Vec::new() };
+            partition.reassess(Replication { leader: 1, replicas, isr, adding, min_isr: 0 });
+            partition.is_under_replicated()
+        };
+        assert!(!is_fault(&[1, 2], &[1], &[2]) && !is_fault(&[2], &[2], &[]));
+        assert!(is_fault(&[1, 2], &[1], &[]) && is_fault(&[1, 2, 3], &[1], &[3]));
     }
 
     #[test]

@@ -5,6 +5,7 @@ mod zones;
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
+pub(crate) use settings::units::parse_whole_duration as parse_duration;
 use zones::LocalZone;
 
 const MINUTE_MS: i64 = 60_000;
@@ -95,27 +96,6 @@ pub(crate) fn parse_age(text: &str) -> Option<Result<i64, String>> {
     let expected =
         || "expected a duration in ms, s, m, h, d or weeks, such as '1h30m ago' or -10m".to_owned();
     Some(parse_duration(duration).ok_or_else(expected))
-}
-
-/// Parses `10m`, `1h30m` or `10 minutes` as milliseconds.
-pub(crate) fn parse_duration(text: &str) -> Option<i64> {
-    let (mut rest, mut total) = (text.trim(), None);
-    while !rest.is_empty() {
-        let (count, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);
-        let unit;
-        (unit, rest) = after.split_at(after.find(|c: char| c.is_ascii_digit()).unwrap_or(after.len()));
-        let unit_ms = match unit.trim() {
-            "ms" => 1,
-            "s" | "sec" | "secs" | "second" | "seconds" => 1000,
-            "m" | "min" | "mins" | "minute" | "minutes" => MINUTE_MS,
-            "h" | "hr" | "hrs" | "hour" | "hours" => HOUR_MS,
-            "d" | "day" | "days" => DAY_MS,
-            "w" | "week" | "weeks" => 7 * DAY_MS,
-            _ => return None,
-        };
-        total = Some(count.parse::<i64>().ok()?.checked_mul(unit_ms)?.checked_add(total.unwrap_or(0))?);
-    }
-    total
 }
 
 /// The time that a number stands for if it has the size of a current Unix time in seconds, milliseconds, microseconds or
