@@ -1,9 +1,9 @@
 // Node states, and the progress of drains and balancing.
 import { call } from "./api.js";
 import { formDialog, details, toast } from "./dialogs.js";
-import { h, link } from "./dom.js";
+import { h, link, show } from "./dom.js";
 import { bytes, count, number, span } from "./format.js";
-import { action, badge, button, card, empty, facts, header, live, notice, table } from "./widgets.js";
+import { action, badge, button, card, empty, facts, header, live, notice, problem, table } from "./widgets.js";
 
 /** How many moves and stuck replicas are listed. */
 const ROWS = 100;
@@ -21,7 +21,7 @@ const omitted = (total) => total > ROWS && empty(`and ${number(total - ROWS)} mo
 export function balancingPage(signal) {
   const change = (name, node) => {
     const [label, explanation] = ACTIONS[name];
-    return action(label, () => formDialog(node === undefined ? label : `${label} node ${node}`, label, h("p", explanation), async () => {
+    return action(label, () => formDialog(node === undefined ? label : `${label} node ${node}`, label, [h("p", explanation), name === "balance" && preview()], async () => {
       await call("balancer/alter", { balancer_action: name, node });
       page.refresh();
     }));
@@ -43,13 +43,23 @@ export function balancingPage(signal) {
   return page;
 }
 
+/** What a run would do. One that can move nothing ends at once, and the page would then not show the reason. */
+function preview() {
+  const element = h("div.stack", h("p.note", "Planning…"));
+  const draw = (report) => [obstacles(report), h("p", `${count(report.pending_moves, "replica")} would move.`)];
+  call("balancer", { dry_run: true }).then((report) => show(element, draw(report)), (error) => show(element, problem(error)));
+  return element;
+}
+
+const obstacles = (report) => [report.paused, ...report.warnings].filter(Boolean).map((text) => notice(`${text[0].toUpperCase()}${text.slice(1)}.`));
+
 function dryRun() {
   call("balancer", { dry_run: true }).then((report) => details("Dry run", h("div.stack", progress(report))), (error) => toast(error.message, "bad"));
 }
 
 function progress(report) {
   return [
-    [report.paused, ...report.warnings].filter(Boolean).map((text) => notice(`${text[0].toUpperCase()}${text.slice(1)}.`)),
+    obstacles(report),
     report.stuck_replicas > 0 && card(count(report.stuck_replicas, "stuck replica"),
       table([PARTITION, ["Node", (row) => number(row.node), "number"], ["Reason", (row) => row.reason]], report.stuck.slice(0, ROWS)), omitted(report.stuck_replicas)),
     report.leader_changes > 0 && notice(`The preferred leader changes for ${count(report.leader_changes, "partition")}.`),

@@ -1,5 +1,5 @@
 // The topic __znodes, shown as the list of changes to the tree.
-import { h, link } from "./dom.js";
+import { h, link, setParameters } from "./dom.js";
 import { hex, inline, time } from "./format.js";
 import { feed, pause } from "./records.js";
 import { badge, header, search } from "./widgets.js";
@@ -31,9 +31,12 @@ export function byTransaction(rows) {
   return [...groups.values()].map(([first, ...others]) => Object.assign(first, { others: (first.others ?? 0) + others.length }));
 }
 
-function comparison(row) {
-  const isChange = row.key?.text?.startsWith("/") && headerOf(row, "op") !== "node";
-  return isChange && h("a", { href: link("history", row.key.text, { at: hex(zxid(row) - 1) }), title: "Compare with the state before this change" }, "Diff");
+function historyLinks(row) {
+  const to = (label, point, title) => h("a.spaced", { href: link("history", row.key.text, { at: hex(point) }), title }, label);
+  return row.key?.text?.startsWith("/") && headerOf(row, "op") !== "node" && [
+    to("Diff", zxid(row) - 1, "Compare with the state before this change"),
+    headerOf(row, "op") !== "delete" && to("Restore", zxid(row), "Preview a restore of the state that this change wrote"),
+  ];
 }
 
 const columns = (withPath) => [
@@ -43,7 +46,7 @@ const columns = (withPath) => [
   ...(withPath ? [["Znode", path, "clip.half"]] : []),
   ["Data", (row) => inline(row.value, ""), "clip"],
   ["Session", session, "tight"],
-  ["History", comparison, "tight"],
+  ["History", historyLinks, "tight"],
 ];
 
 /** The changes that match a filter, newest first and live. */
@@ -56,12 +59,13 @@ export function changes(signal, filter, options) {
 /** The history of one path, back to its creation. */
 export const history = (signal, key) => changes(signal, { key }, { isLast: (row) => ["create", "node"].includes(headerOf(row, "op")) });
 
-export function changesPage(signal) {
-  const records = changes(signal, {});
-  const find = (text) => records.read({ topic: TOPIC, filter: text.startsWith("/") ? { prefix: text } : { text } });
+export function changesPage(signal, { search: initial = "" }) {
+  const filterOf = (text) => (text.startsWith("/") ? { prefix: text } : { text, without_header_names: true });
+  const records = changes(signal, filterOf(initial));
+  const find = (text) => (setParameters(signal, { search: text }), records.read({ topic: TOPIC, filter: filterOf(text) }));
   return [
     header("Changes", ["Every znode change, read from the topic ", h("a.path", { href: link("topics", TOPIC) }, TOPIC), "."]),
-    h("div.tools", search("Search text, or /path/prefix", find), pause(records)),
+    h("div.tools", search("Search text, or /path/prefix", find, initial), pause(records)),
     records,
   ];
 }

@@ -4,6 +4,8 @@ import { h } from "./dom.js";
 const UNKNOWN = "–";
 /** A larger value is shown without syntax highlighting. */
 const COLOURED_MAX = 50_000;
+/** How many characters of a value are shown on one line. */
+const INLINE_MAX = 300;
 
 export const number = (value) => (value == null ? UNKNOWN : value.toLocaleString("en-US"));
 export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
@@ -35,11 +37,14 @@ export const ago = (ms) => (ms == null ? UNKNOWN : `${span(Date.now() - ms)} ago
 
 const pairs = (hex) => hex.replace(/..(?!$)/g, "$& ");
 
-/** The beginning of a key or value, on one line. */
+/** The beginning of a key or value, on one line. An ellipsis shows that there is more. */
 export function inline(blob, absent = "null") {
   if (!blob) return h("span.faint", absent);
   if (blob.size === 0) return h("span.faint", "empty");
-  return blob.hex ? h("code.faint", pairs(blob.hex.slice(0, 200))) : h("code", /^\s*(\{\s*"|\[\s*["{[\d])/.test(blob.text) ? coloured(blob.text.slice(0, 300)) : blob.text);
+  const all = blob.hex ?? blob.text;
+  const shown = all.slice(0, INLINE_MAX);
+  const more = (blob.cut || shown !== all) && h("span.faint", "…");
+  return blob.hex ? h("code.faint", pairs(shown), more) : h("code", /^\s*(\{\s*"|\[\s*["{[\d])/.test(shown) ? coloured(shown) : shown, more);
 }
 
 /** The full view of a value: JSON indented and highlighted, binary data as hex. */

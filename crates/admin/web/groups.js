@@ -16,18 +16,23 @@ const lag = (rows) => {
   return ["Lag", (row) => meter(row.lag, most), "number.tight", "-lag"];
 };
 
+/** The reasons why a response to `groups` may be incomplete. */
+export const missingGroups = ({ silent, stale, offsets_offline }) => [
+  stale ? notice("Groups may be missing: this node has no quorum.") : offsets_offline && notice(["Groups may be missing: __consumer_offsets has ", h("a", { href: partitionsLink({ state: "offline" }, "__consumer_offsets") }, "offline partitions"), "."]),
+  ...silent.map((id) => notice(["Groups may be missing: their coordinator, ", h("a", { href: link("nodes", id) }, `node ${id}`), ", is unavailable."])),
+].filter(Boolean);
+
 /** All groups, or those that consume a topic. */
 export function groupList(signal, topicName) {
-  const draw = ({ rows, silent, stale, offsets_offline }, _, order) => [
-    stale ? notice("Groups may be missing: this node has no quorum.") : offsets_offline && notice(["Groups may be missing: __consumer_offsets has ", h("a", { href: partitionsLink({ state: "offline" }, "__consumer_offsets") }, "offline partitions"), "."]),
-    silent.map((id) => notice(["Groups may be missing: their coordinator, ", h("a", { href: link("nodes", id) }, `node ${id}`), ", is unavailable."])),
+  const draw = ({ rows, ...page }, _, order) => [
+    missingGroups(page),
     rows.length ? table([
       ["Name", (row) => h("a.name", { href: link("groups", row.name), tabindex: -1 }, row.name), "clip", "name"],
       ["State", (row) => state(row.state), "tight", "state"],
       ["Members", (row) => number(row.members), "number.tight", "-members"],
       ["Topics", (row) => row.topics.map(topic), "clip", "topics"],
       lag(rows),
-    ], rows, (row) => opening(row.name, () => (location.hash = link("groups", row.name))), order) : !stale && !offsets_offline && !silent.length && empty("No matching groups."),
+    ], rows, (row) => opening(row.name, () => (location.hash = link("groups", row.name))), order) : !missingGroups(page).length && empty("No matching groups."),
   ];
   const states = [["", "All states"], ...["Stable", "Rebalancing", "Empty"].map((name) => [name, name])];
   return paged(signal, { name: "groups", body: { topic: topicName }, label: "Search groups", filters: [["state", "State", states]], noun: "group" }, draw);

@@ -9,13 +9,15 @@ const TONES = { create: "good", update: "info", delete: "bad", conflict: "warn",
 const UNIT_MS = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 /** Limits the table of common subsequences. Beyond it, a whole value is shown as replaced. */
 const TABLE_CELLS_MAX = 1_000_000;
+const DEFAULT_POINT = "10m ago";
+const BAD_REQUEST = 400;
 
 export function historyPage(signal, { name: path = "/", at = "" }) {
   const result = h("div.stack");
   const compare = async (point) => {
     result.replaceChildren(empty("Reading the history…"));
     try {
-      const diff = await call("history/diff", { path, ...parsePoint(point) });
+      const diff = await loadDiff(path, point);
       const restore = () => confirmRestore(signal, path, diff.zxid, () => compare(String(diff.zxid)));
       result.replaceChildren(diffView(diff, restore));
     } catch (error) {
@@ -24,7 +26,7 @@ export function historyPage(signal, { name: path = "/", at = "" }) {
   };
   const inputs = h("div.history-inputs",
     field("Path", "name", { value: path, required: true, hint: "The znode may have been deleted." }),
-    field("Time or zxid", "at", { value: at || "10m ago", required: true, hint: "10m ago, 2026-03-01 08:30 (local time), or a zxid." }));
+    field("Time or zxid", "at", { value: at || DEFAULT_POINT, required: true, hint: "10m ago, 2026-03-01 08:30 (local time), a zxid, or oldest." }));
   const submit = (values) => {
     if (values.name === path && values.at === at) return compare(at);
     location.hash = link("history", values.name, { at: values.at });
@@ -33,8 +35,19 @@ export function historyPage(signal, { name: path = "/", at = "" }) {
   return [header("History", "Compare a znode and its descendants with an earlier state."), form(inputs, h("button.primary", "Compare"), submit), result];
 }
 
+/** If the history is too short for the default point, its start is used. */
+async function loadDiff(path, point) {
+  try {
+    return await call("history/diff", { path, ...parsePoint(point) });
+  } catch (error) {
+    if (point !== DEFAULT_POINT || error.status !== BAD_REQUEST) throw error;
+    return { ...(await call("history/diff", { path, oldest: true })), isShortened: true };
+  }
+}
+
 function parsePoint(input) {
   const text = input.trim();
+  if (text === "oldest") return { oldest: true };
   if (/^(0x[\da-f]+|\d[\d,]*)$/i.test(text)) return { zxid: Number(text.replaceAll(",", "")) };
   const [, amount, unit] = text.match(/^(\d+) ?(s|sec|seconds?|m|min|minutes?|h|hours?|d|days?)( ago)?$/) ?? [];
   if (unit) return { time: Date.now() - amount * UNIT_MS[unit[0]] };
@@ -61,6 +74,7 @@ const truncation = ({ truncated, rows }) => truncated && notice(`Only the first 
 
 function diffView(diff, restore) {
   return h("div.stack",
+    diff.isShortened && notice(`The history of this node does not reach back to ${DEFAULT_POINT}, so this compares with its start.`),
     h("div.tools", h("p", `${count(diff.changes, "znode")} changed since zxid ${hex(diff.zxid)}.`), diff.changes > 0 && action("Restore", restore)),
     truncation(diff),
     diff.rows.map((row) => card([kind(row), h("a.path", { href: link("znodes", row.path) }, row.path), h("span.note", row.detail)], values(row))));
@@ -103,7 +117,7 @@ async function confirmRestore(signal, path, zxid, refresh) {
   if (!preview || signal.aborted) return;
   const summary = h("p", `This changes ${count(preview.changes, "znode")}. Watching clients are notified immediately.`);
   const { point } = preview;
-  const written = h("p", "This state was written at ", time(point.time), ` (${span(point.age_ms)} ago), at zxid ${hex(zxid)}`, point.session ? `, by session ${point.session}.` : ".");
+  const written = h("p", "This state was written at ", time(point.time), ` (${span(point.age_ms)} ago), at zxid ${hex(point.zxid)}`, point.session ? `, by session ${point.session}.` : ".");
   formDialog(title, "Restore", [written, summary, plan(preview)], async () => {
     const result = await call("history/restore", { path, zxid, current_zxid: preview.current_zxid });
     refresh();

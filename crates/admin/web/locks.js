@@ -4,10 +4,12 @@ import { ago, count, inline, number } from "./format.js";
 import { childOf } from "./tree.js";
 import { badge, card, empty, header, notice, paged, table } from "./widgets.js";
 
+const isQueue = ({ waiting }) => waiting != null;
+
 export function locksPage(signal) {
   const draw = ({ rows, is_cut }, search) => [
     is_cut && notice("There are too many ephemeral znodes; this list is incomplete."),
-    rows.length ? rows.sort((one, other) => other.is_queue - one.is_queue).map(lock) : empty(search ? "No matching ephemeral znodes." : "No ephemeral znodes."),
+    rows.length ? rows.sort((one, other) => isQueue(other) - isQueue(one)).map(lock) : empty(search ? "No matching ephemeral znodes." : "No ephemeral znodes."),
   ];
   return [
     header("Locks", "Locks, elections and memberships: znodes that are deleted when their session ends."),
@@ -15,10 +17,9 @@ export function locksPage(signal) {
   ];
 }
 
-function lock({ path, is_queue, total, entries }) {
-  const waiting = total - entries.filter((entry) => entry.holds).length;
-  const state = (entry) => (!is_queue ? badge("present") : entry.holds ? badge("holds", "good.dot") : badge("waits", "warn"));
-  const title = [h("a.path", { href: link("znodes", path) }, path), h("span.more.note", is_queue ? `${number(waiting)} waiting` : count(total, "znode"))];
+function lock({ path, waiting, total, entries }) {
+  const state = ({ holds }) => (holds == null ? badge("present") : holds ? badge("holds", "good.dot") : badge("waits", "warn"));
+  const title = [h("a.path", { href: link("znodes", path) }, path), h("span.more.note", waiting != null ? `${number(waiting)} waiting` : count(total, "znode"))];
   const element = card(title, table([
     ["State", state, "state"],
     ["Data", (entry) => inline(entry.data, entry.session ? "null" : "access denied"), "clip"],

@@ -16,12 +16,13 @@ export const partitionsLink = (query, topic) => link("topics", topic, { tab: "pa
 function state(row) {
   if (row.stale) return badge("unknown");
   const found = STATES.find(({ severity }) => severity === row.severity);
-  return found ? h("a", { href: link("nodes", row.replicas.find((id) => !row.in_sync.includes(id)) ?? row.replicas[0]) }, badge(found.label, found.tone))
-    : badge(`${row.in_sync.length} in sync`, "good.dot");
+  return found ? h("a", { href: link("nodes", row.replicas.find((id) => !row.in_sync.includes(id) && !row.adding.includes(id)) ?? row.replicas[0]) }, badge(found.label, found.tone))
+    : [badge(`${row.in_sync.length} in sync`, "good.dot"), row.adding.length > 0 && h("a.badge.info", { href: link("balancing") }, "moving")];
 }
 
 function replica(row, id) {
-  const [tone, title] = row.stale ? ["", "unknown"] : id === row.leader ? ["info", "leader"] : row.leader != null && row.in_sync.includes(id) ? ["", "in the ISR"] : ["warn.struck", "out of sync"];
+  const [tone, title] = row.stale ? ["", "unknown"] : id === row.leader ? ["info", "leader"] : row.leader != null && row.in_sync.includes(id) ? ["", "in the ISR"]
+    : row.adding.includes(id) ? ["new", "being added by a reassignment"] : ["warn.struck", "out of sync"];
   return h(`a.badge.${tone}`, { href: link("nodes", id), title }, id);
 }
 

@@ -29,7 +29,7 @@ function present({ cause, node: id, summary, advice }, { has_quorum, nodes, kafk
   const outOfSync = partitionsLink({ out_of_sync: id });
   const hasReplicas = has_quorum && node?.out_of_sync > 0 && cause.endsWith(`_${node.failure}`);
   return {
-    href: cause === "replicas_out_of_sync" ? outOfSync
+    href: cause === "replicas_out_of_sync" ? outOfSync : cause === "replicas_moving" ? link("balancing")
       : cause === "uploads_stalled" ? partitionsLink({ sort: "-upload_lag_bytes" }, node.stalled_uploads.topics[0]) : link("nodes", id),
     title: head === `node ${id}` ? `Node ${id} needs attention` : capitalized(head),
     // A node's own message may begin with a name, whose case must be kept.

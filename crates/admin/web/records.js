@@ -13,6 +13,9 @@ const ROWS_MAX = 500;
 /** How many calls a search makes automatically before it waits for the user to continue. */
 const CALLS_MAX = 20;
 const ENOUGH = 50;
+/** A longer header value gets a box of its own. */
+const SHORT_HEADER_BYTES = 100;
+const NOT_FOUND = 404;
 
 /** The tone and the explanation of each state of a transactional record that is not committed. */
 const UNCOMMITTED = {
@@ -22,6 +25,7 @@ const UNCOMMITTED = {
 };
 
 const mark = ({ uncommitted }) => badge(uncommitted, UNCOMMITTED[uncommitted][0]);
+const decoded = () => h("span.badge.info", { title: "Stored in the format of its schema, and shown as JSON" }, "decoded");
 const keyOf = (row) => `${row.partition}:${row.offset}`;
 const hasAny = (object) => Object.keys(object).length > 0;
 
@@ -36,18 +40,31 @@ export function feed(signal, columns, { rowsMax, arrange = (rows) => rows, isLas
   signal.addEventListener("abort", () => reading.abort());
 
   const draw = () => {
-    const { rows, left, error, isBusy, silent = [], unread, loading, undecoded, query, fresh } = state;
+    const { rows, left, error, isBusy, silent = [], unread, loading, undecoded, isRecreated, query, fresh } = state;
     const rest = Object.values(left ?? {}).reduce((sum, { start, end }) => sum + end - start, 0);
+    const isPartial = silent.length > 0 || unread > 0 || loading || undecoded;
     show(element,
       error && problem(error),
-      silent.length > 0 && notice(["No leader is available for ", h("a", { href: partitionsLink({ sort: "-severity" }, query.topic) }, `partition ${silent.join(", ")}`), ` of ${query.topic}.`]),
+      isRecreated && notice(`${query.topic} was deleted and created again. These are the records of the new topic.`),
+      silent.length > 0 && notice(["No leader was available for ", h("a", { href: partitionsLink({ sort: "-severity" }, query.topic) }, `partition ${silent.join(", ")}`), ` of ${query.topic}, so records may be missing.`]),
       loading && notice("Some records are not shown yet: they are in tiered storage, and the bucket is slow or unavailable."),
       undecoded && notice(`Some records are not decoded: ${undecoded}`),
       unread > 0 && notice(`${number(unread)} more partitions are not read. Choose one to see it.`),
       rows.length ? table(columns, rows, (row) => opening(keyOf(row), () => open(query.topic, row), fresh.has(row) ? "fresh" : ""))
-        : !error && !silent.length && empty(isBusy ? "Searching…" : rest ? "No matches yet." : nothing),
+        : !error && empty(isBusy ? "Searching…" : rest ? "No matches yet." : isPartial ? "No matches in the part that could be searched." : nothing),
       !rowsMax && rest > 0 && h("footer.pager", h("span.note", `${number(rest)} more offsets`),
         h("button", { disabled: isBusy, onclick: () => more(state) }, isBusy ? "Searching…" : "Search further")));
+  };
+
+  /** Reads a page. Offsets mean nothing in another topic of the same name, so the list then restarts and the result is null. */
+  const request = async (own, parameters) => {
+    const page = await call("records", { ...own.query, ...parameters }).catch((error) => {
+      if (error.status === NOT_FOUND) Object.assign(own, { rows: [], left: own.left && {} });
+      throw error;
+    });
+    if ((own.topicId ??= page.topic_id) === page.topic_id) return page;
+    if (own === state) restart({ query: own.query, isRecreated: true });
+    return null;
   };
 
   const more = async (own) => {
@@ -55,7 +72,11 @@ export function feed(signal, columns, { rowsMax, arrange = (rows) => rows, isLas
     try {
       for (let [calls, found] = [0, 0]; calls < CALLS_MAX && found < (rowsMax ?? ENOUGH) && own === state && !signal.aborted; calls++) {
         draw();
-        const { rows, left, ends, silent, unread, loading, undecoded } = await call("records", { ...own.query, left: own.left });
+        const page = await request(own, { left: own.left });
+        if (!page) break;
+        const { rows, left, ends, unread, loading, undecoded } = page;
+        // Later pages do not cover a partition that had no leader for the first.
+        const silent = [...new Set([...(own.silent ?? []).filter((partition) => !(partition in own.ends)), ...page.silent])];
         const all = arrange([...own.rows, ...rows]);
         found += all.length - own.rows.length;
         const isStuck = !loading && JSON.stringify(left) === JSON.stringify(own.left);
@@ -70,7 +91,7 @@ export function feed(signal, columns, { rowsMax, arrange = (rows) => rows, isLas
   };
 
   /** Prepends new records. If more than a page has arrived, the list restarts, so that it never has a gap. */
-  const add = (own, { rows, left, ends, silent }) => {
+  const add = (own, { rows, left, ends, silent, undecoded }) => {
     const all = arrange(hasAny(left) ? rows : [...rows, ...own.rows]);
     const dropped = hasAny(left) ? [] : all.splice(rowsMax ?? Math.max(ROWS_MAX, own.rows.length));
     const reopen = (partition, start, end) => {
@@ -81,7 +102,7 @@ export function feed(signal, columns, { rowsMax, arrange = (rows) => rows, isLas
     if (hasAny(left)) {
       own.left = Object.fromEntries(Object.keys(ends).map((partition) => [partition, { start: 0, end: left[partition]?.end ?? own.ends[partition] ?? 0 }]));
     }
-    Object.assign(own, { rows: all.slice(0, rowsMax), silent, ends: { ...own.ends, ...ends }, error: null, fresh: new Set(rows) });
+    Object.assign(own, { rows: all.slice(0, rowsMax), silent, undecoded: undecoded ?? own.undecoded, ends: { ...own.ends, ...ends }, error: null, fresh: new Set(rows) });
   };
 
   /** Reads the records again whose transactions had not ended, the oldest first. */
@@ -92,26 +113,28 @@ export function feed(signal, columns, { rowsMax, arrange = (rows) => rows, isLas
       left[partition] = { start: Math.min(start, offset), end: Math.max(end, offset + 1) };
     }
     if (!hasAny(left)) return;
-    const { rows } = await call("records", { ...own.query, start: "oldest", left });
+    const { rows = [] } = (await request(own, { start: "oldest", left })) ?? {};
     const current = new Map(rows.map((row) => [keyOf(row), row.uncommitted]));
     own.rows.filter((row) => current.has(keyOf(row))).forEach((row) => (row.uncommitted = current.get(keyOf(row))));
   };
 
   const follow = (own, ended) => {
-    const newer = () => updateMarks(own).then(() => call("records", { ...own.query, since: own.ends }));
-    const load = async () => (own.isBusy || element.isPaused ? null : own.ends ? newer() : more(own));
+    const newer = () => updateMarks(own).then(() => request(own, { since: own.ends }));
+    const load = async () => (own.isBusy ? null : !own.ends ? more(own) : element.isPaused ? null : newer());
     poll(ended, PAUSE_MS, load, (page) => page && !own.isBusy && (add(own, page), draw()), (error) => ((own.error = error), draw()));
   };
 
-  element.rows = () => state.rows;
-  element.read = (query) => {
+  const restart = (initial) => {
     reading.abort();
     reading = new AbortController();
-    state = { query, rows: [], fresh: new Set() };
+    state = { ...initial, rows: [], fresh: new Set() };
     if (signal.aborted) return;
-    if (query.start) more(state);
+    if (state.query.start) more(state);
     else follow(state, reading.signal);
   };
+
+  element.rows = () => state.rows;
+  element.read = (query) => restart({ query });
   return element;
 }
 
@@ -159,13 +182,13 @@ function recordActions(topic, record) {
 }
 
 async function open(topic, row) {
-  const isCut = row.key?.cut || row.value?.cut;
+  const isCut = [row.key, row.value, ...row.headers.flat()].some((blob) => blob?.cut);
   const record = isCut ? await call("record", { topic, partition: row.partition, offset: row.offset }).catch((error) => (toast(error.message, "bad"), row)) : row;
   details(`${topic} at ${record.offset}`, recordActions(topic, record),
     record.uncommitted && notice(UNCOMMITTED[record.uncommitted][1]),
     facts([["Partition", record.partition], ["Offset", number(record.offset)], ["Time", time(record.time)], ["Size", bytes(record.encoded_size ?? record.value?.size)]]),
-    h("h3", "Key"), whole(record.key), h("h3", "Value"), whole(record.value),
-    record.headers.length > 0 && [h("h3", "Headers"), facts(record.headers.map(([name, value]) => [inline(name), inline(value)]))],
+    h("h3", "Key"), whole(record.key), h("h3", "Value ", record.encoded_size != null && decoded()), whole(record.value),
+    record.headers.length > 0 && [h("h3", "Headers"), facts(record.headers.map(([name, value]) => [inline(name), value?.size > SHORT_HEADER_BYTES ? whole(value) : inline(value)]))],
     record.header_count > record.headers.length && empty(`and ${number(record.header_count - record.headers.length)} more`));
 }
 
@@ -174,7 +197,7 @@ const COLUMNS = [
   ["Partition", (row) => row.partition, "number.tight"],
   ["Offset", (row) => number(row.offset), "number.tight"],
   ["Key", (row) => inline(row.key), "clip.short"],
-  ["Value", (row) => [row.uncommitted && [mark(row), " "], inline(row.value)], "clip"],
+  ["Value", (row) => [row.uncommitted && [mark(row), " "], row.encoded_size != null && [decoded(), " "], inline(row.value)], "clip"],
 ];
 
 /** `.order.id=7` looks at a field of JSON; all else is text. */

@@ -14,24 +14,24 @@ const LEVELS = ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIV
 export const schemasPage = (signal, query) => (query.name ? one(signal, query) : all(signal));
 
 function all(signal) {
-  const draw = ({ enabled, rows }) => rows.length ? table([
-    ["Subject", (row) => h("a", { href: link("schemas", row.name), tabindex: -1 }, row.name)],
-    ["Type", (row) => badge(row.type)],
-    ["Latest version", (row) => row.version, "number"],
-    ["ID", (row) => row.id, "number"],
-  ], rows, (row) => opening(row.name, () => (location.hash = link("schemas", row.name))))
+  const draw = ({ enabled, rows, is_sortable }, order) => rows.length ? table([
+    ["Subject", (row) => h("a", { href: link("schemas", row.name), tabindex: -1 }, row.name), "wrap", "name"],
+    ["Type", (row) => badge(row.type), "", is_sortable && "type"],
+    ["Latest version", (row) => row.version, "number", is_sortable && "-version"],
+    ["ID", (row) => row.id, "number", is_sortable && "-id"],
+  ], rows, (row) => opening(row.name, () => (location.hash = link("schemas", row.name))), order)
     : empty(enabled ? "No subjects." : "No schema registry is configured. Set schema.registry.listeners, or schema.registry.url for an external one.");
-  const list = paged(signal, { name: "subjects", label: "Search subjects", pauseMs: 10_000 }, (page) => [
+  const list = paged(signal, { name: "subjects", label: "Search subjects", pauseMs: 10_000 }, (page, _, order) => [
     page.compatibility && h("div.tools", h("span.note", `Global compatibility: ${page.compatibility}`),
       action("Change compatibility", () => changeCompatibility(null, page.compatibility, list.refresh))),
-    draw(page),
+    draw(page, order),
   ]);
   return [header("Schemas", null, me.has_built_in_registry && creation("Register schema", () => register({}, list.refresh))), list];
 }
 
 function one(signal, { name, version, base: baseVersion }) {
   const go = (query) => (location.hash = link("schemas", name, query));
-  const draw = ({ versions, compatibility, shown, base }) => {
+  const draw = ({ versions, compatibility, own_compatibility, shown, base }) => {
     const choice = (label, value, changed) => {
       const control = Object.assign(select(label, versions.map((it) => [it, `${label} ${it}`]), changed), { value });
       // A new key replaces the element, which would otherwise keep its selection when a version is added.
@@ -42,9 +42,9 @@ function one(signal, { name, version, base: baseVersion }) {
     return [
       h("div.tools", choice("Version", shown.version, (version) => go({ version })),
         choice("Compare with", (base ?? shown).version, (base) => go({ version: shown.version, base })),
-        me.has_built_in_registry && [action("Change compatibility", () => changeCompatibility(name, compatibility, view.refresh)),
+        me.has_built_in_registry && [action("Change compatibility", () => changeCompatibility(name, own_compatibility ?? "", view.refresh)),
           creation("New version", () => register(shown, view.refresh))]),
-      facts([["Type", shown.schemaType], ["ID", shown.id], ["Compatibility", compatibility ?? "unknown"],
+      facts([["Type", shown.schemaType], ["ID", shown.id], ["Compatibility", own_compatibility ?? (compatibility ? `${compatibility} (global)` : "unknown")],
         ...(shown.references ?? []).map((it) => [it.name, h("a", { href: link("schemas", it.subject, { version: it.version }) }, `${it.subject} version ${it.version}`)])]),
       card(base ? `Changes from version ${base.version} to ${shown.version}` : `Version ${shown.version}`,
         h("pre.schema", rows.slice(0, LINES_MAX).map(([tag, line]) => h(tag, line))),
@@ -86,6 +86,8 @@ function changeCompatibility(name, current, refresh) {
     value: current,
     hint: "BACKWARD: the new schema can read old records. FORWARD: the old schema can read new records. FULL: both. TRANSITIVE checks all earlier versions.",
   }), async ({ level, confirm }) => {
+    // The registry reports an inherited level as a subject's own if the subject has other settings. Saving it would pin it.
+    if (level === current) return "The compatibility level is unchanged.";
     await call("compatibility/set", { name, level: level || null, confirm });
     refresh();
     return "Changed the compatibility level.";

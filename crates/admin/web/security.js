@@ -14,9 +14,9 @@ const DEFAULT_ENTITY = "<default>";
 
 const choice = (label, name, values, attributes) => field(label, name, { options: values.map((value) => [value, value]), ...attributes });
 
-export function securityPage(signal, { tab }) {
+export function securityPage(signal, { tab, principal }) {
   const [name, , make] = TABS.find(([name]) => name === tab) ?? TABS[0];
-  const [note, create, list] = make(signal);
+  const [note, create, list] = make(signal, principal);
   return [header("Security", note, create), tabs(name, TABS.map(([tab, label]) => [tab, label, link("security", null, { tab })])), list];
 }
 
@@ -26,10 +26,11 @@ async function change(list, name, body, message) {
   return message;
 }
 
-function acls(signal) {
+/** All ACLs, or those of one principal. */
+function acls(signal, principal) {
   let operations;
   const create = h("span", { hidden: true }, creation("New ACL", () => createAcls(list, operations)));
-  const list = paged(signal, { name: "acls", label: "Search ACLs", noun: "ACL" }, (page, search, order) => {
+  const list = paged(signal, { name: "acls", body: { principal }, label: "Search ACLs", noun: "ACL" }, (page, search, order) => {
     operations = page.operations;
     create.hidden = !operations;
     if (!operations) return empty("No authorizer is configured, so every Kafka client has full access. Set authorizer.class.name to use ACLs.");
@@ -42,9 +43,10 @@ function acls(signal) {
       ["Pattern", (row) => row.pattern_type, "", "pattern_type"],
       ["Host", (row) => row.host, "", "host"],
       ["", (row) => action("Delete", () => deleteAcl(list, row), "risky"), "tight"],
-    ], page.rows, (row) => ({ "data-key": JSON.stringify(row) }), order) : empty(search ? "No matching ACLs." : "No ACLs.");
+    ], page.rows, (row) => ({ "data-key": JSON.stringify(row) }), order) : empty(search || principal ? "No matching ACLs." : "No ACLs.");
   });
-  return ["Kafka ACLs. Deny takes precedence over Allow, and super users are exempt.", create, list];
+  const scope = principal ? [`Kafka ACLs of ${principal} (`, h("a", { href: link("security") }, "show all"), ")."] : "Kafka ACLs.";
+  return [[scope, " Deny takes precedence over Allow, and super users are exempt."], create, list];
 }
 
 function createAcls(list, operations) {
@@ -85,7 +87,7 @@ function users(signal) {
   const list = paged(signal, { name: "users", label: "Search users", noun: "user" }, ({ rows }, search, order) => (rows.length ? table([
     ["Name", (row) => h("span.name", row.name), "wrap", "name"],
     ["Mechanisms", (row) => row.mechanisms.join(", "), "", "mechanisms"],
-    ["", (row) => h("a", { href: link("security", null, { search: `User:${row.name}` }) }, "ACLs"), "number"],
+    ["", (row) => h("a", { href: link("security", null, { principal: `User:${row.name}` }) }, "ACLs"), "number"],
     ["", (row) => [action("Change password", () => setPassword(list, row), "plain"), action("Delete", () => remove(row), "risky")], "tight"],
   ], rows, (row) => ({ "data-key": row.name }), order) : empty(search ? "No matching users." : "No SCRAM users.")));
   return ["SCRAM users, for listeners that enable SCRAM. Users in JAAS configurations are not listed.", creation("New user", () => setPassword(list)), list];
@@ -126,7 +128,7 @@ function setQuota(list, row) {
     field("Quota", "key", { options: keys.map((key) => [key, `${key} (${QUOTA_UNITS[key]})`]) }),
     field("Limit", "value", { type: "number", min: 0, step: "any", required: true, value: row?.value }),
   ], ({ key, value, ...names }) => {
-    const given = Object.entries(names).map(([type, name]) => [type, name.trim()]).filter(([, name]) => name);
+    const given = Object.entries(names).map(([type, name]) => [type, (type === "user" ? name.replace(/^\s*User:/, "") : name).trim()]).filter(([, name]) => name);
     if (!row && !given.length) throw new Error("Enter a user, a client ID or an IP address.");
     const entity = row?.entity ?? Object.fromEntries(given.map(([type, name]) => [type, name === DEFAULT_ENTITY ? null : name]));
     return change(list, "quota/set", { entity, values: { [key]: Number(value) } }, "Saved the quota.");

@@ -6,7 +6,13 @@ import { badge, card, crumb, empty, facts, header, live, notice, opening, paged,
 
 export const sessionsPage = (signal, { name }) => (name ? one(signal, name) : all(signal));
 
-const client = (row) => row.address ?? (row.of_node ? badge("internal") : h("span.faint", "unknown on this node"));
+function client({ address, of_node, node }) {
+  const origin = node != null && h("a", { href: link("nodes", node) }, `node ${node}`);
+  if (address) return address;
+  if (of_node) return [badge("internal"), " ", origin];
+  return h("span.faint", origin && node !== me.node ? ["opened on ", origin] : "unknown on this node");
+}
+
 const timeout = (row) => `${number(row.timeout / 1000)} s`;
 
 function all(signal) {

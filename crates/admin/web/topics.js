@@ -1,9 +1,9 @@
 // Topics: all of them, and one with its records, partitions and settings.
 import { call, me } from "./api.js";
 import { formDialog, confirm, field } from "./dialogs.js";
-import { h, link } from "./dom.js";
+import { h, link, show } from "./dom.js";
 import { count, number } from "./format.js";
-import { groupList } from "./groups.js";
+import { groupList, missingGroups } from "./groups.js";
 import { STATES, STATE_FILTER, allPartitions, partitionsLink, partitionsTab, sizeColumns } from "./partitions.js";
 import { recordsTab } from "./records.js";
 import { settingsTab } from "./settings.js";
@@ -87,22 +87,27 @@ function write(topic) {
     field("Headers", "headers", { lines: 2, placeholder: "name=value, one per line" }),
     field("Partition", "partition", { type: "number", min: 0, placeholder: "by the hash of the key" }),
     field("Null value (tombstone)", "isNull", { type: "checkbox" }),
-  ], async ({ key, value, headers, partition, isNull, confirm }) => {
+    me.has_registry && field("Encode JSON with the topic's schemas, if it has any", "useSchemas", { type: "checkbox", checked: true }),
+  ], async ({ key, value, headers, partition, isNull, useSchemas, confirm }) => {
     const written = await call("record/create", {
       topic, confirm, partition: partition === "" ? null : Number(partition), key: key ? { text: key } : null, value: isNull ? null : { text: value },
-      headers: headers.split("\n").filter((line) => line.trim()).map(parseHeader),
+      headers: headers.split("\n").filter((line) => line.trim()).map(parseHeader), use_schemas: Boolean(useSchemas),
     });
-    return `Written to partition ${written.partition} at offset ${number(written.offset)}.`;
+    return [`Written to partition ${written.partition} at offset ${number(written.offset)}.`, ...written.encodings].join(" ");
   });
 }
 
 function remove(name) {
-  const describe = ([{ topic }, { rows, total }]) => [
-    ["Records", number(topic.records)], ...sizeFacts(topic), total > 0 && [`Offsets of ${count(total, "group")}`, rows.map((row) => row.name).join(", ")],
+  const describe = ([{ topic }, groups]) => [
+    facts([
+      ["Records", number(topic.records)], ...sizeFacts(topic),
+      groups.total > 0 && [`Offsets of ${count(groups.total, "group")}`, groups.rows.map((row) => row.name).join(", ")],
+    ]),
+    missingGroups(groups),
   ];
-  const losses = h("div");
-  Promise.all([call("topic", { name }), call("groups", { topic: name })]).then((both) => facts(describe(both)), (error) => notice(error.message))
-    .then((element) => losses.append(element));
+  const losses = h("div.stack");
+  Promise.all([call("topic", { name }), call("groups", { topic: name })]).then(describe, (error) => notice(error.message))
+    .then((content) => show(losses, content));
   confirm(`Delete ${name}`, "The topic and all its records will be permanently deleted.", async ({ typed }) => {
     if (typed !== name) throw new Error("That is not the topic's name.");
     await call("topic/delete", { name });

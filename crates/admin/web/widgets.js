@@ -67,7 +67,7 @@ export function opening(key, open, kind = "") {
 
 export function search(label, changed, value = "") {
   let timer;
-  const input = h("input", { type: "search", placeholder: label, "aria-label": label, value, spellcheck: "false", maxlength: 80 });
+  const input = h("input", { type: "search", placeholder: label, "aria-label": label, value, spellcheck: "false" });
   input.oninput = () => {
     clearTimeout(timer);
     timer = setTimeout(() => changed(input.value.trim()), TYPING_MS);
@@ -76,7 +76,7 @@ export function search(label, changed, value = "") {
 }
 
 export function select(label, options, changed) {
-  const element = h("select", { "aria-label": label }, options.map(([value, text]) => h("option", { value }, text)));
+  const element = h("select", { "aria-label": label }, options.map(([value, text]) => h("option", { value: String(value) }, text)));
   element.onchange = () => changed(element.value);
   return element;
 }
@@ -98,13 +98,14 @@ export function live(signal, pauseMs, load, draw) {
 
 /**
  * A list that the node filters, sorts and pages. `label` adds a search field, and `noun` the number of rows. A filter is `[field, label, options]`,
- * or a number field without options. `draw` receives the page, the search text and the order for `table`. The address keeps the selection.
+ * or a number field without options. `draw` receives the page, the search text and the order for `table`. The address keeps the selection and the page.
  */
 export function paged(signal, { name, body = {}, label, pauseMs = 2000, filters = [], noun }, draw) {
   const initial = parameters();
-  const wanted = { search: (label && initial.search) || "", skip: 0 };
-  const turn = (change) => (Object.assign(wanted, change), list.refresh());
-  const narrow = (change) => (setParameters(signal, change), turn({ ...change, skip: 0 }));
+  const wanted = { search: (label && initial.search) || "", skip: /^\d{1,9}$/.test(initial.skip) ? Number(initial.skip) : 0 };
+  const want = (change) => (Object.assign(wanted, change), setParameters(signal, { ...change, skip: wanted.skip || null }));
+  const turn = (change) => (want(change), list.refresh());
+  const narrow = (change) => turn({ ...change, skip: 0 });
   const order = ordering((sort) => narrow({ sort }), initial.sort);
   const controls = filters.map(([field, label, options]) => {
     const parse = (text) => (!text ? null : options ? options.find(([value]) => String(value) === text)?.[0] : Number(text));
@@ -116,7 +117,7 @@ export function paged(signal, { name, body = {}, label, pauseMs = 2000, filters 
   const load = async () => {
     const page = await call(name, { ...body, ...wanted, ...order.request() });
     if (page.rows.length || wanted.skip === 0) return page;
-    wanted.skip = 0;
+    want({ skip: 0 });
     return load();
   };
   const step = (text, skip, total) => h("button", { disabled: skip < 0 || skip >= total, onclick: () => turn({ skip }) }, text);

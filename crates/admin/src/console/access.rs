@@ -3,6 +3,7 @@ use super::RequestContext;
 use super::paging::Paging;
 use super::problem::{CallResult, Problem, about};
 use client::kafka::{BrokerClient, QuotaEntity, ScramUser};
+use client::names;
 use hyper::StatusCode;
 use kafka_wire::ErrorCode;
 use security::authorizer::{
@@ -65,7 +66,18 @@ fn invalid_principal() -> Problem {
     Problem::bad("The principal must be User:NAME, or User:* for all users.")
 }
 
-pub(super) async fn acls(context: &RequestContext<'_>, paging: Paging) -> CallResult {
+#[derive(Deserialize)]
+pub(super) struct AclQuery {
+    /// Selects the ACLs of exactly this principal.
+    principal: Option<String>,
+    #[serde(flatten)]
+    paging: Paging,
+}
+
+pub(super) async fn acls(
+    context: &RequestContext<'_>,
+    AclQuery { principal, paging }: AclQuery,
+) -> CallResult {
     let acls = match context.brokers()?.local().acls().await {
         Err(client::Error::Kafka { code: ErrorCode::SECURITY_DISABLED, .. }) => {
             return Ok(json!({ "total": 0, "rows": [], "operations": null }));
@@ -73,9 +85,10 @@ pub(super) async fn acls(context: &RequestContext<'_>, paging: Paging) -> CallRe
         result => result.map_err(about("ACLs"))?,
     };
     let matches = |it: &Acl| {
-        [&it.principal, &it.host, &it.permission, &it.operation, &it.resource_type, &it.resource]
-            .iter()
-            .any(|text| paging.finds(text))
+        principal.as_ref().is_none_or(|wanted| *wanted == it.principal)
+            && [&it.principal, &it.host, &it.permission, &it.operation, &it.resource_type, &it.resource]
+                .iter()
+                .any(|text| paging.finds(text))
     };
     let mut page = paging.page(acls.into_iter().map(Acl::new).filter(matches).collect(), |acl| json!(acl));
     let operations =
@@ -97,6 +110,8 @@ pub(super) async fn create_acls(context: &RequestContext<'_>, Acls { acls }: Acl
         if entry.principal.principal_type() != "User" || entry.principal.name().is_empty() {
             return Err(invalid_principal());
         }
+        names::check("user name", entry.principal.name()).map_err(Problem::of_name)?;
+        names::check("resource", &pattern.name).map_err(Problem::of_name)?;
         let is_wildcard = pattern.name == WILDCARD && pattern.pattern_type == PatternType::Literal;
         if pattern.name.ends_with('*') && !is_wildcard {
             return Err(Problem::bad(
@@ -159,6 +174,7 @@ pub(super) async fn set_user(
     let broker = context.brokers()?.local();
     let mut credentials = credentials(&broker, &name, replace).await?;
     if !replace {
+        names::check_user(&name).map_err(Problem::of_name)?;
         credentials.extend(ScramMechanism::ALL.map(|mechanism| ScramUser {
             name: name.clone(),
             mechanism,
@@ -205,11 +221,13 @@ pub(super) async fn set_quotas(
     context: &RequestContext<'_>,
     QuotaChange { entity, values }: QuotaChange,
 ) -> CallResult {
-    context
-        .brokers()?
-        .local()
-        .change_quotas(&entity, &Vec::from_iter(values))
-        .await
-        .map_err(about("Quotas"))?;
+    let brokers = context.brokers()?;
+    if values.values().any(Option::is_some) {
+        names::check_quota_entity(&entity).map_err(Problem::of_name)?;
+        if entity.values().any(|name| name.as_deref() == Some("*")) {
+            return Err(Problem::bad("* is not a wildcard in quotas. Enter <default> instead."));
+        }
+    }
+    brokers.local().change_quotas(&entity, &Vec::from_iter(values)).await.map_err(about("Quotas"))?;
     Ok(json!({}))
 }

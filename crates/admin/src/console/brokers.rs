@@ -1,6 +1,7 @@
 //! Routes the console's requests to brokers. A broker that fails leaves a gap in a page instead of failing it.
 use super::carrier;
 use super::problem::{Problem, about};
+use crate::state::AdminState;
 use client::kafka::list_offsets::Offsets;
 use client::kafka::{BrokerClient, Cluster, Kafka, Sizes, Topic};
 use ensemble::ZNODES_TOPIC;
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 pub(super) struct Brokers<'a> {
     pub(super) internal_client: &'a kafka::InternalClient,
     pub(super) kafka: &'a Kafka,
+    pub(super) state: &'a AdminState,
     /// This node.
     pub(super) own: i32,
 }
@@ -37,11 +39,25 @@ impl<'a> Brokers<'a> {
         let mut cluster = self.local().cluster(names).await.map_err(about("Metadata"))?;
         // Kafka clients see the registry's topic as an ordinary one.
         cluster.topics.iter_mut().for_each(|topic| topic.is_internal |= topic.name == registry::TOPIC);
+        self.find_new_replicas(&mut cluster.topics);
         Ok(cluster)
     }
 
     pub(super) async fn topic(self, name: &str) -> Result<Topic, Problem> {
-        self.local().topic(name).await.map_err(about(name))
+        let mut topic = self.local().topic(name).await.map_err(about(name))?;
+        self.find_new_replicas(std::slice::from_mut(&mut topic));
+        Ok(topic)
+    }
+
+    /// Adds the new replicas of reassignments from this node's view, because Metadata shows them as out of sync.
+    fn find_new_replicas(self, topics: &mut [Topic]) {
+        let Some(view) = self.state.kafka.lock().as_ref().map(|node| node.controller.view()) else { return };
+        for topic in topics.iter_mut().filter(|topic| topic.name != ZNODES_TOPIC) {
+            let Some(current) = view.topic(&topic.name) else { continue };
+            for (partition, current) in topic.partitions.iter_mut().zip(current.partitions.iter()) {
+                partition.reassess(kafka::survey::replication(current, 0));
+            }
+        }
     }
 
     /// The partitions of a topic with their leaders. Every node has the znode log itself.

@@ -64,12 +64,12 @@ async fn ends(brokers: Brokers<'_>, wanted: BTreeSet<(&str, i32)>) -> Result<Off
     Ok(brokers.offsets(&places, LATEST).await)
 }
 
-/// A group's total lag, if every leader has responded.
+/// A group's total lag, if it has committed an offset and every leader has responded.
 fn lag(committed: &GroupOffsets, ends: &Offsets) -> Option<i64> {
     let behind = |((topic, partition), offset): (&(String, i32), &i64)| {
         Some((ends.get(topic, *partition)? - offset).max(0))
     };
-    committed.iter().map(behind).sum()
+    committed.iter().map(behind).sum::<Option<i64>>().filter(|_| !committed.is_empty())
 }
 
 #[derive(Deserialize)]

@@ -16,9 +16,11 @@ const DATA_BYTES: u16 = 32 << 10;
 #[derive(Deserialize)]
 pub(super) struct Selection {
     path: String,
-    /// The earlier state. Without `zxid` and `time`, it is the current one.
+    /// The earlier state. Without `zxid`, `time` and `oldest`, it is the current one.
     zxid: Option<i64>,
     time: Option<i64>,
+    #[serde(default)]
+    oldest: bool,
     /// From the preview. Znodes that were modified since then are not overwritten.
     current_zxid: Option<i64>,
 }
@@ -41,12 +43,16 @@ async fn execute(
     apply: bool,
     selection: Selection,
 ) -> CallResult {
-    let Selection { path, zxid, time, current_zxid } = selection;
+    let Selection { path, zxid, time, oldest, current_zxid } = selection;
     let request = HistoryRequest {
         operation,
         path: path.clone().into(),
         depth: -1,
-        from: zxid.map(Point::Zxid).or(time.map(Point::Time)).unwrap_or_default(),
+        from: zxid
+            .map(Point::Zxid)
+            .or(time.map(Point::Time))
+            .or(oldest.then_some(Point::Oldest))
+            .unwrap_or_default(),
         to: current_zxid.map(Point::Zxid).unwrap_or_default(),
         session: 0,
         limit: ROWS,
@@ -71,6 +77,7 @@ async fn execute(
                 "changes": response.changes,
                 "failures": response.failures,
                 "point": response.summary.as_ref().map(|it| json!({
+                    "zxid": it.zxid,
                     "time": it.time_ms,
                     "age_ms": it.now_ms.saturating_sub(it.time_ms),
                     "session": (it.session != 0).then(|| format!("{:#x}", it.session)),

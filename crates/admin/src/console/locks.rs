@@ -1,7 +1,7 @@
 //! Locks, elections and memberships: znodes with ephemeral children, interpreted according to the ZooKeeper client recipes.
 //!
 //! Children with a sequence number are a queue, in which the first holds the lock or leads, and readers hold it together up to the first writer.
-//! Children without one are each held by their session.
+//! Children without one are not part of the queue.
 use super::RequestContext;
 use super::blob;
 use super::paging::Paging;
@@ -22,12 +22,17 @@ const DIGITS: usize = 10;
 /// The markers that kazoo and Curator put in the names of read locks.
 const READERS: [&str; 2] = ["__rlock__", "__READ__"];
 
-fn sequence(name: &str) -> Option<u64> {
+/// The sequence number in a name. Digits that the parent's counter has not reached, such as a Unix time, are not one.
+fn sequence(name: &str, counter: i32) -> Option<i32> {
     let digits = name.get(name.len().checked_sub(DIGITS)?..)?;
-    digits.bytes().all(|digit| digit.is_ascii_digit()).then(|| digits.parse().ok())?
+    digits
+        .bytes()
+        .all(|digit| digit.is_ascii_digit())
+        .then(|| digits.parse().ok())?
+        .filter(|number| *number < counter)
 }
 
-/// How many at the head of a queue hold it.
+/// How many at the head of a queue hold it, if it is not empty.
 fn holders<'a>(queue: impl Iterator<Item = &'a str>) -> usize {
     queue.take_while(|name| READERS.iter().any(|mark| name.contains(mark))).count().max(1)
 }
@@ -57,24 +62,27 @@ pub(super) async fn list(context: &RequestContext<'_>, paging: Paging) -> CallRe
 }
 
 fn show(view: AuthorizedView<'_>, parent: &str, clients: &HashMap<SessionId, Client>) -> Option<Value> {
-    let children = view.node(parent).ok()?.children().take(EPHEMERALS_MAX + 1);
-    let is_whole = children.len() <= EPHEMERALS_MAX;
+    let node = view.node(parent).ok()?;
+    let children = node.children().take(EPHEMERALS_MAX + 1);
+    // The head of a queue is unknown unless all children are read.
+    let counter = if children.len() <= EPHEMERALS_MAX { node.raw_stat().cversion } else { 0 };
     // An unreadable child still has its position in the queue.
-    let takes_part = |name: &&str| match view.node(&child_of(parent, name)) {
+    let takes_part = |(number, name): &(Option<i32>, &str)| match view.node(&child_of(parent, name)) {
         Ok(child) => child.owner().is_ephemeral(),
-        Err(_) => sequence(name).is_some(),
+        Err(_) => number.is_some(),
     };
-    let all: Vec<&str> = children.filter(takes_part).collect();
-    let is_queue = is_whole && all.iter().all(|name| sequence(name).is_some());
-    let first = smallest(all.iter().map(|name| (sequence(name).filter(|_| is_queue), *name)), SHOWN_MAX);
-    let holding = if is_queue { holders(first.iter().map(|(_, name)| *name)) } else { first.len() };
-    let entries = first.iter().enumerate().map(|(place, (_, name))| {
+    let all = children.map(|name| (sequence(name, counter), name)).filter(takes_part);
+    let (mut queue, others): (Vec<_>, Vec<_>) = all.partition(|(number, _)| number.is_some());
+    queue.sort_unstable();
+    let (total, holding) = (queue.len() + others.len(), holders(queue.iter().map(|(_, name)| *name)));
+    let others = smallest(others.into_iter(), SHOWN_MAX);
+    let entries = queue.iter().chain(&others).take(SHOWN_MAX).enumerate().map(|(place, (number, name))| {
         let child = view.node(&child_of(parent, name)).ok();
         let session =
             child.and_then(|child| if let Owner::Session(id) = child.owner() { Some(id) } else { None });
         json!({
             "name": name,
-            "holds": place < holding,
+            "holds": number.map(|_| place < holding),
             "session": session.map(|id| id_text(id.0)),
             "address": session.and_then(|id| clients.get(&id)).map(|client| client.remote.to_string()),
             "since": child.map(|child| child.stat().ctime_ms),
@@ -82,7 +90,7 @@ fn show(view: AuthorizedView<'_>, parent: &str, clients: &HashMap<SessionId, Cli
         })
     });
     Some(
-        json!({ "path": parent, "is_queue": is_queue, "total": all.len(), "entries": entries.collect::<Vec<_>>() }),
+        json!({ "path": parent, "waiting": queue.len().checked_sub(holding), "total": total, "entries": entries.collect::<Vec<_>>() }),
     )
 }
 
@@ -95,8 +103,8 @@ mod tests {
         assert_eq!(holders(["a__lock__", "b__rlock__"].into_iter()), 1);
         assert_eq!(holders(["a__READ__", "b__READ__", "c__WRIT__", "d__READ__"].into_iter()), 2);
         assert_eq!(
-            ["x-0000000012", "12", "ä000000012", "+000000012"].map(sequence),
-            [Some(12), None, None, None]
+            ["x-0000000012", "12", "ä000000012", "+000000012", "x-0000000013"].map(|name| sequence(name, 13)),
+            [Some(12), None, None, None, None]
         );
     }
 }

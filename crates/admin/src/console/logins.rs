@@ -69,6 +69,7 @@ pub(super) async fn me(context: &RequestContext<'_>, _: NoParameters) -> CallRes
         "has_kafka": sources.internal_connector.is_some(),
         "has_zookeeper": sources.zookeeper.is_some(),
         "has_sql": super::sql::sql_program().is_some(),
+        "has_registry": super::schemas::is_configured(context),
         "has_built_in_registry": super::schema_changes::writable(context).is_some(),
         "sees_kafka": context.internal_clients.kafka.is_some(),
         "sees_zookeeper": context.internal_clients.zookeeper.is_some(),

@@ -14,6 +14,7 @@ mod calls;
 mod carrier;
 mod confirmation;
 mod external_registry;
+mod field_search;
 mod files;
 mod groups;
 mod guard;
@@ -27,6 +28,7 @@ mod nodes;
 mod paging;
 mod partitions;
 mod problem;
+mod record_encoding;
 mod record_export;
 mod records;
 mod relay;
@@ -39,6 +41,7 @@ mod sessions;
 mod settings;
 mod single_sign_on;
 pub(crate) mod sql;
+mod text_search;
 mod timeline;
 mod topics;
 mod transfer;
@@ -203,7 +206,7 @@ impl<'a> RequestContext<'a> {
         let admitted = self.internal_clients.kafka.as_ref().zip(self.kafka.as_ref());
         let (internal_client, kafka) =
             admitted.ok_or_else(|| self.access_denied("Kafka", sources.internal_connector.is_some()))?;
-        Ok(Brokers { internal_client, kafka, own: sources.ensemble.config().node_id })
+        Ok(Brokers { internal_client, kafka, state: self.state, own: sources.ensemble.config().node_id })
     }
 
     /// The tree, if the ZooKeeper front end has admitted the caller.

@@ -1,4 +1,5 @@
 //! Filters, sorts and pages lists.
+use super::text_search::contains;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::cmp::Reverse;
@@ -25,7 +26,7 @@ pub(super) struct Paging {
 
 impl Paging {
     pub(super) fn finds(&self, name: &str) -> bool {
-        contains(name.as_bytes(), self.search.as_bytes())
+        contains(name.as_bytes(), &self.search)
     }
 
     pub(super) fn sorts_by(&self, fields: &[&str]) -> bool {
@@ -61,15 +62,6 @@ impl Paging {
         self.sort(&mut items, &row);
         json!({ "total": items.len(), "rows": self.of(&items).iter().map(row).collect::<Vec<_>>() })
     }
-}
-
-/// Whether `text` contains `part`, ignoring case.
-pub(super) fn contains(text: &[u8], part: &[u8]) -> bool {
-    if part.is_ascii() {
-        return part.is_empty() || text.windows(part.len()).any(|window| window.eq_ignore_ascii_case(part));
-    }
-    // Unlike lowercase, uppercase does not depend on a letter's position in the word.
-    String::from_utf8_lossy(text).to_uppercase().contains(&String::from_utf8_lossy(part).to_uppercase())
 }
 
 #[cfg(test)]

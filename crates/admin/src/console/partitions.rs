@@ -49,6 +49,7 @@ impl Health {
             "leader": (partition.leader >= 0).then_some(partition.leader),
             "replicas": partition.replicas,
             "in_sync": partition.in_sync,
+            "adding": partition.adding,
             "severity": self.severity(topic, partition),
             "stale": self.is_stale,
         })

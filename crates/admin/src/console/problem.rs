@@ -22,6 +22,11 @@ impl Problem {
         Problem::new(StatusCode::BAD_REQUEST, text)
     }
 
+    /// Converts the result of a check in [`client::names`].
+    pub(super) fn of_name(reason: String) -> Problem {
+        Problem::bad(format!("Invalid name: {reason}."))
+    }
+
     pub(super) fn forbidden(text: impl Into<String>) -> Problem {
         Problem::new(StatusCode::FORBIDDEN, text)
     }

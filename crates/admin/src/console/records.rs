@@ -11,10 +11,12 @@ use super::problem::{CallResult, Problem, about};
 use super::remote_reads::RemoteReads;
 use super::scan::{Filter, Found, Scan};
 use super::schemas::registry_of;
+use super::{record_encoding, text_search};
 use client::kafka::list_offsets::{EARLIEST, LATEST};
 use client::kafka::partition_of;
 use hyper::StatusCode;
 use log::{BatchBuilder, RecordHeader};
+use schemas::Part;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
@@ -27,8 +29,6 @@ const PARTITIONS_MAX: usize = 100;
 const BUDGET_BYTES: usize = 16 << 20;
 /// How much of keys and values a page shows.
 const SHOWN_BYTES: usize = 1024;
-/// The maximum length of a search text. In the worst case, a search costs its length times the size of the records.
-const TEXT_BYTES_MAX: usize = 256;
 
 /// Where reading starts.
 #[derive(Clone, Copy, Default, Deserialize)]
@@ -60,13 +60,14 @@ pub(super) struct Query {
 
 pub(super) async fn list(context: &RequestContext<'_>, query: Query) -> CallResult {
     let Query { topic: name, partition, start, filter, left, since } = query;
-    if filter.text.len() > TEXT_BYTES_MAX {
-        return Err(Problem::bad(format!("The search text exceeds {TEXT_BYTES_MAX} bytes.")));
-    }
+    text_search::check_length(&filter.text)?;
     let brokers = context.brokers()?;
     let topic = brokers.topic(&name).await?;
     let mut places = brokers.places(&topic);
     places.retain(|place| partition.is_none_or(|wanted| wanted == place.partition));
+    if let Some(partition) = partition.filter(|_| places.is_empty()) {
+        return Err(missing_partition(partition));
+    }
     let unread = places.len().saturating_sub(PARTITIONS_MAX);
     places.truncate(PARTITIONS_MAX);
     let ranges = ranges(brokers, &places, start).await;
@@ -107,9 +108,16 @@ pub(super) async fn list(context: &RequestContext<'_>, query: Query) -> CallResu
     // A partition without a leader keeps its position for the next page.
     still.extend(left.into_iter().flatten().filter(|(partition, _)| silent.contains(partition)));
     still.retain(|_, range| !range.is_empty());
-    Ok(
-        json!({ "rows": rows, "left": still, "ends": ends, "silent": silent, "unread": unread, "loading": remote.is_waiting(), "undecoded": scan.decoder.problem() }),
-    )
+    Ok(json!({
+        "topic_id": log::id::format_id(topic.id),
+        "rows": rows,
+        "left": still,
+        "ends": ends,
+        "silent": silent,
+        "unread": unread,
+        "loading": remote.is_waiting(),
+        "undecoded": scan.decoder.problem(),
+    }))
 }
 
 /// The offsets from a start to the end, for the partitions whose leaders respond.
@@ -204,8 +212,12 @@ pub(super) fn place_of<'a>(
     match places.iter().find(|place| place.partition == partition) {
         Some(place) if place.node >= 0 => Ok(*place),
         Some(_) => Err(Problem::unavailable(format!("Partition {partition} has no leader."))),
-        None => Err(Problem::new(StatusCode::NOT_FOUND, format!("There is no partition {partition}."))),
+        None => Err(missing_partition(partition)),
     }
+}
+
+fn missing_partition(partition: i32) -> Problem {
+    Problem::new(StatusCode::NOT_FOUND, format!("There is no partition {partition}."))
 }
 
 #[derive(Deserialize)]
@@ -217,20 +229,34 @@ pub(super) struct NewRecord {
     value: Option<Blob>,
     #[serde(default)]
     headers: Vec<(String, String)>,
+    /// Whether the key and the value are encoded, if the registry has their subjects.
+    #[serde(default)]
+    use_schemas: bool,
     confirm: Option<String>,
 }
 
 pub(super) async fn create(
     context: &RequestContext<'_>,
-    NewRecord { topic: name, partition, key, value, headers, confirm }: NewRecord,
+    NewRecord { topic: name, partition, key, value, headers, use_schemas, confirm }: NewRecord,
 ) -> CallResult {
     let brokers = context.brokers()?;
     let topic = brokers.topic(&name).await?;
-    let (key, value) = (key.map(Blob::into_bytes).transpose()?, value.map(Blob::into_bytes).transpose()?);
+    let (mut key, mut value) =
+        (key.map(Blob::into_bytes).transpose()?, value.map(Blob::into_bytes).transpose()?);
     if name == ensemble::ZNODES_TOPIC {
         let write = if value.is_some() { Write::Set } else { Write::Delete };
         let path = key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
         confirmation::require(kafka_losses(context, write, path), confirm.as_deref())?;
+    }
+    let mut encodings = Vec::new();
+    if use_schemas
+        && !topic.is_internal
+        && let Some(registry) = registry_of(context)?
+    {
+        for (part, data) in [(Part::Key, &mut key), (Part::Value, &mut value)] {
+            let Some(data) = data else { continue };
+            encodings.extend(record_encoding::encode(&registry, &name, part, data).await?);
+        }
     }
     let places = brokers.places(&topic);
     let partition = partition.unwrap_or_else(|| match &key {
@@ -255,5 +281,5 @@ pub(super) async fn create(
     );
     let batch = appended.and_then(|()| builder.build()).map_err(|error| Problem::bad(error.to_string()))?;
     let offset = brokers.at(node).produce(&name, partition, batch.to_bytes()).await.map_err(about(&name))?;
-    Ok(json!({ "offset": offset, "partition": partition }))
+    Ok(json!({ "offset": offset, "partition": partition, "encodings": encodings }))
 }

@@ -109,13 +109,8 @@ impl Cluster<'_> {
     }
 
     fn under_replicated(&self) -> usize {
-        let znodes = self.view.listed_znodes_partition(&self.state.sources.ensemble.voter_ids());
-        let topics = self.view.topics.values().filter(|topic| &*topic.name != ZNODES_TOPIC);
-        topics
-            .flat_map(|topic| &topic.partitions)
-            .chain(&znodes)
-            .filter(|it| it.isr.len() < it.replicas.len())
-            .count()
+        let voters = self.state.sources.ensemble.voter_ids();
+        kafka::survey::metadata(self.view, &voters).partitions.under_replicated.len()
     }
 
     /// A partition whose leader is missing or does not respond keeps its previous end offset.

@@ -5,12 +5,13 @@
 //! of a transaction that is not committed is returned with that state.
 use super::blob;
 use super::brokers::{Brokers, PartitionTarget};
-use super::paging::contains;
+use super::field_search::FieldFilter;
 use super::problem::{Problem, about};
+use super::text_search::{contains, data_contains};
 use bytes::Bytes;
 use client::kafka::Uncommitted;
 use client::registry::{Decoded, Decoder, Registry};
-use log::{CheckedBatches, RecordView, Scratch};
+use log::{Batch, CheckedBatches, RecordView, Scratch};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, VecDeque};
@@ -25,8 +26,8 @@ const FETCH_COST_MIN: usize = 32 << 10;
 const GROWTH: i64 = 4;
 /// How many headers of a record are shown.
 const HEADERS_MAX: usize = 32;
-/// How much of a header's name and value is shown.
-const HEADER_BYTES_MAX: usize = 512;
+/// How much of a header's name and value is shown at most. A page of records shows less.
+const HEADER_BYTES_MAX: usize = 32 << 10;
 
 /// The size of a decoded key or value, and the decoded bytes after which the rest of a batch is left as it is.
 const JSON_BYTES_MAX: usize = 4 << 20;
@@ -36,14 +37,15 @@ const BATCH_JSON_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(super) struct Filter {
-    /// A substring of the key, the value or a header.
+    /// A substring of the key, the value, or a header's name or value.
     pub(super) text: String,
     /// The whole key.
     key: Option<String>,
     /// How the key begins.
     prefix: String,
-    /// A field path in a JSON value, such as `order.items.0.id`, and its expected value.
-    field: Option<(String, String)>,
+    field: Option<FieldFilter>,
+    /// Searches only the values of headers, because all records of `__znodes` have the same names.
+    without_header_names: bool,
     /// Omits the records of `__znodes` about Kafka's metadata.
     without_kafka: bool,
 }
@@ -51,14 +53,15 @@ pub(super) struct Filter {
 impl Filter {
     fn takes(&self, record: &RecordView<'_>) -> bool {
         let key = record.key.unwrap_or_default();
-        let has_text = |bytes: Option<&[u8]>| contains(bytes.unwrap_or_default(), self.text.as_bytes());
+        let has_text = |bytes: Option<&[u8]>| data_contains(bytes.unwrap_or_default(), &self.text);
+        let has_name = |name: &[u8]| !self.without_header_names && contains(name, &self.text);
         self.key.as_ref().is_none_or(|wanted| key == wanted.as_bytes())
             && key.starts_with(self.prefix.as_bytes())
             && !(self.without_kafka && is_kafka_znode(key))
             && (has_text(record.key)
                 || has_text(record.value)
-                || record.headers().any(|it| has_text(it.value)))
-            && self.field.as_ref().is_none_or(|(path, wanted)| has_field(record.value, path, wanted))
+                || record.headers().any(|it| has_name(it.key) || has_text(it.value)))
+            && self.field.as_ref().is_none_or(|field| field.matches(record.value.unwrap_or_default()))
     }
 }
 
@@ -68,19 +71,6 @@ fn is_kafka_znode(path: &[u8]) -> bool {
     let path = std::str::from_utf8(path).unwrap_or_default();
     client::zookeeper::kafka_layout::classify(path)
         .any(|(root, rest, _)| root.is_empty() || rest.starts_with("/brokers/"))
-}
-
-fn has_field(value: Option<&[u8]>, path: &str, wanted: &str) -> bool {
-    // What is parsed takes many times the memory of its text.
-    let value = value.filter(|value| value.len() <= blob::WHOLE_BYTES_MAX).unwrap_or_default();
-    let Ok(whole) = serde_json::from_slice::<Value>(value) else { return false };
-    let found = path.split('.').try_fold(&whole, |value, name| match value {
-        Value::Array(items) => items.get(name.parse::<usize>().ok()?),
-        other => other.get(name),
-    });
-    found.is_some_and(|found| {
-        found.as_str() == Some(wanted) || serde_json::from_str::<Value>(wanted).is_ok_and(|it| it == *found)
-    })
 }
 
 /// A matching record.
@@ -109,12 +99,24 @@ pub(super) struct Scan {
 }
 
 /// The result of one fetch.
+#[derive(Default)]
 struct Piece {
     /// Oldest first; where there are too many, those that the scan comes to first.
     found: VecDeque<Found>,
     /// The offset after its last batch; none if it was empty.
     next: Option<i64>,
+    /// The bytes that were searched, as stored or decompressed, whichever is more.
     cost: usize,
+    /// The base offset and the cost of its first batch, unless that is after the range.
+    first: Option<(i64, usize)>,
+}
+
+impl Piece {
+    fn count(&mut self, batch: &Batch, unpacked: usize) {
+        let cost = batch.size().max(unpacked);
+        self.first.get_or_insert((batch.header().base_offset, cost));
+        self.cost += cost;
+    }
 }
 
 impl Scan {
@@ -132,8 +134,9 @@ impl Scan {
         while !range.is_empty() && found.len() < self.enough && (spent < self.budget || !has_moved) {
             let from =
                 if self.is_backwards { range.end.saturating_sub(span).max(range.start) } else { range.start };
-            let piece = self.scan_piece(brokers, place, from..range.end).await?;
-            spent += piece.cost;
+            // The first batch may begin before `from`. Searching all of it saves fetching it again.
+            let piece = self.scan_piece(brokers, place, from, range.clone()).await?;
+            spent += piece.cost.max(FETCH_COST_MIN);
             let Some(next) = piece.next.filter(|next| *next > from) else {
                 if self.is_backwards && from + 1 < range.end && !has_moved && !has_narrowed {
                     // The newest records may be on the disk although older ones are not.
@@ -152,10 +155,9 @@ impl Scan {
                 span = ((next - from) * 3 / 4).clamp(1, range.end - from - 1);
                 continue;
             } else {
-                let is_sparse =
-                    piece.cost < FETCH_BYTES as usize / 2 || next - from > span.saturating_mul(GROWTH);
-                span = if is_sparse { span.saturating_mul(GROWTH) } else { (next - from) * 7 / 8 + 1 };
-                range.end = from;
+                let start = piece.first.map_or(from, |(base_offset, _)| base_offset.clamp(range.start, from));
+                span = self.next_span(&piece, range.end - start);
+                range.end = start;
                 found.extend(piece.found.into_iter().rev());
             }
             has_moved = true;
@@ -167,13 +169,23 @@ impl Scan {
         Ok((found, range))
     }
 
+    /// How many offsets the next backward fetch should cover, after `piece` has covered `count`. It leaves room for one more batch,
+    /// because a fetch starts at the beginning of a batch, and is wasted unless it reaches the end of the range.
+    fn next_span(&self, piece: &Piece, count: i64) -> i64 {
+        let room = (FETCH_BYTES as usize).min(self.budget) * 7 / 8;
+        let room = room.saturating_sub(piece.first.map_or(0, |(_, cost)| cost));
+        let fitting = count.saturating_mul(room as i64) / piece.cost.max(1) as i64;
+        fitting.clamp(1, count.saturating_mul(GROWTH))
+    }
+
     async fn scan_piece(
         &mut self,
         brokers: Brokers<'_>,
         place: PartitionTarget<'_>,
+        from: i64,
         range: Range<i64>,
     ) -> Result<Piece, Problem> {
-        let batches = fetch(brokers, place, range.start, FETCH_BYTES).await?;
+        let batches = fetch(brokers, place, from, FETCH_BYTES).await?;
         let leader = brokers.at(place.node);
         let uncommitted = leader
             .uncommitted(place.topic, place.partition, batches.clone())
@@ -213,19 +225,22 @@ impl Scan {
         partition: i32,
         range: &Range<i64>,
     ) -> Result<Piece, String> {
-        let (mut scratch, mut unpacked) = (Scratch::new(), 0);
-        let mut piece = Piece { found: VecDeque::new(), next: None, cost: batches.len().max(FETCH_COST_MIN) };
+        let (mut scratch, mut piece) = (Scratch::new(), Piece::default());
         for batch in CheckedBatches::new(batches) {
             let batch = batch.map_err(|error| error.to_string())?;
-            if unpacked > self.budget {
+            if piece.cost > self.budget {
                 break;
             }
             let header = batch.header();
             piece.next = Some(header.next_offset());
-            if header.is_control() || header.base_offset >= range.end {
+            if header.base_offset >= range.end {
+                break;
+            }
+            if header.is_control() {
+                piece.count(&batch, 0);
                 continue;
             }
-            let (mut wanted, mut json_bytes) = (VecDeque::new(), 0);
+            let (mut wanted, mut unpacked, mut json_bytes) = (VecDeque::new(), 0, 0);
             let mut decode = |record: &RecordView<'_>| {
                 let decoded = self
                     .decoder
@@ -248,9 +263,8 @@ impl Scan {
                 found.json["uncommitted"] = json!(uncommitted.get(&header.base_offset));
                 self.keep(&mut piece.found, found);
             }
-            unpacked += json_bytes;
+            piece.count(&batch, unpacked + json_bytes);
         }
-        piece.cost = piece.cost.max(unpacked);
         Ok(piece)
     }
 
@@ -268,12 +282,9 @@ impl Scan {
 
     fn show(&self, stored: &RecordView<'_>, decoded: &Decoded, partition: i32) -> Found {
         let record = decoded.apply(*stored);
-        let headers = record.headers().take(HEADERS_MAX).map(|header| {
-            json!([
-                blob::show(Some(header.key), HEADER_BYTES_MAX),
-                blob::show(header.value, HEADER_BYTES_MAX)
-            ])
-        });
+        let shown = |bytes| blob::show(bytes, HEADER_BYTES_MAX.min(self.shown_bytes / 2));
+        let headers =
+            record.headers().take(HEADERS_MAX).map(|it| json!([shown(Some(it.key)), shown(it.value)]));
         let json = json!({
             "partition": partition,
             "offset": record.offset,
@@ -323,19 +334,5 @@ mod tests {
             (piece.found.iter().map(|it| it.offset).collect::<Vec<_>>(), piece.next),
             (vec![0], Some(2))
         );
-    }
-
-    #[test]
-    fn a_field_is_found_by_its_path_and_compared_as_text_or_json() {
-        let value = br#"{"order":{"items":[{"id":7,"name":"tea"}]},"paid":true}"#;
-        for (path, wanted, is_there) in [
-            ("order.items.0.id", "7", true),
-            ("order.items.0.name", "tea", true),
-            ("paid", "true", true),
-            ("order.items.0.id", "70", false),
-            ("order.items.1.id", "7", false),
-        ] {
-            assert_eq!(has_field(Some(value), path, wanted), is_there, "{path}");
-        }
     }
 }

@@ -55,6 +55,7 @@ pub(super) async fn register(
     context: &RequestContext<'_>,
     Registration { name, definition }: Registration,
 ) -> CallResult {
+    client::names::check("subject", &name).map_err(Problem::of_name)?;
     send(context, "POST", &format!("/subjects/{}/versions", segment(&name)?), Some(json!(definition))).await
 }
 

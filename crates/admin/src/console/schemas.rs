@@ -5,6 +5,7 @@ use super::{RequestContext, external_registry};
 use base::properties::Properties;
 use client::registry::{Registry, RegistryError, escape};
 use controller::config::BrokerConfig;
+use futures_util::future::join_all;
 use hyper::StatusCode;
 use registry::Access;
 use serde::Deserialize;
@@ -13,6 +14,10 @@ use std::time::Duration;
 
 /// The timeout of a registry request.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The most subjects that are sorted by more than their names, which takes a request for each.
+const SORTED_MAX: usize = 1_000;
+/// How many such requests are concurrent.
+const REQUESTS_MAX: usize = 8;
 
 impl From<RegistryError> for Problem {
     fn from(error: RegistryError) -> Problem {
@@ -36,6 +41,13 @@ fn external(urls: &str, config: &BrokerConfig) -> Result<Registry, client::Error
     let properties: Properties =
         keys.into_iter().filter_map(|key| Some((key, config.file_value(key)?))).collect();
     Registry::new(urls, &properties)
+}
+
+pub(super) fn is_configured(context: &RequestContext<'_>) -> bool {
+    context.view().is_some_and(|view| {
+        let settings = &view.broker_config.schema_registry;
+        settings.url.as_deref().is_some_and(|url| !url.is_empty()) || !settings.listeners.is_empty()
+    })
 }
 
 /// The registry as the user sees it. Returns `None` if no registry is configured.
@@ -81,20 +93,39 @@ pub(super) async fn list(context: &RequestContext<'_>, paging: Paging) -> CallRe
     };
     let mut names: Vec<String> = registry.request("GET", "/subjects", None).await?;
     names.retain(|name| paging.finds(name));
+    let is_sortable = names.len() <= SORTED_MAX;
+    let mut page = if is_sortable && paging.sorts_by(&["type", "version", "id"]) {
+        paging.page(latest_versions(&registry, &names).await?, Value::clone)
+    } else {
+        paging.sort(&mut names, |name| json!({ "name": name }));
+        json!({ "total": names.len(), "rows": latest_versions(&registry, paging.of(&names)).await? })
+    };
+    let config: Value = registry.request("GET", "/config", None).await.unwrap_or_default();
+    page["enabled"] = true.into();
+    page["is_sortable"] = is_sortable.into();
+    page["compatibility"] = config["compatibilityLevel"].clone();
+    Ok(page)
+}
+
+/// A row for each of these subjects that still exists.
+async fn latest_versions(registry: &Registry, names: &[String]) -> Result<Vec<Value>, Problem> {
     let mut rows = Vec::new();
-    for name in paging.of(&names) {
-        match registry.version(name, None).await {
-            Ok(it) => rows.push(
-                json!({ "name": name, "version": it.version, "id": it.id, "type": it.definition.format }),
-            ),
-            Err(error) if error.is_missing() => {}
-            Err(error) => return Err(error.into()),
+    for names in names.chunks(REQUESTS_MAX) {
+        let mut requests = Vec::new();
+        for name in names {
+            requests.push(registry.version(name, None));
+        }
+        for (name, latest) in names.iter().zip(join_all(requests).await) {
+            match latest {
+                Ok(it) => rows.push(
+                    json!({ "name": name, "version": it.version, "id": it.id, "type": it.definition.format }),
+                ),
+                Err(error) if error.is_missing() => {}
+                Err(error) => return Err(error.into()),
+            }
         }
     }
-    let config: Value = registry.request("GET", "/config", None).await.unwrap_or_default();
-    Ok(
-        json!({ "enabled": true, "total": names.len(), "rows": rows, "compatibility": config["compatibilityLevel"] }),
-    )
+    Ok(rows)
 }
 
 #[derive(Deserialize)]
@@ -111,16 +142,17 @@ pub(super) async fn show(context: &RequestContext<'_>, Query { name, version, ba
         .ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "No schema registry is configured."))?;
     let escaped = escape(&name);
     let versions: Vec<i32> = registry.request("GET", &format!("/subjects/{escaped}/versions"), None).await?;
-    let config: Value = registry
-        .request("GET", &format!("/config/{escaped}?defaultToGlobal=true"), None)
-        .await
-        .unwrap_or_default();
+    let level = async |default_to_global: bool| {
+        let path = format!("/config/{escaped}?defaultToGlobal={default_to_global}");
+        registry.request::<Value>("GET", &path, None).await.unwrap_or_default()["compatibilityLevel"].clone()
+    };
+    let (compatibility, own_compatibility) = (level(true).await, level(false).await);
     let details = registry.version(&name, version).await?;
     let base = match base.or(versions.iter().copied().filter(|it| *it < details.version).max()) {
         Some(number) => Some(registry.version(&name, Some(number)).await?),
         None => None,
     };
     Ok(
-        json!({ "versions": versions, "compatibility": config["compatibilityLevel"], "shown": details, "base": base }),
+        json!({ "versions": versions, "compatibility": compatibility, "own_compatibility": own_compatibility, "shown": details, "base": base }),
     )
 }

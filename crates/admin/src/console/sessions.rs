@@ -46,6 +46,22 @@ fn all(
     connected.chain(known.into_iter().map(|(id, timeout_ms, count)| (id, (timeout_ms, count)))).collect()
 }
 
+/// Whether the highest byte of every session ID is the node that has opened the session. Nodes with larger IDs use random ones.
+fn has_node_in_ids(context: &RequestContext<'_>) -> bool {
+    let ensemble = &context.state.sources.ensemble;
+    let brokers = context.view().map(|view| view.broker_ids()).unwrap_or_default();
+    ensemble
+        .voter_ids()
+        .iter()
+        .chain(&brokers)
+        .chain([&ensemble.config().node_id])
+        .all(|id| *id < u8::MAX.into())
+}
+
+fn opening_node(id: SessionId) -> u8 {
+    id.0.to_be_bytes()[0]
+}
+
 fn summary(context: &RequestContext<'_>, id: SessionId, timeout_ms: i32, client: Option<&Client>) -> Value {
     let watches = |client: &Client| {
         context.state.sources.ensemble.with_watches(|all| all.paths_of(client.watcher).count())
@@ -80,6 +96,7 @@ pub(super) async fn list(context: &RequestContext<'_>, Query { of_node, paging }
         all(internal_client, clients.as_ref()).into_iter().filter(|(id, _)| is_wanted(id)).collect();
     sessions.retain(|(id, _)| of_node.is_none_or(|wanted| wanted == ensemble::is_of_a_node(*id)));
     sessions.sort_by_key(|(id, _)| (ensemble::is_of_a_node(*id), client(id).is_none()));
+    let has_node = has_node_in_ids(context);
     let mut page = paging.page(sessions, |(id, (timeout_ms, count))| {
         let mut row = summary(context, *id, *timeout_ms, client(id));
         let known = (*count <= EPHEMERALS_MAX / ROWS || internal_client.is_super()).then(|| {
@@ -89,6 +106,7 @@ pub(super) async fn list(context: &RequestContext<'_>, Query { of_node, paging }
             }
         });
         row["ephemerals"] = known.into();
+        row["node"] = has_node.then(|| opening_node(*id)).into();
         row
     });
     page["sees_clients"] = clients.is_some().into();
@@ -124,6 +142,7 @@ pub(super) async fn show(context: &RequestContext<'_>, Named { id: text }: Named
     details["owned"] = ephemerals
         .map(|paths| paths.iter().take(PATHS_MAX).map(|path| path.to_string()).collect::<Vec<_>>())
         .into();
+    details["node"] = has_node_in_ids(context).then(|| opening_node(id)).into();
     details["watched"] = watched.into();
     Ok(details)
 }

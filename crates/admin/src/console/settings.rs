@@ -3,8 +3,8 @@ use super::RequestContext;
 use super::brokers::Brokers;
 use super::confirmation;
 use super::problem::{CallResult, about};
-use client::kafka::{Resource, Source};
-use controller::config::{self, AlteredResource, ConfigDef, ConfigMap, Effect};
+use client::kafka::{Resource, Setting, Source};
+use controller::config::{self, AlteredResource, ConfigDef, ConfigMap, Effect, Listing, Quantity};
 use futures_util::future::join_all;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -24,6 +24,31 @@ impl Owner {
             Owner::Topic(_) => config::topic_config(key),
             _ => config::broker_config_or_listener_override(key),
         }
+    }
+
+    /// The dynamic keys that brokers describe only once they are set, and that are not among `described`.
+    fn unset_keys(&self, described: &[Setting]) -> Vec<Setting> {
+        let definitions = match self {
+            Owner::Topic(_) => config::topic_configs(),
+            Owner::Broker(_) => config::broker_configs(),
+            Owner::Cluster => &[],
+        };
+        let is_dynamic = |it: &ConfigDef| config::is_live(it) || config::DEFERRED.contains(&it.name);
+        let unset = definitions.iter().filter(|it| {
+            it.listing == Listing::WhenSet
+                && is_dynamic(it)
+                && !it.name.starts_with("internal.")
+                && described.iter().all(|setting| setting.key != it.name)
+        });
+        let setting = |it: &ConfigDef| Setting {
+            key: it.name.to_owned(),
+            value: it.default.map(str::to_owned),
+            is_secret: it.is_sensitive(),
+            is_read_only: false,
+            documentation: Some(it.documentation.to_owned()),
+            source: Source::Default,
+        };
+        unset.map(setting).collect()
     }
 
     /// Why the broker would accept a value without applying it.
@@ -72,7 +97,9 @@ pub(super) struct ConfigResource {
 pub(super) async fn list(context: &RequestContext<'_>, ConfigResource { of }: ConfigResource) -> CallResult {
     let brokers = context.brokers()?;
     let (resource, node) = of.resource(brokers);
-    let settings = brokers.at(node).settings(resource, true).await.map_err(about("Settings"))?;
+    let mut settings = brokers.at(node).settings(resource, true).await.map_err(about("Settings"))?;
+    settings.extend(of.unset_keys(&settings));
+    settings.sort_by(|one, other| one.key.cmp(&other.key));
     let rows = settings.iter().map(|setting| {
         json!({
             "name": setting.key,
@@ -81,6 +108,7 @@ pub(super) async fn list(context: &RequestContext<'_>, ConfigResource { of }: Co
             "secret": setting.is_secret,
             "fixed": setting.is_read_only,
             "about": setting.documentation.as_deref(),
+            "units": Quantity::of(&setting.key).map(|it| format!("A number of {}, or {}.", it.unit(), it.forms())),
             "no_effect": match of.definition(&setting.key).map(|definition| definition.effect) {
                 Some(Effect::Nothing(reason) | Effect::Only(_, reason)) => Some(reason),
                 _ => None,
@@ -121,6 +149,7 @@ pub(super) async fn set(
 ) -> CallResult {
     let brokers = context.brokers()?;
     let (resource, node) = of.resource(brokers);
+    let value = value.map(|value| config::units::without_unit(&name, value));
     confirmation::require(
         value.as_ref().and_then(|value| of.warning(context, &name, value)),
         confirm.as_deref(),

@@ -31,7 +31,7 @@ impl Sample {
         let default = (self.total_lag == Some(self.lags.iter().map(|it| it.1).sum())).then_some(0);
         let find =
             |key| self.lags.binary_search_by_key(key, |it| it.0).map_or(default, |at| Some(self.lags[at].1));
-        keys.iter().map(find).sum()
+        keys.iter().map(find).sum::<Option<i64>>().filter(|_| !keys.is_empty())
     }
 }
 

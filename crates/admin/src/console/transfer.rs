@@ -94,7 +94,7 @@ fn imported(parent: &str, entry: &Value) -> Result<(Create, Option<i32>), Proble
     Ok((Create { path, data: data.map(Blob::into_bytes).transpose()?, acl, mode, ttl_ms }, next_sequence))
 }
 
-/// Atomically creates exported znodes below a path. A parent whose ACL forbids children gets that ACL afterwards.
+/// Atomically creates exported znodes below a path. A parent whose ACL forbids children gets that ACL at the end of the transaction.
 pub(super) async fn import(
     context: &RequestContext<'_>,
     Import { path, znodes, confirm }: Import,
@@ -133,10 +133,7 @@ pub(super) async fn import(
         counters.extend(next_sequence.map(|it| (path.clone(), raise(it))));
         changes.push((path, Op::Create(create)));
     }
-    changes.extend(counters);
+    changes.extend(counters.into_iter().chain(acls));
     write(client, changes).await?;
-    for change in acls {
-        write(client, vec![change]).await?;
-    }
     Ok(json!({ "created": znodes.len() }))
 }

@@ -4,9 +4,10 @@
 //! time. Subtrees that the user may not read are skipped and counted.
 use super::RequestContext;
 use super::blob;
-use super::paging::{ROWS, contains};
+use super::paging::ROWS;
 use super::problem::{CallResult, Problem};
-use super::znodes::{SEARCH_BYTES_MAX, child_of, smallest};
+use super::text_search::{check_length, contains, data_contains};
+use super::znodes::{child_of, smallest};
 use serde::Deserialize;
 use serde_json::json;
 use tree::TreeError;
@@ -66,9 +67,7 @@ pub(super) async fn search(
 ) -> CallResult {
     let client = context.tree()?;
     client.read(|view| view.node(&root).map(drop)).map_err(|error| Problem::of_znode(&root, error))?;
-    if text.len() > SEARCH_BYTES_MAX {
-        return Err(Problem::bad(format!("The search text exceeds {SEARCH_BYTES_MAX} bytes.")));
-    }
+    check_length(&text)?;
     let invalid = || {
         Problem::bad(format!(
             "A search must start below {root}, at a path of at most {PATH_BYTES_MAX} bytes."
@@ -109,7 +108,7 @@ pub(super) async fn search(
         };
         let bytes = data.as_deref().unwrap_or_default();
         let label = if text.contains('/') { &path } else { &name };
-        if contains(label.as_bytes(), text.as_bytes()) || contains(bytes, text.as_bytes()) {
+        if contains(label.as_bytes(), &text) || data_contains(bytes, &text) {
             rows.push(json!({ "path": path, "data": blob::show(data.as_deref(), SHOWN_BYTES) }));
         }
         searched += 1;

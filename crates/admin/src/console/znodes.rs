@@ -4,9 +4,9 @@
 use super::RequestContext;
 use super::blob::{self, Blob, WHOLE_BYTES_MAX};
 use super::confirmation::{self, Write, kafka_losses};
-use super::paging::contains;
 use super::problem::{CallResult, Problem};
 use super::sessions::id_text;
+use super::text_search::{check_length, contains};
 use ensemble::{OpResult, Refusal};
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -21,8 +21,6 @@ const CHILDREN: usize = 200;
 pub(super) const SUBTREE_MAX: usize = 5_000;
 /// How many bytes of data and paths an export has.
 pub(super) const EXPORT_BYTES_MAX: usize = 1 << 20;
-/// The maximum length of a name search.
-pub(super) const SEARCH_BYTES_MAX: usize = 256;
 
 pub(super) fn child_of(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
@@ -61,16 +59,14 @@ pub(super) async fn children(
     context: &RequestContext<'_>,
     Listing { path, after, search, known }: Listing,
 ) -> CallResult {
-    if search.len() > SEARCH_BYTES_MAX {
-        return Err(Problem::bad(format!("The search text exceeds {SEARCH_BYTES_MAX} bytes.")));
-    }
+    check_length(&search)?;
     context.tree()?.read(|view| {
         let node = found(view, &path)?;
         let pzxid = node.stat().pzxid.0;
         let names: Vec<&str> = match &known {
             Some((then, names)) if *then == pzxid => names.iter().take(CHILDREN).map(String::as_str).collect(),
             _ => {
-                let is_wanted = |name: &&str| **name > *after && contains(name.as_bytes(), search.as_bytes());
+                let is_wanted = |name: &&str| **name > *after && contains(name.as_bytes(), &search);
                 smallest(node.children().filter(is_wanted), CHILDREN)
             }
         };
