@@ -1,13 +1,15 @@
-"""One browser and one cluster for all tests, and a page for each."""
+"""One browser, one cluster and one single node for all tests, and a page for each."""
 
 import shutil
 
 import pytest
+from kazoo.client import KazooClient
 from playwright.sync_api import expect, sync_playwright
 
 from console.shop import Shop
 from harness.cluster import Cluster
-from harness.node import from_environment
+from harness.node import Node, from_environment
+from schemas import support
 
 HTTP = {"admin.enableServer": None, "admin.serverPort": "0", "admin.serverAddress": "127.0.0.1"}
 # The browser must connect only to the node.
@@ -42,6 +44,23 @@ def shop(cluster):
     opened.open()
     yield opened
     opened.close()
+
+
+@pytest.fixture(scope="session")
+def single(browser):
+    """A single node with a schema registry, for tests that should not disturb the shop. Each test uses names of its own."""
+    with Node({**HTTP, **support.settings(), "group.initial.rebalance.delay.ms": "0"}) as node:
+        yield node
+
+
+@pytest.fixture
+def single_zk(single):
+    """A ZooKeeper client of that node."""
+    client = KazooClient(single.zk, timeout=30)
+    client.start(30)
+    yield client
+    client.stop()
+    client.close()
 
 
 @pytest.fixture(scope="session")

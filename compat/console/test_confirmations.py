@@ -82,6 +82,9 @@ def test_an_import_gives_the_exported_subtree(own):
     exported = api(node, "znode/export", path="/app")
     assert api(node, "znode/import", path="/copy", **exported) == {"created": 7}
     assert api(node, "znode/export", path="/copy/app") == exported
+    # No committed state has the wider ACL that the children need.
+    at_creation = zk.exists("/copy/app/frozen").czxid
+    assert api(node, "history/diff", path="/copy", zxid=at_creation)["changes"] == 0
     assert api(node, "znode", path="/copy/app/locks")["kind"] == "container"
     assert zk.create("/copy/app/queue/job-", sequence=True).endswith("job-0000000005")
     assert "ephemeral" in api(node, "znode/export", path=zk.create("/member", ephemeral=True))["error"]

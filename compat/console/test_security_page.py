@@ -40,7 +40,9 @@ def test_a_user_and_its_acls_take_effect_for_kafka_clients(visit, new_console_no
     expect(page.get_by_role("alert")).to_contain_text("select Prefixed")
     screenshot(page, "new-acl")
     page.get_by_label("Pattern").select_option("Prefixed")
-    submit(page, "Create", resource="shop-")
+    submit(page, "Create", principal="User: ann", resource="shop-")
+    expect(page.get_by_role("alert")).to_contain_text("begins or ends with a space")
+    submit(page, "Create", principal="User:ann")
     expect(rows).to_contain_text(["User:annAllowCreateTopicshop-Prefixed", "Describe"])
     screenshot(page, "acls")
     login = {
@@ -56,6 +58,16 @@ def test_a_user_and_its_acls_take_effect_for_kafka_clients(visit, new_console_no
     expect(page.get_by_role("dialog")).to_contain_text("User:ann will no longer be allowed Describe")
     submit(page, "Delete")
     wait_until(lambda: not ann.list_topics(timeout=60).topics)
+
+    press(page, "New ACL")
+    page.get_by_label("Read", exact=True).check()
+    submit(page, "Create", principal="User:anna", resource="other")
+    page.get_by_role("link", name="show all").click()
+    expect(rows.locator(".name")).to_have_count(2)
+    page.get_by_role("link", name="Users").click()
+    rows.get_by_role("link", name="ACLs").click()
+    expect(rows).to_contain_text(["Allow"])
+    expect(rows.locator(".name")).to_have_text(["User:ann"])
 
     page.get_by_role("link", name="Users").click()
     expect(rows).to_contain_text(["SCRAM"])
