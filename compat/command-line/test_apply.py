@@ -1,17 +1,21 @@
 """`zoolog apply` and `zoolog dump`."""
 
+import contextlib
 import json
 import subprocess
 
 import jsonschema
 import pytest
 import yaml
+from kazoo.client import KazooClient
 
 from harness import ports
+from harness.cluster import Cluster
 from harness.command import Zoolog, environment
 from harness.node import Node
 from harness.paths import server_binary
 
+AUTHORIZER = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
 PASSWORDS = {"PASSWORD_SHOP": "first secret", "PASSWORD_ADMIN": "admin secret"}
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "int"}]}
 EVERYTHING = """
@@ -66,7 +70,7 @@ class Secured:
         self.node = stack(Node({
             "listeners": f"PLAINTEXT://127.0.0.1:{port},SASL_PLAINTEXT://127.0.0.1:{port + 1}",
             "sasl.enabled.mechanisms": "SCRAM-SHA-512", "super.users": "User:ANONYMOUS;User:admin",
-            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "authorizer.class.name": AUTHORIZER,
             "schema.registry.listeners": f"http://127.0.0.1:{port + 2}", "admin.localhost.trusted": "true",
         }))
         self.sasl = f"127.0.0.1:{port + 1}"
@@ -117,6 +121,57 @@ def test_a_dump_of_every_feature_gives_an_equal_cluster(secured, file):
     assert changes(first.zoolog, file(dump), "--check", "--prune") == []
     second.zoolog("apply", file(dump))
     assert second.zoolog("dump") == dump
+
+
+@contextlib.contextmanager
+def three_nodes():
+    """Yields a client for each node of a cluster with an authorizer and a registry."""
+    cluster, port = Cluster(settings={"authorizer.class.name": AUTHORIZER, "super.users": "User:ANONYMOUS"}), ports.block(3)
+    for index, node in enumerate(cluster.nodes.values()):
+        node.settings["schema.registry.listeners"] = f"http://127.0.0.1:{port + index}"
+    with cluster:
+        yield [Zoolog(ZOOLOG_KAFKA=node.kafka, ZOOLOG_ZK=node.zk, **PASSWORDS) for node in cluster.nodes.values()]
+
+
+def test_a_dump_of_three_nodes_gives_an_equal_cluster(file):
+    text = EVERYTHING.replace("/config/", "/settings/").replace("replicas: 1", "replicas: 2")
+    with three_nodes() as nodes:
+        nodes[0]("apply", file(text), "--sample-records")
+        dump = nodes[1]("dump")
+        assert changes(nodes[2], file(dump), "--check", "--prune") == []
+    content = yaml.safe_load(dump)
+    assert [topic["replicas"] for topic in content["topics"].values()] == [3, 2]
+    assert all(content[section] for section in ("schemas", "users", "acls", "quotas", "znodes"))
+    with three_nodes() as nodes:
+        nodes[2]("apply", file(dump))
+        assert [zoolog("dump") for zoolog in nodes] == [dump] * 3
+
+
+def test_many_acls_share_transactions_also_with_a_concurrent_run(secured, file):
+    cluster, topics = secured(), [f"t{number}" for number in range(1_000)]
+    quotas = [{"user": f"u{number % 50}", "client-id": f"c{number}", "producer_byte_rate": 1_000} for number in range(100)]
+    path = file(yaml.safe_dump({"acls": [{"allow": "ann", "topic": topics, "operation": "read"}], "quotas": quotas}))
+    client = KazooClient(cluster.node.zk)
+    client.start(30)
+
+    def transactions():
+        return {client.exists(f"/kafka-acl/Topic/{name}").mzxid for name in topics[::10]}
+
+    try:
+        cluster.zoolog("apply", path)
+        assert len(transactions()) <= 10 and len(cluster.zoolog.json("quota", "list")) == 100
+        flags = [word for name in topics for word in ("--topic", name)]
+        with cluster.zoolog.start("acl", "create", "--allow", "bob", "--operation", "read", *flags) as other:
+            cluster.zoolog("acl", "create", "--allow", "eve", "--operation", "read", *flags)
+            assert other.process.wait(90) == 0
+        assert len(cluster.zoolog.json("acl", "list")) == 3_000
+        cluster.zoolog("apply", path, "--prune")
+        assert len(transactions()) <= 10 and {it["principal"] for it in cluster.zoolog.json("acl", "list")} == {"User:ann"}
+        cluster.zoolog("apply", file("acls: []\nquotas: []\n"), "--prune")
+        assert client.get_children("/kafka-acl/Topic") == [] and cluster.zoolog.json("quota", "list") == []
+    finally:
+        client.stop()
+        client.close()
 
 
 def test_a_changed_password_replaces_the_old_one(secured, file):

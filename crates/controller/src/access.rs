@@ -5,6 +5,7 @@
 //! Tested in `crates/controller/tests/brokers/single.rs`.
 use crate::config::{AccessSettings, ConfigMap};
 use crate::layout::{self, ConfigEntity, UsersSecret};
+use crate::shared_map::SharedMap;
 use crate::tokens::DelegationToken;
 use security::Authorizer;
 use security::authorizer::{AccessControlEntry, AclBinding, ResourcePattern, payload};
@@ -19,10 +20,10 @@ pub struct AccessView {
     /// Kafka's ACLs.
     pub authorizer: Authorizer,
     /// SCRAM credentials by user.
-    credentials: BTreeMap<String, Arc<Credentials>>,
+    credentials: SharedMap<String, Arc<Credentials>>,
     salt_secret: Arc<[u8]>,
     /// Delegation tokens by id.
-    tokens: BTreeMap<String, Arc<DelegationToken>>,
+    tokens: SharedMap<String, Arc<DelegationToken>>,
 }
 
 type Credentials = BTreeMap<ScramMechanism, ScramCredential>;
@@ -58,7 +59,7 @@ impl AccessView {
     /// Applies the znode of a delegation token; `None` if it was deleted.
     pub(crate) fn set_token(&mut self, id: &str, data: Option<&[u8]>) {
         match data.map(|data| DelegationToken::decode(id, data)) {
-            Some(Ok(token)) => drop(self.tokens.insert(id.to_owned(), Arc::new(token))),
+            Some(Ok(token)) => self.tokens.insert(id.to_owned(), Arc::new(token)),
             Some(Err(error)) => {
                 tracing::warn!(%error, "ignoring an invalid delegation token");
                 self.tokens.remove(id);

@@ -18,6 +18,7 @@ mod principal;
 pub mod quota;
 pub mod sasl;
 mod secret;
+pub mod shared_map;
 mod subject;
 mod token;
 

@@ -11,6 +11,9 @@ const SUBJECT: &str = "quotas";
 /// The clients that a quota applies to: names by entity type (`user`, `client-id` or `ip`). `None` is the default entity.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
+/// An entity, and the keys to set or remove.
+type QuotaChanges<'a> = (&'a QuotaEntity, &'a [(String, Option<f64>)]);
+
 impl BrokerClient<'_> {
     /// All quota values, by entity and key.
     pub async fn quotas(&self) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, Error> {
@@ -30,19 +33,27 @@ impl BrokerClient<'_> {
         entity: &QuotaEntity,
         changes: &[(String, Option<f64>)],
     ) -> Result<(), Error> {
-        let entity = entity.iter().map(|(kind, name)| EntityData {
-            entity_type: kind.into(),
-            entity_name: name.as_ref().map(Str::from),
+        self.change_many_quotas(&[(entity, changes)]).await
+    }
+
+    /// The same for several entities, each independently of the others. Returns the first error.
+    pub async fn change_many_quotas(&self, entities: &[QuotaChanges<'_>]) -> Result<(), Error> {
+        let entries = entities.iter().map(|(entity, changes)| {
+            let entity = entity.iter().map(|(kind, name)| EntityData {
+                entity_type: kind.into(),
+                entity_name: name.as_ref().map(Str::from),
+            });
+            let ops = changes.iter().map(|(key, value)| OpData {
+                key: key.into(),
+                value: value.unwrap_or_default(),
+                remove: value.is_none(),
+            });
+            AlterClientQuotasRequestEntryData { entity: entity.collect(), ops: ops.collect() }
         });
-        let ops = changes.iter().map(|(key, value)| OpData {
-            key: key.into(),
-            value: value.unwrap_or_default(),
-            remove: value.is_none(),
-        });
-        let entries =
-            vec![AlterClientQuotasRequestEntryData { entity: entity.collect(), ops: ops.collect() }];
-        let response = self.call(&AlterClientQuotasRequest { entries, validate_only: false }).await?;
-        let result = only(response.entries, SUBJECT)?;
+        let request = AlterClientQuotasRequest { entries: entries.collect(), validate_only: false };
+        let mut results = self.call(&request).await?.entries;
+        results.sort_by_key(|result| !result.error_code.is_error());
+        let result = only(results, SUBJECT)?;
         check(result.error_code, result.error_message.as_ref(), SUBJECT)
     }
 }

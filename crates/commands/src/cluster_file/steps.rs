@@ -19,7 +19,7 @@ use std::mem::discriminant;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-/// The most topics or ACLs in one request. Apache Kafka's controller writes at most 10,000 records for a request.
+/// The most topics, quota entities or ACLs in one request. Apache Kafka's controller writes at most 10,000 records for a request.
 const TOPICS_MAX: usize = 500;
 const PARTITIONS_MAX: usize = 4_000;
 const ACLS_MAX: usize = 5_000;
@@ -29,7 +29,7 @@ fn batches(steps: &[Step]) -> Vec<&[Step]> {
     let (mut batches, mut rest) = (Vec::new(), steps);
     while let Some(first) = rest.first() {
         let (mut partitions, count_max) = match first.change {
-            Change::CreateTopic(_) | Change::SetTopic(_) => (0, TOPICS_MAX),
+            Change::CreateTopic(_) | Change::SetTopic(_) | Change::SetQuotas(..) => (0, TOPICS_MAX),
             Change::CreateAcl(_) | Change::DeleteAcl(_) | Change::DeleteZnode => (0, ACLS_MAX),
             _ => (0, 1),
         };
@@ -240,11 +240,12 @@ async fn execute_batch(
         Change::DeleteAcl(_) => {
             _ = context.kafka()?.on_controller(async |broker| broker.delete_acls(&acls).await).await?
         }
-        Change::SetQuotas(entity, changes) => {
-            context
-                .kafka()?
-                .on_controller(async |broker| broker.change_quotas(entity, changes).await)
-                .await?;
+        Change::SetQuotas(..) => {
+            let entities = Vec::from_iter(batch.iter().filter_map(|step| match &step.change {
+                Change::SetQuotas(entity, changes) => Some((entity, &changes[..])),
+                _ => None,
+            }));
+            context.kafka()?.on_controller(async |broker| broker.change_many_quotas(&entities).await).await?;
         }
         Change::CreateZnode(data, acl) => {
             let data = Some(data.clone().unwrap_or_default());

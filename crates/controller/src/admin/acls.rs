@@ -1,21 +1,40 @@
 //! Creates and deletes Kafka ACLs, which are entries in one znode per resource pattern.
 //!
+//! The patterns of a request share transactions. A transaction that is rejected is split, so that an error affects only its pattern.
+//!
 //! Invariants: a znode is changed by compare-and-set, so no concurrent change is lost. A znode without entries is deleted. An
 //! unparsable znode is left unchanged, because it may contain a Deny.
 //! Tested in `crates/controller/tests/brokers/single.rs`.
 use super::AdminError;
 use crate::controller::Controller;
-use crate::fenced_writes::{set_if_unchanged, unchanged};
+use crate::fenced_writes::{WRITES_MAX, set_if_unchanged, unchanged};
 use crate::layout;
 use crate::reconcile::create;
 use crate::registration::create_if_absent;
 use crate::view::ClusterView;
 use bytes::Bytes;
 use ensemble::{Coordinator, CoordinatorError, Write};
-use security::authorizer::{AccessControlEntry, AclBinding, AclBindingFilter, ResourcePattern, payload};
-use std::collections::BTreeMap;
+use security::authorizer::{
+    AccessControlEntry, AclBinding, AclBindingFilter, PatternFilter, PatternType, ResourcePattern, payload,
+};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tree::TreeError;
+
+/// The most patterns in a transaction. Each needs up to two writes.
+const PATTERNS_MAX: usize = WRITES_MAX / 2;
+/// A transaction takes no further pattern beyond this much data.
+const BYTES_MAX: usize = 256 << 10;
+
+/// Changes the entries of a pattern, and returns those that it removed.
+type Edit<'a> = dyn Fn(&ResourcePattern, &mut Vec<AccessControlEntry>) -> Vec<AccessControlEntry> + Sync + 'a;
+
+/// What happened to the patterns of a request. Those that needed no change are in neither part.
+#[derive(Default)]
+struct Outcome {
+    changes: Vec<Change>,
+    errors: BTreeMap<ResourcePattern, AdminError>,
+}
 
 /// A written change of a pattern, used to wait until it takes effect.
 struct Change {
@@ -23,6 +42,7 @@ struct Change {
     /// The previous entries in this node's view and in the znode.
     before: [Entries; 2],
     now: Entries,
+    removed: Vec<AccessControlEntry>,
 }
 
 /// The entries of a pattern, ordered as in the view; `None` if they are unparsable.
@@ -42,24 +62,19 @@ impl Controller {
         if let Err(error) = self.sync_acls().await {
             return vec![Err(error); bindings.len()];
         }
-        let mut changes = Vec::new();
-        let mut outcomes = BTreeMap::new();
-        for (pattern, new) in wanted {
-            let add = |known: &mut Vec<AccessControlEntry>| {
-                for entry in &new {
-                    if !known.contains(entry) {
-                        known.push((*entry).clone());
-                    }
+        let add = |pattern: &ResourcePattern, known: &mut Vec<AccessControlEntry>| {
+            for entry in wanted.get(pattern).into_iter().flatten() {
+                if !known.contains(entry) {
+                    known.push((*entry).clone());
                 }
-            };
-            outcomes.insert(pattern, self.change_acls(pattern, add, &mut changes).await);
-        }
-        let shown = self.wait_for_acls(changes, timeout_ms).await;
-        let outcome = |binding: &AclBinding| match outcomes.get(&binding.pattern) {
-            Some(Err(error)) => Err(error.clone()),
-            _ => shown.clone(),
+            }
+            Vec::new()
         };
-        bindings.iter().map(outcome).collect()
+        let Outcome { changes, errors } =
+            self.change_acls(&Vec::from_iter(wanted.keys().copied()), &add).await;
+        let shown = self.wait_for_acls(&changes, timeout_ms).await;
+        let result = |binding: &AclBinding| errors.get(&binding.pattern).cloned().map_or(shown.clone(), Err);
+        bindings.iter().map(result).collect()
     }
 
     /// Deletes the Kafka ACLs that match any of the filters. Returns the deleted ACLs per filter, in order, each under the first
@@ -69,39 +84,33 @@ impl Controller {
         filters: &[AclBindingFilter],
         timeout_ms: u64,
     ) -> Vec<Result<Vec<AclBinding>, AdminError>> {
-        let mut results: Vec<Result<Vec<AclBinding>, AdminError>> = vec![Ok(Vec::new()); filters.len()];
         let patterns = match self.acl_patterns(filters).await {
             Ok(patterns) => patterns,
             Err(error) => return vec![Err(error); filters.len()],
         };
-        let mut changes = Vec::new();
-        for pattern in patterns {
-            let fitting = |entry: &AccessControlEntry| {
-                filters.iter().position(|filter| filter.fits_pattern(&pattern) && filter.fits_entry(entry))
-            };
-            let mut removed = Vec::new();
-            let remove = |known: &mut Vec<AccessControlEntry>| {
-                removed = known.extract_if(.., |entry| fitting(entry).is_some()).collect();
-            };
-            match self.change_acls(&pattern, remove, &mut changes).await {
-                Ok(()) => {
-                    for entry in removed {
-                        let index = fitting(&entry).unwrap_or_default();
-                        if let Some(Ok(deleted)) = results.get_mut(index) {
-                            deleted.push(AclBinding { pattern: pattern.clone(), entry });
-                        }
-                    }
-                }
-                Err(error) => {
-                    let about = filters.iter().zip(&mut results).filter(|(it, _)| it.fits_pattern(&pattern));
-                    about.for_each(|(_, result)| *result = Err(error.clone()));
+        let positions = |pattern: &ResourcePattern| patterns.get(pattern).map_or(&[][..], Vec::as_slice);
+        let first_filter = |pattern: &ResourcePattern, entry: &AccessControlEntry| {
+            positions(pattern).iter().copied().find(|index| filters[*index].fits_entry(entry))
+        };
+        let remove = |pattern: &ResourcePattern, known: &mut Vec<AccessControlEntry>| {
+            known.extract_if(.., |entry| first_filter(pattern, entry).is_some()).collect()
+        };
+        let Outcome { changes, errors } = self.change_acls(&Vec::from_iter(patterns.keys()), &remove).await;
+        if let Err(error) = self.wait_for_acls(&changes, timeout_ms).await {
+            return vec![Err(error); filters.len()];
+        }
+        let mut results = vec![Ok(Vec::new()); filters.len()];
+        for Change { pattern, removed, .. } in changes {
+            for entry in removed {
+                if let Some(Ok(deleted)) = first_filter(&pattern, &entry).map(|index| &mut results[index]) {
+                    deleted.push(AclBinding { pattern: pattern.clone(), entry });
                 }
             }
         }
-        match self.wait_for_acls(changes, timeout_ms).await {
-            Ok(()) => results,
-            Err(error) => vec![Err(error); filters.len()],
+        for (pattern, error) in errors {
+            positions(&pattern).iter().for_each(|index| results[*index] = Err(error.clone()));
         }
+        results
     }
 
     /// Syncs this node's tree, so that it includes changes made through other nodes.
@@ -109,69 +118,123 @@ impl Controller {
         Ok(self.coordinator()?.sync().await?)
     }
 
-    /// The patterns that have a znode and match any of the filters.
-    async fn acl_patterns(&self, filters: &[AclBindingFilter]) -> Result<Vec<ResourcePattern>, AdminError> {
+    /// The patterns that may have matching ACLs, each with the ascending positions of its filters. The znodes are listed only for filters
+    /// that do not name their resource.
+    async fn acl_patterns(
+        &self,
+        filters: &[AclBindingFilter],
+    ) -> Result<BTreeMap<ResourcePattern, Vec<usize>>, AdminError> {
         self.sync_acls().await?;
         let coordinator = self.coordinator()?;
-        let mut patterns = Vec::new();
-        for parent in layout::acl_parents() {
-            let names = coordinator.children(&parent).await?.unwrap_or_default();
-            patterns.extend(names.iter().filter_map(|name| layout::acl_pattern(&format!("{parent}/{name}"))));
+        let mut stored = Vec::new();
+        if filters.iter().any(|filter| named_patterns(filter).is_none()) {
+            for parent in layout::acl_parents() {
+                let names = coordinator.children(&parent).await?.unwrap_or_default();
+                stored
+                    .extend(names.iter().filter_map(|name| layout::acl_pattern(&format!("{parent}/{name}"))));
+            }
         }
-        patterns.retain(|pattern| filters.iter().any(|filter| filter.fits_pattern(pattern)));
+        let mut patterns: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for (index, filter) in filters.iter().enumerate() {
+            let named = named_patterns(filter);
+            for pattern in named.as_ref().unwrap_or(&stored).iter().filter(|it| filter.fits_pattern(it)) {
+                patterns.entry(pattern.clone()).or_default().push(index);
+            }
+        }
         Ok(patterns)
     }
 
-    /// Changes the entries of a pattern, retrying on conflicts.
-    async fn change_acls(
-        &self,
-        pattern: &ResourcePattern,
-        mut change: impl FnMut(&mut Vec<AccessControlEntry>),
-        changes: &mut Vec<Change>,
-    ) -> Result<(), AdminError> {
-        let coordinator = self.coordinator()?;
-        let path = layout::acl_path(pattern);
-        loop {
-            let shown = shown_entries(&self.view(), pattern);
-            let found = coordinator.get(&path).await?;
-            let data = found.as_ref().and_then(|(data, _)| data.as_deref()).unwrap_or_default();
-            let known = payload::decode(data).map_err(|error| {
-                AdminError::InvalidRequest(format!("{path} must be corrected or deleted first: {error}"))
-            })?;
-            let mut wanted = known.clone();
-            change(&mut wanted);
-            if wanted == known {
-                return Ok(());
-            }
-            let (data, is_new) = (Bytes::from(payload::encode(&wanted)), found.is_none());
-            let writes = match found {
-                None => vec![create(path.clone(), Some(data))],
-                Some((_, stat)) if wanted.is_empty() => {
-                    vec![unchanged(&path, &stat), Write::Delete { path: path.clone(), version: stat.version }]
+    /// Changes the entries of patterns, retrying on conflicts.
+    async fn change_acls(&self, mut patterns: &[&ResourcePattern], edit: &Edit<'_>) -> Outcome {
+        let (mut outcome, mut count_max) = (Outcome::default(), PATTERNS_MAX);
+        while !patterns.is_empty() {
+            let batch = &patterns[..count_max.min(patterns.len())];
+            match self.commit_acls(batch, edit, &mut outcome).await {
+                Ok(0) => count_max = batch.len().div_ceil(2),
+                Ok(count) => (patterns, count_max) = (&patterns[count..], PATTERNS_MAX.min(2 * count_max)),
+                Err(error) => {
+                    // The remaining patterns would each wait for the same failure.
+                    outcome.errors.extend(patterns.iter().map(|pattern| ((*pattern).clone(), error.clone())));
+                    break;
                 }
-                Some((_, stat)) => set_if_unchanged(path.clone(), data, &stat).into(),
-            };
-            match coordinator.multi(writes).await {
-                Ok(_) => {
-                    let before = [shown, in_order(known)];
-                    changes.push(Change { pattern: pattern.clone(), before, now: in_order(wanted) });
-                    return Ok(());
-                }
-                Err(CoordinatorError::Refused { error: TreeError::NoNode, .. }) if is_new => {
-                    create_parents(&*coordinator, &path).await?;
-                }
-                Err(CoordinatorError::Refused {
-                    error: TreeError::BadVersion | TreeError::NodeExists | TreeError::NoNode,
-                    ..
-                }) => coordinator.sync().await?,
-                Err(error) => return Err(error.into()),
             }
         }
+        outcome
+    }
+
+    /// Attempts one transaction for the first of the patterns. Returns how many now have their outcome, which is 0 if the attempt must be
+    /// repeated with fewer.
+    async fn commit_acls(
+        &self,
+        patterns: &[&ResourcePattern],
+        edit: &Edit<'_>,
+        outcome: &mut Outcome,
+    ) -> Result<usize, AdminError> {
+        let (coordinator, view) = (self.coordinator()?, self.view());
+        let (mut writes, mut changes, mut bytes, mut count) = (Vec::new(), Vec::new(), 0, 0);
+        let mut new_paths = Vec::new();
+        for &pattern in patterns {
+            if bytes > BYTES_MAX {
+                break;
+            }
+            count += 1;
+            let path = layout::acl_path(pattern);
+            let found = coordinator.get(&path).await?;
+            let known = match payload::decode(
+                found.as_ref().and_then(|(data, _)| data.as_deref()).unwrap_or_default(),
+            ) {
+                Ok(known) => known,
+                Err(error) => {
+                    let reason = format!("{path} must be corrected or deleted first: {error}");
+                    outcome.errors.insert(pattern.clone(), AdminError::InvalidRequest(reason));
+                    continue;
+                }
+            };
+            let mut wanted = known.clone();
+            let removed = edit(pattern, &mut wanted);
+            if wanted == known {
+                continue;
+            }
+            let data = Bytes::from(payload::encode(&wanted));
+            bytes += path.len() + data.len();
+            match found {
+                None => {
+                    writes.push(create(path.clone(), Some(data)));
+                    new_paths.push(path);
+                }
+                Some((_, stat)) if wanted.is_empty() => {
+                    writes.extend([unchanged(&path, &stat), Write::Delete { path, version: stat.version }]);
+                }
+                Some((_, stat)) => writes.extend(set_if_unchanged(path, data, &stat)),
+            }
+            let before = [shown_entries(&view, pattern), in_order(known)];
+            changes.push(Change { pattern: pattern.clone(), before, now: in_order(wanted), removed });
+        }
+        if writes.is_empty() {
+            return Ok(count);
+        }
+        match coordinator.multi(writes).await {
+            Ok(_) => outcome.changes.extend(changes),
+            Err(CoordinatorError::Refused {
+                error: TreeError::BadVersion | TreeError::NodeExists | TreeError::NoNode,
+                ..
+            }) => {
+                coordinator.sync().await?;
+                create_parents(&*coordinator, &new_paths).await?;
+                return Ok(0);
+            }
+            Err(CoordinatorError::Refused { .. }) if changes.len() > 1 => return Ok(0),
+            Err(error @ CoordinatorError::Refused { .. }) => {
+                outcome.errors.extend(changes.pop().map(|change| (change.pattern, error.into())));
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(count)
     }
 
     /// Waits until the local view shows the changes, or later ones.
-    async fn wait_for_acls(&self, changes: Vec<Change>, timeout_ms: u64) -> Result<(), AdminError> {
-        let is_shown = |view: &ClusterView, Change { pattern, before, now }: &Change| {
+    async fn wait_for_acls(&self, changes: &[Change], timeout_ms: u64) -> Result<(), AdminError> {
+        let is_shown = |view: &ClusterView, Change { pattern, before, now, .. }: &Change| {
             let shown = shown_entries(view, pattern);
             shown == *now || !before.contains(&shown)
         };
@@ -180,6 +243,16 @@ impl Controller {
         })
         .await
     }
+}
+
+/// The only patterns that a filter can match, if it names its resource.
+fn named_patterns(filter: &AclBindingFilter) -> Option<Vec<ResourcePattern>> {
+    let name =
+        filter.name.as_ref().filter(|name| !name.is_empty() && filter.pattern != PatternFilter::Match)?;
+    let resource_type = filter.resource_type?;
+    let pattern =
+        |&pattern_type: &PatternType| ResourcePattern { resource_type, pattern_type, name: name.clone() };
+    Some(PatternType::VALUES.iter().map(pattern).collect())
 }
 
 fn shown_entries(view: &ClusterView, pattern: &ResourcePattern) -> Entries {
@@ -193,10 +266,16 @@ fn in_order(mut entries: Vec<AccessControlEntry>) -> Entries {
     Some(entries)
 }
 
-/// Creates the missing ancestors of a znode.
-async fn create_parents(coordinator: &dyn Coordinator, path: &str) -> Result<(), CoordinatorError> {
-    for (at, _) in path.match_indices('/').skip(1) {
-        create_if_absent(coordinator, &path[..at], None).await?;
+/// Creates the missing ancestors of znodes.
+async fn create_parents(coordinator: &dyn Coordinator, paths: &[String]) -> Result<(), CoordinatorError> {
+    let mut ancestors = BTreeSet::new();
+    for path in paths {
+        ancestors.extend(path.match_indices('/').skip(1).map(|(at, _)| &path[..at]));
+    }
+    for ancestor in ancestors {
+        if coordinator.get(ancestor).await?.is_none() {
+            create_if_absent(coordinator, ancestor, None).await?;
+        }
     }
     Ok(())
 }

@@ -5,14 +5,18 @@ use super::describe_client_quotas::{CLIENT_ID, IP, USER};
 use crate::errors::Failure;
 use controller::admin::QuotaChange;
 use controller::quotas::QuotaEntity;
+use futures_util::{StreamExt as _, stream};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::alter_client_quotas::{
     AlterClientQuotasRequestEntryData, AlterClientQuotasResponseEntryData, EntityData,
 };
 use kafka_wire::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
 use security::quota::Entity;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::IpAddr;
+
+/// The maximum number of entities that are written concurrently.
+const IN_FLIGHT_MAX: usize = 64;
 
 pub(super) async fn handle(call: &Call<'_>, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
     let altered =
@@ -25,25 +29,52 @@ async fn alter_all(call: &Call<'_>, request: AlterClientQuotasRequest) -> AlterC
     for entity in request.entries.iter().filter_map(|entry| entity(&entry.entity).ok()) {
         *times.entry(entity).or_default() += 1;
     }
-    let mut entries = Vec::with_capacity(request.entries.len());
-    for entry in request.entries {
-        let altered = match entity(&entry.entity) {
-            Ok(entity) if times.get(&entity).is_some_and(|times| *times > 1) => {
-                Err(invalid("Each entity must appear at most once."))
-            }
-            Ok(entity) => alter(call, &entity, &entry, request.validate_only).await,
-            Err(failure) => Err(failure),
-        };
-        let failure = altered.err();
-        entries.push(AlterClientQuotasResponseEntryData {
+    // The entities of one user share znodes, so they are changed in turn. The others share commits.
+    let mut sequences: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (index, entry) in request.entries.iter().enumerate() {
+        let entity = entity(&entry.entity).and_then(|entity| match times.get(&entity) {
+            Some(2..) => Err(invalid("Each entity must appear at most once.")),
+            _ => Ok(entity),
+        });
+        let owner = entity.as_ref().ok().map(|entity| match entity {
+            QuotaEntity::UserClient(user, _) => QuotaEntity::User(user.clone()),
+            other => other.clone(),
+        });
+        sequences.entry(owner).or_default().push((index, entity));
+    }
+    let altered =
+        stream::iter(sequences.into_values()).map(|sequence| alter_in_turn(call, &request, sequence));
+    let mut failures: BTreeMap<usize, Failure> =
+        altered.buffered(IN_FLIGHT_MAX).concat().await.into_iter().collect();
+    let entries = request.entries.into_iter().enumerate().map(|(index, entry)| {
+        let failure = failures.remove(&index);
+        AlterClientQuotasResponseEntryData {
             error_code: failure.as_ref().map_or(ErrorCode::NONE, |failure| failure.code),
             error_message: failure.and_then(|failure| failure.message),
             entity: entry.entity,
-        });
-    }
+        }
+    });
+    let entries = entries.collect();
     // The new quotas take effect before the response is sent.
     call.frontend.quotas.refresh(&call.frontend.node.controller).await;
     AlterClientQuotasResponse { entries, ..Default::default() }
+}
+
+/// Changes the entities at these positions of the request. Returns the failures with their positions.
+async fn alter_in_turn(
+    call: &Call<'_>,
+    request: &AlterClientQuotasRequest,
+    entities: Vec<(usize, Result<QuotaEntity, Failure>)>,
+) -> Vec<(usize, Failure)> {
+    let mut failures = Vec::new();
+    for (index, entity) in entities {
+        let altered = match entity {
+            Ok(entity) => alter(call, &entity, &request.entries[index], request.validate_only).await,
+            Err(failure) => Err(failure),
+        };
+        failures.extend(altered.err().map(|failure| (index, failure)));
+    }
+    failures
 }
 
 pub(super) fn refused(

@@ -12,7 +12,6 @@ pub mod payload;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::ops::Bound;
 use std::sync::Arc;
 
 pub use binding::{
@@ -22,6 +21,7 @@ pub use binding::{
 pub use filter::{AclBindingFilter, PatternFilter};
 
 use crate::principal::Principal;
+use crate::shared_map::SharedMap;
 use crate::subject::Subject;
 
 /// Kafka's ACLs, indexed for authorization. Cloning shares the entries.
@@ -35,8 +35,8 @@ pub struct Authorizer {
 /// The patterns for one type of resource, by name.
 #[derive(Clone, Debug, Default)]
 struct Patterns {
-    literal: BTreeMap<Arc<str>, Entries>,
-    prefixed: BTreeMap<Arc<str>, Entries>,
+    literal: SharedMap<Arc<str>, Entries>,
+    prefixed: SharedMap<Arc<str>, Entries>,
 }
 
 /// The entries of a pattern.
@@ -69,8 +69,8 @@ impl Authorizer {
         };
         match entries {
             Some(entries) => names.insert(pattern.name.as_str().into(), entries),
-            None => names.remove(pattern.name.as_str()),
-        };
+            None => drop(names.remove(pattern.name.as_str())),
+        }
     }
 
     /// Whether a subject at this address may perform the operation on the named resource.
@@ -181,14 +181,13 @@ impl Patterns {
 }
 
 /// The values of all keys that `name` begins with, the longest first. It takes as many look-ups as there are such keys, and a few more.
-fn prefixes<'a, V>(keys: &'a BTreeMap<Arc<str>, V>, name: &'a str) -> impl Iterator<Item = &'a V> {
+fn prefixes<'a, V: Clone>(keys: &'a SharedMap<Arc<str>, V>, name: &'a str) -> impl Iterator<Item = &'a V> {
     let mut rest = Some(name);
     std::iter::from_fn(move || {
         loop {
             let name = rest?;
             // No key between this one and `name` is a prefix of `name`, nor is any key longer than their common prefix.
-            let before = (Bound::Unbounded, Bound::Included(name));
-            let (key, value) = keys.range::<str, _>(before).next_back()?;
+            let (key, value) = keys.last_up_to(name)?;
             let common = name.char_indices().zip(key.chars()).find(|((_, one), other)| one != other);
             match common {
                 Some(((at, _), _)) => rest = Some(&name[..at]),

@@ -3,6 +3,7 @@
 //! Limits are set for a user, for a client id, or for a client id of a user, each by name or as the default. The most specific
 //! one applies.
 
+use crate::shared_map::SharedMap;
 use std::collections::HashMap;
 use std::net::IpAddr;
 
@@ -87,27 +88,27 @@ pub enum Entity {
 
 /// Values by name, with a default.
 #[derive(Clone, Debug, PartialEq)]
-struct ByName<T> {
-    named: HashMap<String, T>,
+struct ByName<T: Clone> {
+    named: SharedMap<String, T>,
     default: T,
 }
 
-impl<T: Default> Default for ByName<T> {
+impl<T: Clone + Default> Default for ByName<T> {
     fn default() -> ByName<T> {
-        ByName { named: HashMap::new(), default: T::default() }
+        ByName { named: SharedMap::default(), default: T::default() }
     }
 }
 
-impl<T: Default + PartialEq> ByName<T> {
+impl<T: Clone + Default + PartialEq> ByName<T> {
     /// Changes a value, and removes it if it becomes empty.
     fn change(&mut self, entity: &Entity, change: impl FnOnce(&mut T)) {
         match entity {
             Entity::Default => change(&mut self.default),
             Entity::Named(name) => {
-                let value = self.named.entry(name.clone()).or_default();
-                change(value);
-                if *value == T::default() {
-                    self.named.remove(name);
+                let mut value = self.named.remove(name).unwrap_or_default();
+                change(&mut value);
+                if value != T::default() {
+                    self.named.insert(name.clone(), value);
                 }
             }
         }
@@ -125,10 +126,6 @@ impl<T: Default + PartialEq> ByName<T> {
     fn entries(&self) -> impl Iterator<Item = (Entity, &T)> {
         let default = Some((Entity::Default, &self.default)).filter(|(_, value)| **value != T::default());
         self.named.iter().map(|(name, value)| (Entity::Named(name.clone()), value)).chain(default)
-    }
-
-    fn values(&self) -> impl Iterator<Item = &T> {
-        self.named.values().chain([&self.default])
     }
 }
 
@@ -151,6 +148,8 @@ pub struct ClientQuotas {
     users: ByName<UserLimits>,
     /// For client ids of any user.
     clients: ByName<Limits>,
+    /// How many entities have a limit of each type.
+    counts: [usize; ClientQuotaType::ALL.len()],
 }
 
 /// A limit, and which clients share it.
@@ -167,13 +166,18 @@ pub struct ClientQuota {
 impl ClientQuotas {
     /// Sets the limits of a user, a client id, or a client id of a user. Empty limits remove the entry.
     pub fn set(&mut self, user: Option<&Entity>, client_id: Option<&Entity>, limits: Limits) {
+        let before = self.exactly(user, client_id);
         match (user, client_id) {
             (Some(user), Some(client_id)) => {
                 self.users.change(user, |user| user.clients.change(client_id, |old| *old = limits));
             }
             (Some(user), None) => self.users.change(user, |user| user.own = limits),
             (None, Some(client_id)) => self.clients.change(client_id, |old| *old = limits),
-            (None, None) => {}
+            (None, None) => return,
+        }
+        for (count, quota) in self.counts.iter_mut().zip(ClientQuotaType::ALL) {
+            *count += usize::from(limits.get(quota).is_some());
+            *count -= usize::from(before.get(quota).is_some());
         }
     }
 
@@ -201,9 +205,7 @@ impl ClientQuotas {
 
     /// Whether any entity has a limit of this kind.
     pub fn has(&self, quota: ClientQuotaType) -> bool {
-        let is_set = |limits: &Limits| limits.get(quota).is_some();
-        self.clients.values().any(is_set)
-            || self.users.values().any(|user| is_set(&user.own) || user.clients.values().any(is_set))
+        self.counts[quota as usize] > 0
     }
 
     /// The limit for a user with a client id, if there is one.

@@ -1,8 +1,7 @@
 //! An ordered map whose clones share unchanged data, so that the cost of a new cluster view depends on the changes and not on the
-//! cluster's size.
+//! cluster's size. It is in this crate because ACLs and quotas are the lowest parts of a view.
 //!
 //! Invariant: no leaf is empty, and keys rise through each leaf and from one to the next.
-use hashbrown::HashSet;
 use std::borrow::Borrow;
 use std::sync::Arc;
 
@@ -18,6 +17,12 @@ pub struct SharedMap<K, V> {
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
         SharedMap { leaves: Vec::new(), len: 0 }
+    }
+}
+
+impl<K: Ord + Clone, V: Clone + PartialEq> PartialEq for SharedMap<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        self.len == other.len && self.iter().eq(other.iter())
     }
 }
 
@@ -54,6 +59,18 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     {
         let (leaf, place) = self.find(key);
         let (key, value) = &self.leaves.get(leaf)?[place.ok()?];
+        Some((key, value))
+    }
+
+    /// The entry with the greatest key that is not greater than this one.
+    pub fn last_up_to<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
+    where
+        K: Borrow<Q>,
+    {
+        let (leaf, place) = self.find(key);
+        // Only the first leaf can start after the key.
+        let place = place.map_or_else(|after| after.checked_sub(1), Some)?;
+        let (key, value) = &self.leaves[leaf][place];
         Some((key, value))
     }
 
@@ -133,10 +150,11 @@ impl<K: Ord + Clone, T> SharedMap<K, Arc<T>> {
 
     /// The entries of the leaves that `other` doesn't share.
     fn beside(&self, other: &Self) -> impl Iterator<Item = &(K, Arc<T>)> + use<'_, K, T> {
-        let shared: HashSet<_> = other.leaves.iter().map(Arc::as_ptr).collect();
+        let mut shared: Vec<_> = other.leaves.iter().map(Arc::as_ptr).collect();
+        shared.sort_unstable();
         self.leaves
             .iter()
-            .filter(move |leaf| !shared.contains(&Arc::as_ptr(leaf)))
+            .filter(move |leaf| shared.binary_search(&Arc::as_ptr(leaf)).is_err())
             .flat_map(|leaf| leaf.iter())
     }
 }
@@ -180,6 +198,7 @@ mod tests {
                 }
                 prop_assert!(map.iter().eq(&model) && map.len() == model.len() && before.iter().eq(&model_before));
                 prop_assert!((0..2 * KEYS).all(|key| map.get(&key) == model.get(&key)));
+                prop_assert!((0..2 * KEYS).all(|key| map.last_up_to(&key) == model.range(..=key).next_back()));
                 let new: Vec<_> = model.values().map(|value| &**value).filter(|value| value.0 == round).collect();
                 prop_assert_eq!(map.unshared(&before), new);
             }
