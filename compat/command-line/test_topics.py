@@ -126,7 +126,7 @@ def test_only_what_is_committed_is_read(zoolog, servers, name):
 
 
 @pytest.mark.parametrize("kind", ["classic", "consumer"])
-def test_a_group_is_shown_moved_and_deleted(zoolog, servers, name, kind):
+def test_a_group_is_shown_moved_and_deleted(zoolog, servers, name, kind, request):
     zoolog("topic", "create", name, "-p", 1)
     zoolog("write", name, *"abcde")
     assert zoolog.fails(3, "group", "show", name) == f"zoolog: there is no group {name}\n"
@@ -139,6 +139,8 @@ def test_a_group_is_shown_moved_and_deleted(zoolog, servers, name, kind):
     group = zoolog.json("group", "show", name)
     (member,), (partition,) = group["members"], group["partitions"]
     assert (group["type"], group["lag"], member["client"]) == (kind, 3, "till")
+    # Apache Kafka does not report this time.
+    assert (partition.pop("unchanged_since_ms") is None) == (request.node.callspec.params["servers"] == "apache")
     assert partition == {"topic": name, "partition": 0, "offset": 2, "end": 5, "lag": 3, "member": member["member"]}
     assert [name, kind] in [line.split()[:2] for line in zoolog("group", "list").splitlines()]
     assert "stop its consumers" in zoolog.fails(1, "group", "seek", name, "start")

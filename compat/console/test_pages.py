@@ -22,6 +22,7 @@ PAGES = {
     "changes": ("changes", "tbody tr"),
     "locks": ("locks", "text=holds"),
     "sessions": ("sessions", "text=127.0.0.1:"),
+    "clients": ("clients", "text=fulfilment-1"),
     "nodes": ("nodes", "text=Elections"),
     "settings": ("settings", "text=log.dirs"),
 }

@@ -37,7 +37,8 @@ TOOLS = {
     "kafka-topics.sh": ("kafka-4.3.1", "org.apache.kafka.tools.TopicCommand"),
 }
 # These commands print units and other names on a terminal than to a pipe, and the pages show what a reader sees.
-ON_TERMINAL = re.compile(r"\S*zoolog (status|watch|(node|topic|quota|transaction) list|(topic|config|transaction) show)\b[^|>]*")
+ON_TERMINAL = re.compile(
+    r"\S*zoolog (status|watch|(node|topic|quota|transaction) list|(topic|config|group|transaction) show)\b[^|>]*")
 # Colours, progress lines, and the carriage returns that a terminal adds.
 DECORATION = re.compile(r"\x1b\[\d*m|\r[^\r\n]*\x1b\[K|\r")
 

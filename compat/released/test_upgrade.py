@@ -153,6 +153,10 @@ def test_a_rolling_upgrade_under_load(leading):
         assert [node["level"] for node in wait_healthy(cluster)["nodes"]] == [NEW, NEW, OLD]
         with urllib.request.urlopen(f"http://{cluster.nodes[1].http}/metrics", timeout=SECONDS) as metrics:
             assert f"\nzoolog_cluster_level {OLD}\n" in metrics.read().decode()
+        # A client that starts at the old node finds a new one.
+        listed = Zoolog().run("client", "list", "--kafka", cluster.address(3, "kafka"))
+        assert b"zookeeper" in listed.stdout or b"kafka" in listed.stdout
+        assert b"the clients of node 3 are missing: it runs an earlier release" in listed.stderr
 
         # The last old node counts while it is down, and it is missed as a voter.
         assert cluster.terminate(3) == 0

@@ -5,6 +5,9 @@ use base::reserve::Priority;
 use health::{Disk, NodeProblem, Readiness, Survey};
 use kafka::survey;
 
+/// While a node has this problem, its readiness checks fail.
+pub const STARTUP_FILE_PENDING: &str = "startup_file_pending";
+
 /// What keeps the node from serving clients.
 pub(crate) fn readiness(state: &AdminState) -> Readiness {
     let sources = &state.sources;
@@ -17,7 +20,10 @@ pub(crate) fn readiness(state: &AdminState) -> Readiness {
 
 /// The same as one reason per line. It is empty if the node is ready.
 pub(crate) fn missing(state: &AdminState) -> Vec<String> {
-    readiness(state).reasons().into_iter().map(str::to_owned).collect()
+    let is_pending =
+        state.sources.world.problems.counts().iter().any(|(kind, _)| *kind == STARTUP_FILE_PENDING);
+    let file = is_pending.then_some("the file of --apply is not applied yet");
+    readiness(state).reasons().into_iter().chain(file).map(str::to_owned).collect()
 }
 
 /// Probes the members.

@@ -27,6 +27,7 @@ mod state;
 
 pub use config::{AdminConfig, OidcConfig};
 pub use console::sql::{SQL_IS_MISSING, sql_program};
+pub use facts::STARTUP_FILE_PENDING;
 pub use http::Https;
 pub use routes::routes;
 pub use service::{Port, RunningAdmin, bind, open};

@@ -2,6 +2,7 @@
 import { call, me, setToken } from "./api.js";
 import { balancingPage } from "./balancing.js";
 import { changesPage } from "./changes.js";
+import { clientsPage } from "./clients.js";
 import { details, dialog, field, form } from "./dialogs.js";
 import { h, link, show } from "./dom.js";
 import { groupsPage } from "./groups.js";
@@ -35,6 +36,7 @@ const PAGES = [
   ["locks", "Locks", "l", "ZooKeeper", "zookeeper", locksPage],
   ["sessions", "Sessions", "s", "ZooKeeper", "zookeeper", sessionsPage],
   ["nodes", "Nodes", "n", "Cluster", null, nodesPage],
+  ["clients", "Clients", "e", "Cluster", "kafka", clientsPage],
   ["balancing", "Balancing", "b", "Cluster", "kafka", balancingPage],
   ["link", "Link", "i", "Cluster", "kafka", linkPage],
   ["settings", "Settings", ",", "Cluster", "kafka", settingsPage],

@@ -12,6 +12,7 @@ const PATHS = {
   history: "M9 14 4 9l5-5M4 9h10.5a5.5 5.5 0 0 1 0 11H11",
   locks: "M5 11h14v9H5ZM8 11V8a4 4 0 0 1 8 0v3",
   sessions: "M9 3v5M15 3v5M6 8h12v3a6 6 0 0 1-12 0ZM12 17v4",
+  clients: "M4 5h16v11H4ZM9 20h6M12 16v4M8 13v-2M12 13V8M16 13v-3",
   balancing: "M4 8h15m-4-4 4 4-4 4M20 16H5m4-4-4 4 4 4",
   link: "M10 7H8a5 5 0 0 0 0 10h2M14 7h2a5 5 0 0 1 0 10h-2M8 12h8",
   nodes: "M4 4h16v6H4ZM4 14h16v6H4ZM8 7h.01M8 17h.01",

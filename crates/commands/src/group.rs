@@ -26,7 +26,7 @@ enum Action {
     /// Lists the groups with their consumer lag
     #[command(alias = "ls")]
     List,
-    /// Shows a group's members and consumer lag
+    /// Shows a group's members, its consumer lag, and since when each offset is unchanged
     #[command(alias = "describe")]
     Show {
         /// The group
@@ -220,7 +220,7 @@ async fn details(kafka: &Kafka, name: &str) -> Result<Value, Failure> {
     let group = kafka.group(name).await?;
     let (shared, committed) = match group.kind {
         SHARE => (kafka.share_offsets(name).await?, BTreeMap::new()),
-        _ => (BTreeMap::new(), kafka.committed(name).await?),
+        _ => (BTreeMap::new(), kafka.committed_with_times(name).await?),
     };
     let mut readers: BTreeMap<&(String, i32), Vec<&str>> =
         committed.keys().chain(shared.keys()).map(|key| (key, Vec::new())).collect();
@@ -233,14 +233,17 @@ async fn details(kafka: &Kafka, name: &str) -> Result<Value, Failure> {
     }
     let partitions = readers.iter().map(|(key @ (topic, partition), members)| {
         let (offset, end) =
-            (committed.get(*key).map(|it| it.offset), ends.get(topic).and_then(|it| it.get(partition)));
+            (committed.get(*key).map(|(it, _)| it.offset), ends.get(topic).and_then(|it| it.get(partition)));
         let lag = offset.zip(end).map(|(offset, end)| end.saturating_sub(offset).max(0));
         let (offset, lag) = shared.get(*key).map_or((offset, lag), |it| (it.start, it.lag));
         let mut row =
             json!({"topic": topic, "partition": partition, "offset": offset, "end": end, "lag": lag});
         match group.kind {
             SHARE => row["members"] = members.len().into(),
-            _ => row["member"] = json!(members.last()),
+            _ => {
+                row["member"] = json!(members.last());
+                row["unchanged_since_ms"] = json!(committed.get(*key).and_then(|(_, since)| *since));
+            }
         }
         row
     });

@@ -98,6 +98,11 @@ impl Output {
         }
     }
 
+    /// Clears the terminal.
+    pub(crate) fn clear_screen(&mut self) -> Result<(), Failure> {
+        Ok(self.out.write_all(b"\x1b[H\x1b[2J")?)
+    }
+
     pub(crate) fn flush(&mut self) -> Result<(), Failure> {
         Ok(self.out.flush()?)
     }

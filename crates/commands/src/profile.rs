@@ -9,7 +9,7 @@ use crate::terminal::Confirmation;
 use base::properties::Properties;
 use serde_json::{Value, json};
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The file with the name of the default profile.
 const DEFAULT_FILE: &str = "default";
@@ -115,6 +115,32 @@ impl Profiles {
             }
         }
     }
+}
+
+/// Saves the profile of `zoolog init`, given the values of `--kafka`, `--zk` and `--admin`. An existing profile is kept if it has the
+/// same `command_config`, and is otherwise an error.
+pub fn save_new_profile(
+    name: &str,
+    [kafka, zk, admin]: &[String; 3],
+    command_config: &Path,
+) -> Result<(), String> {
+    let save = || {
+        let (directory, path) = (directory()?, path(name)?);
+        if path.exists() {
+            return match load(name)?.command_config.as_deref() == Some(command_config) {
+                true => Ok(()),
+                false => Err(Failure::Failed(format!(
+                    "the profile {name} exists for other files; choose another name, or run `zoolog profile delete {name}`"
+                ))),
+            };
+        }
+        let [kafka, zk, admin] = [kafka, zk, admin].map(|address| Some(address.clone()));
+        let target =
+            Target { kafka, zk, admin, command_config: Some(command_config.to_owned()), ..Target::default() };
+        fs::create_dir_all(&directory).map_err(|error| unwritable(&directory, &error))?;
+        NewFile::create(&path)?.commit(to_properties(target).to_text().as_bytes())
+    };
+    save().map_err(Failure::reason)
 }
 
 fn directory() -> Result<PathBuf, Failure> {

@@ -71,6 +71,9 @@ pub(crate) enum Known {
     Apply(WithTarget<crate::cluster_file::Apply>),
     /// Prints the YAML file that describes the cluster, without secrets
     Dump(WithTarget<crate::cluster_file::Dump>),
+    /// Lists the clients of both protocols with their request and byte rates
+    #[command(alias = "clients")]
+    Client(WithTarget<crate::clients::Clients>),
     /// Lists, drains and removes nodes, and changes the voters
     Node(WithTarget<node::Nodes>),
     /// Shows and changes the settings of nodes, and checks files
@@ -161,6 +164,7 @@ impl ClientCommand {
             Known::Balance(it) => it.common(),
             Known::Apply(it) => it.common(),
             Known::Dump(it) => it.common(),
+            Known::Client(it) => it.common(),
             Known::Node(it) => it.common(),
             Known::Config(it) => it.common(),
             Known::Partition(it) => it.common(),
@@ -220,7 +224,7 @@ impl ClientCommand {
             Known::Migration(it) => !it.what.is_promotion(),
             _ => true,
         };
-        let can_stall = is_diagnosed && !matches!(known, Known::Lock(_) | Known::Watch(_));
+        let can_stall = is_diagnosed && !matches!(known, Known::Lock(_) | Known::Watch(_) | Known::Client(_));
         let done = tokio::select! {
             biased;
             done = known.run(context, &mut output) => done,
@@ -261,6 +265,7 @@ impl Known {
             Known::Balance(it) => it.what.run(context, out).await,
             Known::Apply(it) => Box::pin(it.what.run(context, out)).await,
             Known::Dump(it) => Box::pin(it.what.run(context, out)).await,
+            Known::Client(it) => it.what.run(context, out).await,
             Known::Node(it) => it.what.run(context, out).await,
             Known::Config(it) => it.what.run(context, out).await,
             Known::Partition(it) => it.what.run(context, out).await,

@@ -128,6 +128,13 @@ macro_rules! apis {
                 }
             }
 
+            /// The first error of the response or of one of its parts; `NONE` if there is none.
+            pub fn first_error(&self) -> crate::ErrorCode {
+                match self {
+                    $( Response::$name(message) => crate::Field::first_error(message).unwrap_or_default(), )+
+                }
+            }
+
             /// A pseudo-random response that the version can carry.
             #[cfg(test)]
             pub(crate) fn sample(api: ApiKey, s: &mut crate::sample::Sampler) -> Response {

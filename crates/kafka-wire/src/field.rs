@@ -52,6 +52,12 @@ pub trait Field: Sized {
         None
     }
 
+    /// The first error code in the value, at any depth.
+    #[inline]
+    fn first_error(&self) -> Option<ErrorCode> {
+        None
+    }
+
     /// A pseudo-random value that the current version can carry.
     #[cfg(test)]
     fn sample(s: &mut crate::sample::Sampler, nullable: bool) -> Self;
@@ -72,6 +78,11 @@ impl<T: Field> Field for Option<T> {
             Some(value) => value.write(e, false),
             None => Err(e.null_error()),
         }
+    }
+
+    #[inline]
+    fn first_error(&self) -> Option<ErrorCode> {
+        self.as_ref()?.first_error()
     }
 
     #[cfg(test)]
@@ -107,6 +118,11 @@ impl<T: Field> Field for Vec<T> {
         Ok(())
     }
 
+    #[inline]
+    fn first_error(&self) -> Option<ErrorCode> {
+        self.iter().find_map(T::first_error)
+    }
+
     #[cfg(test)]
     fn sample(s: &mut crate::sample::Sampler, _: bool) -> Self {
         (0..s.array_len()).map(|_| T::sample(s, false)).collect()
@@ -133,6 +149,11 @@ impl<T: Field> Field for Few<T> {
     fn write(&self, e: &mut Encoder, _: bool) -> Result<(), EncodeError> {
         e.length(Some(self.len()))?;
         self.iter().try_for_each(|item| item.write(e, false))
+    }
+
+    #[inline]
+    fn first_error(&self) -> Option<ErrorCode> {
+        self.iter().find_map(T::first_error)
     }
 
     #[cfg(test)]
@@ -208,6 +229,11 @@ impl Field for ErrorCode {
 
     fn write(&self, e: &mut Encoder, _: bool) -> Result<(), EncodeError> {
         self.0.write(e, false)
+    }
+
+    #[inline]
+    fn first_error(&self) -> Option<ErrorCode> {
+        self.is_error().then_some(*self)
     }
 
     #[cfg(test)]

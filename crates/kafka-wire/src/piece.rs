@@ -67,6 +67,15 @@ impl Piece {
         }
     }
 
+    /// Its length on the wire.
+    #[inline]
+    pub fn size(&self) -> usize {
+        match self {
+            Piece::Memory(bytes) => bytes.len(),
+            Piece::File(range) => range.len,
+        }
+    }
+
     /// Bytes of memory that the piece takes.
     pub fn memory(&self) -> usize {
         match self {

@@ -175,6 +175,14 @@ macro_rules! messages {
                 messages!(@throttle self $( $field )*)
             }
 
+            #[inline]
+            fn first_error(&self) -> Option<$crate::ErrorCode> {
+                $( if let error @ Some(_) = $crate::Field::first_error(&self.$field) {
+                    return error;
+                } )*
+                None
+            }
+
             #[cfg(test)]
             fn sample(s: &mut $crate::sample::Sampler, _: bool) -> Self {
                 Self {

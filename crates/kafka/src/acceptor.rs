@@ -4,6 +4,7 @@
 //! leader to become ready. Client requests wait for the [`Frontend`]. The stages of a shutdown run in order,
 //! and the connections of one stage are closed before the next.
 use crate::budget::Budget;
+use crate::clients::Clients;
 use crate::connection::Runtimes;
 use crate::dynamic_sasl::DynamicSasl;
 use crate::dynamic_tls::DynamicTls;
@@ -73,6 +74,7 @@ pub(crate) struct Acceptor {
     pub(crate) budget: Arc<Budget>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) counters: Counters,
+    pub(crate) clients: Arc<Clients>,
     pub(crate) meters: Arc<Meters>,
     pub(crate) register: Arc<Register>,
     /// Permits for rejected connections that are not closed yet.
@@ -110,6 +112,7 @@ impl Acceptor {
         let (file_config, inter_node) = (Arc::new(config.clone()), Arc::new(inter_node));
         let request_bytes_max = usize::try_from(network.socket_request_max_bytes).unwrap_or(0);
         Acceptor {
+            clients: Arc::new(Clients::new(world.clock.clone())),
             quotas: Arc::new(Quotas::new(world.clock.clone(), config)),
             logins: Arc::new(DynamicSasl::new(logins, config, inter_node.clone(), world.clone())),
             tls: Arc::new(DynamicTls::new(&file_config, bound, &inter_node, &subjects)),
@@ -195,7 +198,7 @@ impl Acceptor {
 
     /// Whether to reject this ensemble request from `peer`, either because the API is reserved for nodes and `peer` is not one,
     /// or because Kafka ACLs deny it. Until the ACLs are loaded, only super users are authorized.
-    fn refuses(&self, peer: &Peer, api: ApiKey) -> bool {
+    pub(crate) fn refuses(&self, peer: &Peer, api: ApiKey) -> bool {
         let is_node = || {
             self.accepts_as_node(peer) && !self.is_unwanted_joiner(peer) && !self.would_expose_znodes(peer)
         };

@@ -5,6 +5,7 @@ use crate::acceptor::{Acceptor, Refusal};
 use crate::api::produce::Relayed;
 use crate::api::{self, Call, HandlerResult, Inbound};
 use crate::budget::RequestShare;
+use crate::clients::Traffic;
 use crate::frontend::Frontend;
 use crate::internal_client;
 use crate::link::Connections;
@@ -44,6 +45,8 @@ pub(crate) struct Peer {
     pub(crate) file_ranges: broker::FileRanges,
     /// The client software that it reported.
     pub(crate) software: Software,
+    /// Its counters; `None` for an in-process client.
+    pub(crate) traffic: Option<Arc<Traffic>>,
     /// Its share sessions, which close with the connection.
     pub(crate) share_connection: OnceLock<Box<ShareConnection>>,
     /// Since when its Metadata requests have found a broker that serves no partition, or `u64::MAX`. `None` for an in-process
@@ -78,6 +81,7 @@ impl Peer {
             subject,
             identities,
             file_ranges: broker::FileRanges::Never,
+            traffic: None,
             software: Software::default(),
             share_connection: OnceLock::new(),
             unserved_since_ms: Some(u64::MAX.into()),
@@ -91,7 +95,8 @@ impl Peer {
             listener: self.listener.clone(),
             subject: self.subject.clone(),
             identities: self.identities.clone(),
-            software: Software::default(),
+            traffic: self.traffic.clone(),
+            software: self.software.clone(),
             share_connection: OnceLock::new(),
             unserved_since_ms: None,
             ..*self
@@ -124,8 +129,10 @@ pub(crate) enum Outcome {
 impl Outcome {
     fn of(reply: HandlerResult, peer: &Peer, header: &RequestHeader) -> Result<Outcome, EncodeError> {
         let RequestHeader { api, version, correlation_id, .. } = *header;
-        Ok(match reply {
+        let mut error = ErrorCode::NONE;
+        let outcome = match reply {
             HandlerResult::Response(response) => {
+                error = response.first_error();
                 Outcome::Respond(response.to_pieces(version, correlation_id)?)
             }
             HandlerResult::NoResponse(_) => Outcome::NoResponse,
@@ -133,7 +140,11 @@ impl Outcome {
                 tracing::debug!(remote = %peer.remote, %api, version, reason, "the connection was closed without a response");
                 Outcome::End
             }
-        })
+        };
+        if let Some(traffic) = &peer.traffic {
+            traffic.responded(&outcome, error);
+        }
+        Ok(outcome)
     }
 }
 
@@ -147,6 +158,7 @@ pub(crate) async fn with_client(
     let _turn =
         if frontend.budget.delays(&request) { Box::pin(frontend.budget.admit(&request)).await } else { None };
     let (meter, begun_ms) = (Meter::of(&request), frontend.node.world.clock.monotonic_ms());
+    Traffic::sample(frontend, peer, &header, &request, begun_ms);
     let is_timed = frontend.quotas.times(&request, || frontend.permissions(peer, header.api));
     let serve = if frontend.node.forwarder.has_link() { api::linked::serve } else { api::serve };
     let mut handler = serve(Call::new(frontend, peer, &header), request);
@@ -165,7 +177,15 @@ pub(crate) async fn with_client(
     frontend.meters.record_completion(meter, begun_ms, suspended_ms, clock);
     let pause = match frontend.quotas.are_set() {
         true => {
-            frontend.quotas.settle(Client::of(peer, &header), &mut response, is_timed.then_some(spent_us))
+            let pause = frontend.quotas.settle(
+                Client::of(peer, &header),
+                &mut response,
+                is_timed.then_some(spent_us),
+            );
+            if let Some(traffic) = peer.traffic.as_ref().filter(|_| !pause.is_zero()) {
+                traffic.throttled(frontend, pause);
+            }
+            pause
         }
         false => Duration::ZERO,
     };
@@ -188,6 +208,7 @@ pub(crate) fn with_producer<'a>(
     let clock = &*frontend.node.world.clock;
     let begun_ms = clock.monotonic_ms();
     let produce = |Inbound { header, request }| {
+        Traffic::sample(frontend, peer, &header, &request, begun_ms);
         let Request::Produce(request) = request else { return None };
         let call = Call::new(frontend, peer, &header);
         Some((header, (call, request)))
@@ -223,6 +244,7 @@ pub(crate) async fn with_linked_producer(
     };
     let (mut connections, mut sent) = (Connections::default(), Vec::new());
     for Inbound { header, request } in run {
+        Traffic::sample(frontend, peer, &header, &request, begun_ms);
         let Request::Produce(request) = request else { continue };
         let call = Call::new(frontend, peer, &header);
         sent.push((Relayed::send(&call, relay, request, &mut connections).await, call, header));

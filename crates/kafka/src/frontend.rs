@@ -6,6 +6,7 @@
 use crate::acceptor::{Acceptor, Stage};
 use crate::access::Permissions;
 use crate::budget::Budget;
+use crate::clients::{Clients, OtherClients};
 use crate::dynamic_sasl::DynamicSasl;
 use crate::dynamic_tls::DynamicTls;
 use crate::exchange::Peer;
@@ -26,8 +27,8 @@ use kafka_wire::ApiKey;
 use net::Peers;
 use std::collections::{BTreeMap, HashSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -107,11 +108,24 @@ impl FrontendMetrics {
     pub fn requests(&self) -> BTreeMap<String, RequestMetrics> {
         self.acceptor.meters.numbers()
     }
+
+    /// The totals of this node's clients of both protocols.
+    pub fn clients(&self) -> traffic::Totals {
+        self.acceptor.clients.totals()
+    }
+
+    /// How often quotas have muted a connection, and for how many milliseconds in total.
+    pub fn throttling(&self) -> (u64, u64) {
+        (self.acceptor.clients.throttled_requests.count(), self.acceptor.clients.throttle_ms.count())
+    }
 }
 
 /// The state used to serve client requests.
 pub(crate) struct Frontend {
     pub(crate) node: Node,
+    /// Its owner.
+    pub(crate) acceptor: Weak<Acceptor>,
+    pub(crate) clients: Arc<Clients>,
     pub(crate) ensemble: Ensemble,
     /// Sends requests to other nodes; `None` in a single-node cluster.
     pub(crate) peers: Option<Peers>,
@@ -129,11 +143,13 @@ pub(crate) struct Frontend {
 }
 
 impl Frontend {
-    fn new(node: Node, acceptor: &Acceptor) -> Frontend {
+    fn new(node: Node, acceptor: &Arc<Acceptor>) -> Frontend {
         Frontend {
             views: node.broker.applied(),
             has_authorizer: node.controller.view().broker_config.access.has_authorizer,
             node,
+            acceptor: Arc::downgrade(acceptor),
+            clients: acceptor.clients.clone(),
             ensemble: acceptor.ensemble.clone(),
             peers: acceptor.peers.clone(),
             budget: acceptor.budget.clone(),
@@ -217,6 +233,11 @@ impl RunningFrontend {
     pub fn serve_without_broker(&self) {
         self.acceptor.has_no_broker.store(true, Relaxed);
         self.disconnect_clients();
+    }
+
+    /// Includes the clients of the node's other front end in the list of clients. Only the first call has an effect.
+    pub fn include_clients(&self, others: OtherClients) {
+        self.acceptor.clients.others.get_or_init(|| others);
     }
 
     /// The handle that adds a port to a listener, as a reconfig requires.

@@ -3,7 +3,7 @@
 //! `ports` accepts a connection, `connection` reads a frame within the memory `budget`, and `api` decodes it.
 //! `exchange` passes it to the ensemble (see `quorum` and `listeners`) or to the API's handler, which
 //! authorizes it with `access` and calls `broker`, `coordinators` or `controller`. `connection` writes the
-//! response without copying records, and `quotas` throttles the client.
+//! response without copying records, `clients` counts the traffic, and `quotas` throttles the client.
 //!
 //! `logins` has the SASL configuration, `login` the exchange, and `oauth` token validation. `internal_client`
 //! serves in-process clients. `link` refuses or forwards writes while the cluster follows another one.
@@ -18,6 +18,7 @@ mod acceptor;
 mod access;
 mod api;
 mod budget;
+mod clients;
 mod connection;
 mod dynamic_sasl;
 mod dynamic_tls;
@@ -50,6 +51,7 @@ mod tokens;
 mod wrong_protocol;
 
 pub use api::served_apis;
+pub use clients::OtherClients;
 pub use frontend::{FrontendMetrics, FrontendStats, Node, PeerServices, RunningFrontend, open};
 pub use in_process::{InProcess, InProcessConnection};
 pub use inter_node::{InterNode, NodeListener, node_login};

@@ -1,13 +1,13 @@
 //! The software name and version that a client reports (KIP-511). Client metrics subscriptions can match on them.
 use kafka_wire::messages::ApiVersionsRequest;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 /// The maximum stored length of the name and of the version.
 const CHARS_MAX: usize = 64;
 
 /// The first name and version reported on a connection, separated by a space.
-#[derive(Debug, Default)]
-pub(crate) struct Software(OnceLock<Box<str>>);
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Software(OnceLock<Arc<str>>);
 
 impl Software {
     /// Records the name and version from a request. Versions before 3 have neither.
@@ -24,6 +24,11 @@ impl Software {
         if let Some(software) = earlier.0.take() {
             self.0.get_or_init(|| software);
         }
+    }
+
+    /// The name and the version; empty if the client has not reported them.
+    pub(crate) fn text(&self) -> &str {
+        self.0.get().map_or("", |both| both)
     }
 
     /// As in Kafka, both are `unknown` if the client has not reported them.

@@ -189,7 +189,7 @@ fn is_fetching(quorum: &Quorum, id: i32) -> bool {
 }
 
 /// The IDs in the ensemble's server entries, which include observers without a broker.
-fn configured_members(ensemble: &Ensemble) -> BTreeSet<i32> {
+pub(crate) fn configured_members(ensemble: &Ensemble) -> BTreeSet<i32> {
     let entries = ensemble.read(|view| view.tree().get("/zookeeper/config")?.data().map(<[u8]>::to_vec));
     let id = |line: &str| line.strip_prefix("server.")?.split_once('=')?.0.parse::<i32>().ok();
     let mut ids = BTreeSet::new();

@@ -13,6 +13,7 @@
 //!   before the connection's next one.
 mod charge;
 mod request_queue;
+mod traffic;
 mod work;
 
 use crate::frontend::Frontend;
@@ -90,6 +91,7 @@ struct Outbox {
     is_four_letter_command: bool,
     identities: Identities,
     stats: ConnectionStats,
+    traffic: traffic::Traffic,
 }
 
 /// A connection's lifecycle stage. It is an enum so that thousands of parked connections do not reserve space for the state of an
@@ -158,6 +160,7 @@ impl Connection {
                 is_four_letter_command: false,
                 identities,
                 stats: ConnectionStats::default(),
+                traffic: traffic::Traffic::default(),
             }),
             frontend,
         }
@@ -440,6 +443,8 @@ impl Connection {
         self.frontend.requests_arrived(count, bytes);
         let mut outbox = self.outbox.lock();
         outbox.stats.received += count as u64;
+        outbox.traffic.requests += count as u64;
+        outbox.traffic.bytes_in += bytes as u64;
         outbox.work().outstanding += count;
     }
 
@@ -603,6 +608,10 @@ impl Connection {
         let has_grown = self.count_output(work);
         outbox.stats.sent += 1;
         outbox.stats.record_reply(&reply_info);
+        outbox.traffic.bytes_out += size;
+        if err != 0 {
+            outbox.traffic.failed(info.op, err);
+        }
         drop(outbox);
         if has_grown {
             self.frontend.world.memory.enforce();
@@ -695,6 +704,7 @@ impl Subscriber for Connection {
         let size = work.buffer.len() - before;
         let has_grown = self.count_output(work);
         outbox.stats.sent += 1;
+        outbox.traffic.bytes_out += size as u64;
         if outbox.unwritten() > OUTPUT_BYTES_MAX {
             outbox.cut();
             tracing::warn!(remote = %self.remote(), limit = OUTPUT_BYTES_MAX, "a client is not reading its watch events; closing its connection");

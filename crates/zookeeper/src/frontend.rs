@@ -30,6 +30,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinHandle;
+use traffic::{ClosedConnections, Totals};
 use tree::AuthId;
 
 /// The ZooKeeper version that this front end emulates, followed by Zoolog's. Tools parse the numbers up to the first `-`.
@@ -110,6 +111,7 @@ struct Register {
     connections: HashTable<Arc<Connection>>,
     hasher: DefaultHashBuilder,
     per_address: HashMap<IpAddr, AddressCount>,
+    closed: ClosedConnections,
 }
 
 impl Register {
@@ -253,6 +255,20 @@ impl RunningFrontend {
     /// The AdminServer commands of this front end.
     pub fn commands(&self) -> Commands {
         Commands::new(self.frontend.clone())
+    }
+
+    /// A function that adds this front end's clients to totals, for as long as the front end exists.
+    pub fn client_totals(&self) -> Box<dyn Fn(&mut Totals) + Send + Sync> {
+        let frontend = Arc::downgrade(&self.frontend);
+        Box::new(move |totals| {
+            let Some(frontend) = frontend.upgrade() else { return };
+            let register = frontend.register.lock();
+            let (mut open, closed) =
+                (Vec::from_iter(register.connections.iter().cloned()), register.closed.clone());
+            drop(register);
+            open.sort_unstable_by_key(|connection| connection.id());
+            totals.add(open.iter().filter_map(|connection| connection.usage()), closed);
+        })
     }
 
     /// Where clients connect without TLS (`clientPort`).
@@ -404,9 +420,13 @@ impl Frontend {
     }
 
     fn unregister(&self, connection: &Connection) {
+        let usage = connection.usage();
         connection.release_output();
         let mut register = self.register.lock();
         register.remove(connection.id());
+        if let Some((key, usage)) = usage {
+            register.closed.add(key, usage);
+        }
         let address = connection.remote().ip();
         if let Some(address_count) = register.per_address.get_mut(&address) {
             address_count.count -= 1;

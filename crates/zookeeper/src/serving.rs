@@ -251,6 +251,8 @@ struct Serving {
     lacks_memory: bool,
     /// The memory of a frame that is larger than a read buffer, until it is parsed.
     input: Option<Box<Charge>>,
+    /// When the paths of a request are sampled again.
+    next_sample_ms: u64,
 }
 
 /// Whether there is more to do immediately.
@@ -298,6 +300,7 @@ impl Serving {
             large: None,
             lacks_memory: false,
             input: None,
+            next_sample_ms: 0,
         }
     }
 
@@ -495,6 +498,9 @@ impl Serving {
             self.sent_last_request = call.ends_connection();
             if call.info.op != Some(OpCode::Ping) {
                 self.connection.note_busy();
+                if now_ms >= self.next_sample_ms {
+                    self.next_sample_ms = self.connection.sample_paths(&call.action, now_ms);
+                }
             }
             self.calls.push_back(call);
             if !self.has_room_for_calls()

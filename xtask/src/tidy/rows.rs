@@ -13,6 +13,7 @@ const ROWS: &[(&str, u8)] = &[
     ("net", 1),
     ("quorum", 1),
     ("health", 0),
+    ("traffic", 0),
     ("schemas", 0),
     ("security", 0),
     ("settings", 1),
@@ -46,7 +47,8 @@ const ROWS: &[(&str, u8)] = &[
 const FOR_TESTS: [&str; 2] = ["node", "testkit"];
 
 /// Crates that are pure functions of their input: no disk, network, clock, threads or randomness.
-const PURE: [&str; 8] = ["health", "jute", "kafka-wire", "quorum", "schemas", "security", "settings", "tree"];
+const PURE: [&str; 9] =
+    ["health", "jute", "kafka-wire", "quorum", "schemas", "security", "settings", "traffic", "tree"];
 
 /// Packages with side effects, which a pure crate must not use outside its tests.
 const SIDE_EFFECT_CRATES: [&str; 6] = ["base", "getrandom", "libc", "rand", "tokio", "tracing-subscriber"];

@@ -80,6 +80,8 @@ calls! {
     read "sessions" => sessions::list;
     read "session" => sessions::show;
     read "locks" => locks::list;
+    // It mostly waits, and the Kafka front end limits concurrent measurements.
+    at_once "clients" => super::clients::list;
 }
 
 type WorkerPermit<'a> = Result<Option<tokio::sync::SemaphorePermit<'a>>, Problem>;

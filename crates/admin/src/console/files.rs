@@ -14,7 +14,7 @@ macro_rules! files {
 
 const FILES: &[(&str, &str)] = files! {
     "index.html" "console.css" "logo.svg" "history.js"
-    "balancing.js" "link.js"
+    "balancing.js" "clients.js" "link.js"
     "api.js" "app.js" "changes.js" "dialogs.js" "dom.js" "format.js" "groups.js" "icons.js" "locks.js" "nodes.js" "overview.js" "records.js"
     "schemas.js" "sessions.js" "settings.js" "sql.js" "topics.js" "tree.js" "widgets.js" "znodes.js"
     "charts.js" "partitions.js" "problems.js" "security.js" "single-sign-on.js" "transfer.js" "tree-search.js"

@@ -12,6 +12,7 @@ mod blob;
 mod brokers;
 mod calls;
 mod carrier;
+mod clients;
 mod confirmation;
 mod external_registry;
 mod files;

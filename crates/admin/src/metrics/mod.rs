@@ -19,11 +19,13 @@ mod partitions;
 mod process;
 mod requests;
 mod tiering;
+mod top_clients;
 mod zookeeper;
 
 use crate::state::AdminState;
 pub(crate) use collector::Collector;
 use exposition::{Exposition, Kind};
+use std::sync::Arc;
 
 /// The parts of a scrape that a hanging disk can block.
 #[derive(Default)]
@@ -32,6 +34,9 @@ pub(crate) struct Collectors {
     groups: Collector,
     space: Collector,
     storage: Collector,
+    /// It visits every connection, which must not delay health checks.
+    clients: Collector,
+    top_clients: Arc<top_clients::TopClients>,
 }
 
 /// The whole page. Topic and group names are omitted for a caller that may not see them.
@@ -102,6 +107,16 @@ async fn measurements(state: &AdminState, collectors: &Collectors, with_names: b
         }
     }
     requests::put(&mut out, &state.sources.kafka);
+    top_clients::put_throttling(&mut out, &state.sources.kafka);
+    if with_names {
+        let (frontend, top) = (state.sources.kafka.clone(), collectors.top_clients.clone());
+        let collect = move || {
+            let mut out = empty();
+            top.put(&mut out, frontend.clients());
+            out
+        };
+        out.append(collectors.clients.clone().run(workers, collect).await.unwrap_or_default());
+    }
     let space = space.await.ok().flatten();
     out.one(Kind::Gauge, "zoolog_metrics_incomplete", u8::from(!is_complete || space.is_none()));
     out.append(space.unwrap_or_default());

@@ -127,6 +127,17 @@ impl Kafka {
         self.with_retries(|| async { self.at(self.coordinator(group).await?).committed(group).await }).await
     }
 
+    /// A group's committed offsets, each with the time since which it has had its value. Apache Kafka does not report that.
+    pub async fn committed_with_times(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<(String, i32), (Committed, Option<i64>)>, Error> {
+        self.with_retries(|| async {
+            self.at(self.coordinator(group).await?).fetch_committed(group, true).await
+        })
+        .await
+    }
+
     /// Commits offsets for a group without members.
     pub async fn commit(
         &self,
@@ -225,7 +236,21 @@ impl BrokerClient<'_> {
 
     /// The committed offsets of a group that this broker coordinates.
     pub async fn committed(&self, group: &str) -> Result<BTreeMap<(String, i32), Committed>, Error> {
-        let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
+        Ok(self
+            .fetch_committed(group, false)
+            .await?
+            .into_iter()
+            .map(|(key, (offset, _))| (key, offset))
+            .collect())
+    }
+
+    async fn fetch_committed(
+        &self,
+        group: &str,
+        include_times: bool,
+    ) -> Result<BTreeMap<(String, i32), (Committed, Option<i64>)>, Error> {
+        let request =
+            OffsetFetchRequest { group_id: group.into(), topics: None, include_times, ..Default::default() };
         let response = self.call(&request).await?;
         check_group(response.error_code, group)?;
         let mut all = BTreeMap::new();
@@ -235,7 +260,10 @@ impl BrokerClient<'_> {
                 let metadata = found.metadata.map(String::from).unwrap_or_default();
                 if found.committed_offset >= 0 {
                     let committed = Committed { offset: found.committed_offset, metadata };
-                    all.insert((topic.name.to_string(), found.partition_index), committed);
+                    all.insert(
+                        (topic.name.to_string(), found.partition_index),
+                        (committed, Some(found.unchanged_since_ms).filter(|ms| *ms >= 0)),
+                    );
                 }
             }
         }

@@ -9,6 +9,7 @@ mod acls;
 mod balancer;
 mod broker_client;
 mod bucket;
+mod clients;
 mod cluster;
 mod cluster_link;
 mod configs;
@@ -41,6 +42,7 @@ mod writer;
 
 pub use balancer::{BalancerAction, BalancerQuery};
 pub use broker_client::BrokerClient;
+pub use clients::ClientList;
 pub use cluster::{Broker, Cluster, Partition, Topic};
 pub use configs::{Resource, Setting, Source};
 pub use connection::Call;

@@ -202,6 +202,8 @@ pub struct FetchedOffset {
     /// The client metadata that was committed with it.
     pub metadata: Arc<str>,
     pub error: ErrorCode,
+    /// When the group first committed this offset, as far as its coordinator knows.
+    pub unchanged_since_ms: Option<i64>,
 }
 
 /// A group as DescribeGroups shows it.

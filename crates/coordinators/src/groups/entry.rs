@@ -217,6 +217,7 @@ impl Entry {
                 .map(|value| value.after_cuts(view, &topic, partition));
             let value = value.as_deref();
             FetchedOffset {
+                unchanged_since_ms: value.and_then(|_| self.offsets.unchanged_since(&topic, partition)),
                 topic,
                 partition,
                 offset: value.map_or(-1, |value| value.offset),

@@ -9,7 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Topic to partition to offset, with the offset of its record.
-type Table = BTreeMap<Arc<str>, BTreeMap<i32, (OffsetValue, i64)>>;
+type Table = BTreeMap<Arc<str>, BTreeMap<i32, (OffsetValue, i64, Since)>>;
+
+/// The time of the first of the consecutive commits of one offset. Compaction removes those records, so a coordinator that loads the
+/// log may get a later time. It is therefore ignored when states are compared.
+#[derive(Debug, Eq)]
+struct Since(i64);
+
+impl PartialEq for Since {
+    fn eq(&self, _: &Since) -> bool {
+        true
+    }
+}
 
 /// The offsets of a group.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -22,13 +33,18 @@ pub(crate) struct Offsets {
 impl Offsets {
     /// The committed offset of a partition.
     pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&OffsetValue> {
-        find(&self.committed, topic, partition).map(|(value, _)| value)
+        find(&self.committed, topic, partition).map(|(value, ..)| value)
+    }
+
+    /// Since when the committed offset of a partition has had its value, in milliseconds since the epoch.
+    pub(crate) fn unchanged_since(&self, topic: &str, partition: i32) -> Option<i64> {
+        find(&self.committed, topic, partition).map(|(.., since)| since.0)
     }
 
     /// Everything that is committed, ordered by topic and partition.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Arc<str>, i32, &OffsetValue)> {
         self.committed.iter().flat_map(|(topic, partitions)| {
-            partitions.iter().map(move |(partition, (value, _))| (topic, *partition, value))
+            partitions.iter().map(move |(partition, (value, ..))| (topic, *partition, value))
         })
     }
 
@@ -42,7 +58,7 @@ impl Offsets {
     /// The staged offsets of a partition, and its committed offset.
     pub(crate) fn values(&self, topic: &str, partition: i32) -> Vec<&OffsetValue> {
         let tables = self.staged.values().chain([&self.committed]);
-        tables.filter_map(|table| find(table, topic, partition)).map(|(value, _)| value).collect()
+        tables.filter_map(|table| find(table, topic, partition)).map(|(value, ..)| value).collect()
     }
 
     /// Whether an open transaction has staged an offset of the partition.
@@ -69,11 +85,13 @@ impl Offsets {
             }
             return self.staged.retain(|_, table| !table.is_empty());
         };
+        let same = find(&self.committed, &topic, partition).filter(|(old, ..)| old.offset == value.offset);
+        let since = Since(same.map_or(value.committed_at, |(.., since)| since.0));
         let table = match origin.producer_id {
             Some(producer_id) => self.staged.entry(producer_id).or_default(),
             None => &mut self.committed,
         };
-        table.entry(topic).or_default().insert(partition, (value, origin.offset));
+        table.entry(topic).or_default().insert(partition, (value, origin.offset, since));
     }
 
     /// Applies the marker of a producer's transaction.
@@ -81,9 +99,9 @@ impl Offsets {
         let staged = self.staged.remove(&producer_id).filter(|_| commits);
         for (topic, partitions) in staged.unwrap_or_default() {
             let committed = self.committed.entry(topic).or_default();
-            for (partition, (value, at)) in partitions {
-                if committed.get(&partition).is_none_or(|(_, known_at)| *known_at < at) {
-                    committed.insert(partition, (value, at));
+            for (partition, (value, at, since)) in partitions {
+                if committed.get(&partition).is_none_or(|(_, known_at, _)| *known_at < at) {
+                    committed.insert(partition, (value, at, since));
                 }
             }
         }
@@ -115,7 +133,7 @@ impl Offsets {
     }
 }
 
-fn find<'a>(table: &'a Table, topic: &str, partition: i32) -> Option<&'a (OffsetValue, i64)> {
+fn find<'a>(table: &'a Table, topic: &str, partition: i32) -> Option<&'a (OffsetValue, i64, Since)> {
     table.get(topic)?.get(&partition)
 }
 

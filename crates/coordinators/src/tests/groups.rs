@@ -199,6 +199,7 @@ async fn a_consumer_joins_syncs_heartbeats_commits_and_leaves() {
         leader_epoch: 5,
         metadata: "mine".into(),
         error: ErrorCode::NONE,
+        unchanged_since_ms: Some(fetched[0].unchanged_since_ms.expect("the time of the commit")),
     };
     let missing = FetchedOffset {
         topic: "u".into(),
@@ -207,6 +208,7 @@ async fn a_consumer_joins_syncs_heartbeats_commits_and_leaves() {
         leader_epoch: -1,
         metadata: "".into(),
         error: ErrorCode::NONE,
+        unchanged_since_ms: None,
     };
     assert_eq!(fetched, [committed, missing], "kafka_2_24: metadata comes back as it was");
     assert_eq!(groups.fetch_offsets(offset_fetch(None)).await.expect("stable").len(), 2);

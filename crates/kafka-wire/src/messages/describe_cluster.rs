@@ -12,6 +12,8 @@ messages! {
         include_health: bool [0+] tag 10030 [0+];
         include_node_id: bool [0+] tag 10031 [0+];
         tree_request: Bytes [0+] tag 10040 [0+];
+        clients_interval_ms: i32 [0+] tag 10070 [0+];
+        include_client_totals: bool [0+] tag 10071 [0+];
     }
 
     DescribeClusterResponse [0-2] flexible [0+] {
@@ -30,6 +32,7 @@ messages! {
         health_json: Bytes [0+] tag 10030 [0+];
         node_id: i32 [0+] tag 10031 [0+] = -1;
         tree_response: Bytes [0+] tag 10040 [0+];
+        clients_json: Bytes [0+] tag 10070 [0+];
     }
 
     DescribeClusterNodeLevel {

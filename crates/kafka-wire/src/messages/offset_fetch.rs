@@ -1,4 +1,4 @@
-//! OffsetFetch, key 9: the tables of its request and its response.
+//! OffsetFetch, key 9: the tables of its request and its response. The tags from 10000 on are Zoolog's own.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str, Uuid};
@@ -9,6 +9,7 @@ messages! {
         topics: Option<Vec<OffsetFetchRequestTopic>> [0-7] null[2-7];
         groups: Vec<OffsetFetchRequestGroup> [8+];
         require_stable: bool [7+];
+        include_times: bool [6-7] tag 10000 [6-7], ignorable;
     }
 
     OffsetFetchRequestGroup {
@@ -67,5 +68,6 @@ messages! {
         committed_leader_epoch: i32 [5-7] = -1, ignorable;
         metadata: Option<Str> [0-7] null[0-7];
         error_code: ErrorCode [0-7];
+        unchanged_since_ms: i64 [6-7] tag 10000 [6-7] = -1, ignorable;
     }
 }

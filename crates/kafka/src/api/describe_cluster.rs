@@ -1,6 +1,7 @@
 //! DescribeCluster: the brokers (KIP-700, KIP-1073) or voters (KIP-919), and for `zoolog status` the cluster level and the
 //! version and state of each member.
 use super::{Call, nodes, operations};
+use crate::clients;
 use crate::quorum::bootstrap::{CONTROLLERS, describe_controllers};
 use crate::survey;
 use bytes::Bytes;
@@ -16,6 +17,11 @@ const BROKERS: i8 = 1;
 pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> DescribeClusterResponse {
     if !request.tree_request.is_empty() {
         return Box::pin(super::linked_tree::handle(call, &request.tree_request)).await;
+    }
+    if clients::report::is_requested(&request)
+        && let Some(acceptor) = call.frontend.acceptor.upgrade()
+    {
+        return Box::pin(clients::report::respond(&acceptor, call.peer, &request)).await;
     }
     match request.endpoint_type {
         BROKERS => {}

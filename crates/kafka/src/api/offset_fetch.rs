@@ -50,7 +50,9 @@ async fn one_group(call: &Call<'_>, mut request: OffsetFetchRequest) -> OffsetFe
     let found = fetch(call, &request.group_id, None, wanted, request.require_stable).await;
     match found {
         Ok(offsets) => {
-            let offsets = offsets.into_iter().map(|offset| (offset.topic.clone(), old_partition(offset)));
+            let offsets = offsets
+                .into_iter()
+                .map(|offset| (offset.topic.clone(), old_partition(offset, request.include_times)));
             let mut topics = topics::group(offsets, |name, partitions| OffsetFetchResponseTopic {
                 name: Str::from(&*name),
                 partitions,
@@ -70,8 +72,9 @@ async fn one_group(call: &Call<'_>, mut request: OffsetFetchRequest) -> OffsetFe
     }
 }
 
-fn old_partition(offset: FetchedOffset) -> OffsetFetchResponsePartition {
+fn old_partition(offset: FetchedOffset, includes_time: bool) -> OffsetFetchResponsePartition {
     OffsetFetchResponsePartition {
+        unchanged_since_ms: offset.unchanged_since_ms.filter(|_| includes_time).unwrap_or(-1),
         partition_index: offset.partition,
         committed_offset: offset.offset,
         committed_leader_epoch: offset.leader_epoch,

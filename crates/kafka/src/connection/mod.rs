@@ -16,6 +16,7 @@ pub(crate) use placement::{Runtimes, Side, run};
 use crate::acceptor::{Acceptor, Stage};
 use crate::api::{self, BadRequest, Inbound};
 use crate::budget::{MemoryPool, RequestShare};
+use crate::clients::Registration;
 use crate::dynamic_tls::ListenerTls;
 use crate::exchange::{self, Outcome, Peer};
 use crate::limits::Entry;
@@ -124,6 +125,7 @@ struct Connection {
     moving: Option<Box<Arrived>>,
     /// Counts the connection against the limits until it is dropped.
     _entry: Entry,
+    _registration: Registration,
 }
 
 /// The state of a partially received request.
@@ -205,6 +207,8 @@ impl Connection {
         peer.identities = ensemble::with_transport(peer.identities, stream.tls().is_some());
         peer.file_ranges = file_ranges(&stream);
         peer.can_be_node = can_be_node;
+        let (traffic, registration) = acceptor.clients.register(remote.ip());
+        peer.traffic = Some(traffic);
         let frames = match logins.as_ref().filter(|_| requires_sasl) {
             Some(logins) => Frames::new(logins.frame_bytes_max, LOGIN_UPFRONT_BYTES),
             None => Frames::new(request_bytes_max(&acceptor), UPFRONT_BYTES),
@@ -227,6 +231,7 @@ impl Connection {
             side,
             moving: None,
             _entry: entry,
+            _registration: registration,
         })
     }
 
@@ -412,6 +417,7 @@ impl Connection {
             }
             if let Some(frame) = self.frames.next_frame()? {
                 let share = std::mem::take(&mut self.arriving).share;
+                self.count_request(&frame);
                 match api::decode(frame)? {
                     Ok(inbound) => return Ok(Some(Arrived { inbound, share })),
                     Err(response) => {
@@ -458,6 +464,13 @@ impl Connection {
             if self.read()? == Some(0) {
                 return Ok(None);
             }
+        }
+    }
+
+    #[inline]
+    fn count_request(&self, frame: &[u8]) {
+        if let Some(traffic) = &self.peer.traffic {
+            traffic.received(frame.len());
         }
     }
 

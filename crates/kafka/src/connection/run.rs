@@ -95,6 +95,7 @@ impl Connection {
             }
             if let Some(frame) = self.frames.next_frame()? {
                 let share = std::mem::take(&mut self.arriving).share;
+                self.count_request(&frame);
                 // Only ApiVersions gets its response during decoding.
                 return Ok(api::decode(frame)?.ok().map(|inbound| Arrived { inbound, share }));
             }

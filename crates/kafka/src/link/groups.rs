@@ -399,6 +399,7 @@ impl Relay<'_> {
                         leader_epoch: self.source_epoch(&name, it.partition_index, it.committed_leader_epoch),
                         metadata: it.metadata.as_deref().unwrap_or_default().into(),
                         error: it.error_code,
+                        unchanged_since_ms: None,
                     }));
                 }
             };

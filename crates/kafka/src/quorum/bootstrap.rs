@@ -1,6 +1,7 @@
 //! How tools find the voters through a controller listener (`--bootstrap-controller`, KIP-919).
 use crate::acceptor::Acceptor;
 use crate::api::{self, Inbound};
+use crate::clients;
 use crate::exchange::Peer;
 use crate::survey;
 use controller::layout::{self, CLUSTER_ID, ClusterId};
@@ -64,6 +65,9 @@ pub(crate) async fn respond_without_broker(
 ) -> Option<Response> {
     match &inbound.request {
         Request::ApiVersions(request) => Some(api::versions(inbound.header.version, request, None).into()),
+        Request::DescribeCluster(request) if clients::report::is_requested(request) => {
+            Some(clients::report::respond(acceptor, peer, request).await.into())
+        }
         Request::DescribeCluster(request) if request.endpoint_type == CONTROLLERS => {
             let is_authorized = acceptor.refusal(peer, ApiKey::DescribeQuorum).is_none();
             Some(describe_controllers(&acceptor.ensemble, is_authorized).into())

@@ -106,6 +106,7 @@ impl Node {
         };
         let kafka = kafka::open(ports.kafka, &settings.broker, gate).await;
         let zookeeper = open_zookeeper(startup_listener, &settings, ensemble.ensemble(), is_carried).await?;
+        zookeeper.iter().for_each(|frontend| kafka.include_clients(frontend.client_totals()));
         let admin_runtime = DedicatedRuntime::start("admin", usize::from(!ports.admin.is_empty()))?;
         let sources = Sources {
             broker_runtime: broker_runtime.separate().unwrap_or_else(|| admin_runtime.handle().clone()),

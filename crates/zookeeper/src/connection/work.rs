@@ -38,6 +38,8 @@ pub(super) struct Work {
     pub(super) unattended: bool,
     /// The socket, shared with the connection's task.
     pub(super) socket: Option<Arc<Writer>>,
+    /// The paths of recent requests. They are here so that a parked connection keeps none.
+    pub(super) paths: traffic::NameSample,
 }
 
 impl Work {

@@ -129,7 +129,7 @@ const ROWS: &[(&str, &[Probe])] = &[
     ("Topics: Kafka port", &[Fetch("orders"), Produce("orders")]),
     (
         "Topics, groups, settings: console",
-        &[Http(CONSOLE, KAFKA_CALLS, "orders"), Http(CONSOLE, "balancer balancer/alter link", "")],
+        &[Http(CONSOLE, KAFKA_CALLS, "orders"), Http(CONSOLE, "balancer balancer/alter link clients", "")],
     ),
     ("Kafka ACLs, SCRAM users, quotas: console", &[Http(CONSOLE, ACCESS_CALLS, "")]),
     (
