@@ -11,7 +11,7 @@ from manual import pages
 # The pages of one entry share their nodes.
 PAGES = [
     "README.md", "docs/start.md", "docs/using/command-line.md docs/using/records.md docs/using/connections.md",
-    "docs/operating/security-tutorial.md", "docs/using/history.md",
+    "docs/operating/security-tutorial.md", "docs/operating/secured-cluster.md", "docs/using/history.md",
     "docs/using/schemas.md", "docs/using/apply.md",
     "docs/operating/cluster-setup.md docs/operating/cluster-membership.md docs/operating/cluster-maintenance.md",
     "docs/operating/monitoring.md docs/operating/troubleshooting.md docs/operating/backup-and-restore.md",

@@ -32,6 +32,16 @@ def test_without_variables_both_protocols_are_served_and_the_node_is_not_root(bu
         assert compose.stop("broker") == 0
 
 
+def test_a_file_is_applied_before_the_container_is_ready(bundle):
+    with Compose(bundle, ["broker"]) as compose:
+        mounted = compose.folder / "broker/cluster"
+        mounted.mkdir(parents=True)
+        (mounted / "cluster.yaml").write_text("topics:\n  orders: {records: [{value: apples}]}\n")
+        compose.up("broker", {"ZOOLOG_APPLY": "/cluster/cluster.yaml", "ZOOLOG_SAMPLE_RECORDS": "true"}, ["/cluster"])
+        check = "wget -q -O /dev/null http://localhost:8080/readyz && (zoolog read orders || true)"
+        assert compose.healthy("broker", check) == "apples\n"
+
+
 def test_confluents_zookeeper_and_two_brokers(bundle):
     def broker(number):
         return {

@@ -32,6 +32,14 @@ upgradeCheck:
 # Nested keys are joined with dots, and lists with commas.
 settings: {}
 
+# A file of `zoolog apply`. Each pod applies it before it is ready, and a job does so after each upgrade. Both use scaling.cliArgs.
+apply:
+  # The text of the file, as from `--set-file apply.file=cluster.yaml`.
+  file: ""
+  # The files that it refers to, such as schemas, by name.
+  files: {}
+  sampleRecords: false
+
 # The addresses advertised to Kafka clients. $HOST is the address of the pod, $POD_NAME its name.
 advertisedListeners: PLAINTEXT://$HOST:9092
 

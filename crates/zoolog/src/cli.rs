@@ -117,6 +117,9 @@ enum Command {
     /// Starts a local cluster for development or for a test
     #[command(long_about = DEV_HELP)]
     Dev(Dev),
+    /// Writes the configuration, certificates and profile of a secured cluster
+    #[command(long_about = crate::init::HELP, after_help = crate::init::EXAMPLES)]
+    Init(crate::init::Init),
     #[command(flatten)]
     Client(Box<ClientCommand>),
     /// Runs one-time or continuous SQL queries on topics
@@ -141,6 +144,8 @@ pub(crate) enum Task {
     Serve(Serve),
     /// Start a local cluster.
     Dev(Dev),
+    /// Write the files of a secured cluster.
+    Init(crate::init::Init),
     /// Query a running cluster.
     Client(Box<ClientCommand>),
     /// Query it with SQL.
@@ -174,6 +179,9 @@ pub(crate) struct Serve {
 
     #[command(flatten)]
     pub(crate) migration: crate::before_start::MigrationOptions,
+
+    #[command(flatten)]
+    pub(crate) apply: crate::startup_file::ApplyOptions,
 
     /// Also reads KAFKA_*, ZOO_* and ZOOKEEPER_* variables, and uses the directories of the corresponding images
     #[arg(long)]
@@ -288,6 +296,7 @@ impl Cli {
         match self.command {
             Some(Command::Serve(serve)) => Task::Serve(serve),
             Some(Command::Dev(dev)) => Task::Dev(dev),
+            Some(Command::Init(init)) => Task::Init(init),
             Some(Command::Client(verb)) => Task::Client(verb),
             Some(Command::Sql(sql)) => Task::Sql(sql),
             Some(Command::Recover(recover)) => Task::Recover(recover),

@@ -9,13 +9,16 @@ const EXAMPLES: &str = "  zoolog serve                starts a node on localhost
   zoolog status               checks the health of the cluster";
 
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Run", &["serve", "dev"]),
+    ("Run", &["serve", "dev", "init"]),
     ("Kafka", &["topic", "read", "write", "group", "partition", "transaction", "schema", "sql"]),
     (
         "ZooKeeper",
         &["ls", "get", "set", "create", "rm", "watch", "lock", "history", "diff", "restore", "undo"],
     ),
-    ("Cluster", &["status", "apply", "dump", "node", "balance", "config", "loss", "recover", "debug"]),
+    (
+        "Cluster",
+        &["status", "apply", "dump", "client", "node", "balance", "config", "loss", "recover", "debug"],
+    ),
     ("Security", &["acl", "user", "token", "quota"]),
     (
         "Backup and migration",

@@ -17,6 +17,7 @@ mod help;
 mod import;
 mod import_bucket;
 mod import_keeper;
+mod init;
 mod machine;
 mod membership;
 mod no_arguments;
@@ -28,6 +29,7 @@ mod run_as;
 mod scram_users;
 mod signals;
 mod sql;
+mod startup_file;
 mod systemd;
 mod temporary;
 
@@ -62,6 +64,7 @@ fn main() -> ExitCode {
             commands::run(*verb, commands::Program { definition: cli::definition, check: check::config })
         }
         Task::Sql(sql) => sql::run(&sql),
+        Task::Init(init) => init::run(init),
         task => with_diagnostics(task, log_level.as_deref()),
     }
 }
@@ -103,7 +106,7 @@ async fn run(task: Task, log_level: Option<&str>) -> ExitCode {
 /// Runs the task. An error means that signal handlers cannot be installed.
 async fn execute(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> {
     Ok(match task {
-        Task::Client(_) | Task::Sql(_) => unreachable!("verbs have a runtime of their own"),
+        Task::Client(_) | Task::Sql(_) | Task::Init(_) => unreachable!("verbs have a runtime of their own"),
         Task::Serve(serve) => run_node(machine::world(), &serve, &mut Signals::listen()?).await,
         Task::Dev(Dev { temporary_node: Some(config), .. }) => {
             temporary::unsynced::run(config, &mut Signals::listen()?).await
@@ -192,6 +195,7 @@ async fn run_node(world: World, serve: &Serve, signals: &mut Signals) -> ExitCod
         port_notes.push(banner::kafka_log_messages(settings.ensemble.node_id));
     }
     let is_open = sql::is_open(&settings);
+    let file = startup_file::StartupFile::announce(&serve.apply, &settings, &world.problems);
     let starting = async {
         let preloaded = serve.migration.run(&world, &mut settings).await?;
         // A node that is not stopped in order ends with the process, as in a crash. Dropping it would shut down runtimes that are in use.
@@ -219,22 +223,29 @@ async fn run_node(world: World, serve: &Serve, signals: &mut Signals) -> ExitCod
     if let Some(warning) = banner::warning(&node.places()) {
         tracing::warn!("{warning}");
     }
-    if let Err(error) = banner::print(&mut std::io::stdout(), &node.places(), &port_notes) {
-        tracing::debug!(%error, "cannot write to stdout");
-    }
-    let worker = sql::Supervisor::start(node.ensemble().config().node_id, is_open, &node.places());
-    serve_until_stopped(node, worker, signals).await
+    let (applied, places) = (file.map(|file| file.start(&node)), node.places());
+    let ready = async {
+        if let Some(applied) = applied {
+            let _sender_dropped = applied.await;
+        }
+        if let Err(error) = banner::print(&mut std::io::stdout(), &places, &port_notes) {
+            tracing::debug!(%error, "cannot write to stdout");
+        }
+    };
+    let worker = sql::Supervisor::start(node.ensemble().config().node_id, is_open, &places);
+    serve_until_stopped(node, worker, ready, signals).await
 }
 
-/// Runs the node until a signal or a failure ends it.
+/// Runs the node until a signal or a failure ends it. systemd is notified after `ready`.
 async fn serve_until_stopped(
     node: ManuallyDrop<Node>,
     worker: Option<sql::Supervisor>,
+    ready: impl Future<Output = ()>,
     signals: &mut Signals,
 ) -> ExitCode {
     let request = tokio::select! {
         request = signals.next() => request,
-        never = systemd::report_status(node.ensemble()) => match never {},
+        never = async { ready.await; systemd::report_status(node.ensemble()).await } => match never {},
         reason = node.failed() => {
             if node.ensemble().must_restart() {
                 return fail(&restart::restart(ManuallyDrop::into_inner(node), worker).await.to_string());

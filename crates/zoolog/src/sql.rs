@@ -117,7 +117,7 @@ fn worker(program: PathBuf, node_id: i32, kafka: SocketAddr, zookeeper: SocketAd
 }
 
 /// The address at which this host reaches a listener.
-fn local_address(address: SocketAddr) -> String {
+pub(crate) fn local_address(address: SocketAddr) -> String {
     if address.ip().is_unspecified() {
         format!("{}:{}", net::LOCAL_HOST, address.port())
     } else {

@@ -128,5 +128,8 @@ echo "broker.rack=${ZONE:?the pod has no topology.kubernetes.io/zone label; befo
 {{- end }}
 set -- /tmp/own.properties /etc/zoolog/chart/zoolog.properties
 [ -e /etc/zoolog/secrets/zoolog.properties ] && set -- "$@" /etc/zoolog/secrets/zoolog.properties
+{{- if include "zoolog.applies" . }}
+{{ include "zoolog.applyFlags" . }}
+{{- end }}
 exec zoolog serve "$@"
 {{- end }}

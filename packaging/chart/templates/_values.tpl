@@ -3,7 +3,7 @@
 {{- if hasKey .Values "replicaCount" }}{{ fail "replicaCount would be ignored: use replicas" }}{{ end }}
 {{- if hasKey .Values "persistence" }}{{ fail "persistence would be ignored: use storage" }}{{ end }}
 {{- $ignored := omit .Values
-  "global" "enabled" "image" "replicas" "voters" "scaling" "upgradeCheck" "settings" "advertisedListeners" "secretName" "storage" "spread" "rack"
+  "global" "enabled" "image" "replicas" "voters" "scaling" "upgradeCheck" "apply" "settings" "advertisedListeners" "secretName" "storage" "spread" "rack"
   "external" "quorumAuthentication" "networkPolicy" "serviceMonitor" "prometheusRule" "logFormat" "resources" "podSecurityContext" "clusterDomain"
   "serviceAccountName" "priorityClassName" "nodeSelector" "nodeAffinity" "tolerations" "commonLabels" "podLabels" "podAnnotations"
   "extraEnv" "extraEnvFrom" "extraVolumes" "extraVolumeMounts" "jobPodAnnotations" | keys }}

@@ -11,6 +11,10 @@
 {{- if and (include "zoolog.checksUpgrades" $) (.Values.upgradeCheck).job (gt $replicas 0) }}
 {{- $_ := set $jobs "check" "pre-upgrade" }}
 {{- end }}
+{{- /* The pods do not restart for a new file. */}}
+{{- if and (include "zoolog.applies" $) (gt $replicas 0) }}
+{{- $_ := set $jobs "apply" "post-upgrade" }}
+{{- end }}
 {{- $volumes := .Values.extraVolumes | default list }}
 {{- $mounts := list }}
 {{- with .Values.secretName }}
@@ -20,6 +24,10 @@
 {{- /* A mount can also name a volume that only the nodes have, such as `data`. */}}
 {{- range $mount := .Values.extraVolumeMounts }}
 {{- range $volumes }}{{ if eq .name $mount.name }}{{ $mounts = append $mounts $mount }}{{ end }}{{ end }}
+{{- end }}
+{{- if hasKey $jobs "apply" }}
+{{- $volumes = append $volumes (dict "name" "properties" "configMap" (dict "name" $name)) }}
+{{- $mounts = append $mounts (dict "name" "properties" "mountPath" "/etc/zoolog/chart" "readOnly" true) }}
 {{- end }}
 {{- range $job, $hook := $jobs }}
 ---
@@ -65,6 +73,9 @@ spec:
             - {{ toJson . }}
             {{- end }}
             - {name: ZOOLOG_KAFKA, value: "{{ $name }}:{{ include "zoolog.hookPort" $ }}"}
+            {{- if eq $job "apply" }}
+            - {name: ZOOLOG_ZK, value: "{{ $name }}:{{ include "zoolog.zooKeeperPort" $ }}"}
+            {{- end }}
             - {name: NODE_IDS, value: {{ untilStep $replicas $previous 1 | join " " | quote }}}
           envFrom: {{ toJson $.Values.extraEnvFrom }}
           resources: {requests: {cpu: 10m, memory: 32Mi}}

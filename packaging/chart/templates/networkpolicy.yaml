@@ -42,6 +42,17 @@ spec:
             matchLabels: {{- include "zoolog.jobLabels" . | nindent 14 }}
       ports: [{port: {{ include "zoolog.hookPort" . }}}]
     {{- end }}
+    {{- if include "zoolog.applies" . }}
+    - from:
+        - podSelector:
+            matchLabels: {{- include "zoolog.jobLabels" . | nindent 14 }}
+      ports:
+        - {port: 2181}
+        - {port: 9092}
+        {{- range $port, $_ := include "zoolog.clientPorts" (dict "root" $ "fixed" (list 2181 9092)) | fromJson }}
+        - {port: {{ $port }}}
+        {{- end }}
+    {{- end }}
     {{- range .Values.networkPolicy.extraIngress }}
     - {{ toJson . }}
     {{- end }}
