@@ -34,7 +34,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "Several nodes advertise the same address, so clients reach only one of them. Correct advertised.listeners."}
       - alert: ZoologNodeProblem
-        expr: zoolog_node_problems{job="kafka-broker",kind!~"log_directory_failed|replica_corrupt|link_.*"} > 0
+        expr: zoolog_node_problems{job="kafka-broker",kind!~"log_directory_failed|replica_corrupt|link_.*|sql_job_.*"} > 0
         for: 5m
         labels: {severity: warning, cause: "{{ $labels.kind }}"}
         annotations: {summary: "{{ $labels.instance }} reports {{ $labels.kind }}. zoolog status prints the details and the next step."}
@@ -132,6 +132,16 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "Group {{ $labels.consumergroup }} is {{ $value }} records behind on {{ $labels.topic }}."}
+      - alert: ZoologSqlJobFailed
+        expr: max by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="sql_job_failed"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "An SQL job has failed or has no worker, so its output is stale. zoolog status names it."}
+      - alert: ZoologSqlJobLagging
+        expr: max by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="sql_job_lagging"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "An SQL job is more than its max_lag behind its input. zoolog status names it."}
       - alert: ZoologLinkFailing
         expr: max by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="link_failing"}) > 0
         for: 5m

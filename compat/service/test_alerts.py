@@ -126,7 +126,8 @@ def test_the_remaining_alerts_fire_on_modified_scrapes(new_node):
     }
     failing = {series: changes.get(series.partition("{")[0], value) for series, value in healthy.items()}
     causes = "log_directory_failed|replica_corrupt|disk_space_low|node_disconnected|broker_fenced|link_.*|advertised_address_.*"
+    causes += "|sql_job_.*"
     failing |= {series: 1 for series in healthy if re.search(f'cause="({causes})"', series)}
     expected = "OfflineLogDirectory CorruptReplicas DiskUnresponsive DiskSpaceLow OpenFilesNearLimit FrequentElections SlowFsync"
     expected += " NodeDisconnected BrokerFenced LinkFailing LinkLag LinkStopped LinkTopicHeld LinkStrayWrite LinkWayBackLost"
-    assert_alerts(healthy, failing, f"{expected} AdvertisedAddressWrong", ignored="")
+    assert_alerts(healthy, failing, f"{expected} AdvertisedAddressWrong SqlJobFailed SqlJobLagging", ignored="")

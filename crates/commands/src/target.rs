@@ -164,6 +164,59 @@ impl Target {
         }
     }
 
+    /// The addresses, TLS settings and mechanisms as client properties, for a program that connects on behalf of other users.
+    /// `login.mechanisms` lists the mechanisms of both protocols.
+    ///
+    /// # Errors
+    /// There are credentials, whose permissions those users would get.
+    pub fn anonymous_properties(self) -> Result<Properties, String> {
+        let context = Context::new(self.resolve().map_err(Failure::reason)?, ());
+        let (target, mut properties) = (&context.target, context.properties("ssl"));
+        let is_credential = |key: &str| {
+            [
+                "keystore",
+                ".key.",
+                "ssl.certificate.",
+                "jaas",
+                "sasl.user",
+                "sasl.password",
+                "auth.",
+                "sasl.oauth",
+            ]
+            .iter()
+            .any(|part| key.to_ascii_lowercase().contains(part))
+        };
+        let key = properties.effective().map(|it| it.key.as_str()).find(|key| is_credential(key));
+        if let Some(name) =
+            target.user.as_ref().map(|_| "--user").or(target.cert.as_ref().map(|_| "--cert")).or(key)
+        {
+            return Err(format!("each client authenticates with its own password; remove {name}"));
+        }
+        let mut mechanisms = target.mechanism.clone();
+        let protocol = value(&properties, "security.protocol").unwrap_or_default().to_ascii_uppercase();
+        if protocol.starts_with("SASL_") && mechanisms.iter().all(|name| is_zookeepers(name)) {
+            mechanisms.push(value(&properties, "sasl.mechanism").unwrap_or("SCRAM-SHA-256").to_owned());
+        }
+        properties.push("login.mechanisms", mechanisms.join(","));
+        let has_tls = context.has_tls() || protocol.ends_with("SSL");
+        properties.push("security.protocol", if has_tls { "SSL" } else { "PLAINTEXT" });
+        if context.has_tls() {
+            properties.push("zookeeper.client.secure", "true");
+        }
+        if let Some(path) = &target.ca {
+            properties.push("zookeeper.ssl.truststore.location", path.display().to_string());
+        }
+        let address = |given, flag| target.address(given, flag).map_err(Failure::reason);
+        properties.push("bootstrap.servers", address(target.kafka.as_deref(), "--kafka")?);
+        if target.zk.is_some() || target.kafka.is_none() {
+            properties.push("zookeeper.connect", address(target.zk.as_deref(), "--zk")?);
+        }
+        if let Some(urls) = &target.schema_registry {
+            properties.push("schema.registry.url", urls);
+        }
+        Ok(properties)
+    }
+
     /// Reads the flags, the variables and the file, and prompts for the password if necessary. It does not connect.
     pub fn connections(self) -> Result<ClusterConnections, String> {
         let mut context = Context::new(self.resolve().map_err(Failure::reason)?, ());

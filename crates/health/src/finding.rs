@@ -79,6 +79,10 @@ pub mod cause {
         LINK_STRAY_WRITE "link_stray_write"
         /// Records can no longer be written back to the source.
         LINK_WRITE_BACK_LOST "link_write_back_lost"
+        /// An SQL job has failed, or has no worker.
+        SQL_JOB_FAILED "sql_job_failed"
+        /// An SQL job is further behind than its `max_lag`.
+        SQL_JOB_LAGGING "sql_job_lagging"
     }
 }
 

@@ -143,7 +143,8 @@ impl BrokerConfig {
         let has_https =
             self.schema_registry.listeners.iter().any(|url| url.to_lowercase().starts_with("https"));
         let registry = has_https.then_some(("schema_registry", Some(SecurityProtocol::Ssl)));
-        own.chain(controllers).chain(registry).any(|(name, protocol)| {
+        let sql = self.is_set("sql.listener").then_some(("sql", Some(SecurityProtocol::Ssl)));
+        own.chain(controllers).chain(registry).chain(sql).any(|(name, protocol)| {
             protocol.is_some_and(uses) && prefixed.is_none_or(|prefix| prefix.eq_ignore_ascii_case(name))
         })
     }
@@ -166,7 +167,8 @@ impl BrokerConfig {
     /// The warning about a key that restricts access, if its prefix is not the name of any listener.
     pub fn unknown_listener_warning(&self, key: &str) -> Option<String> {
         let (name, _) = key.strip_prefix("listener.name.")?.split_once('.')?;
-        let is_unknown = name != "schema_registry" && self.listener_protocol(name).is_none();
+        let is_unknown =
+            !["schema_registry", "sql"].contains(&name) && self.listener_protocol(name).is_none();
         (is_unknown && is_open_if_unset(key))
             .then(|| format!("{key} has no effect: no listener is named {name}"))
     }

@@ -192,6 +192,10 @@ async fn run_node(world: World, serve: &Serve, signals: &mut Signals) -> ExitCod
         port_notes.push(banner::kafka_log_messages(settings.ensemble.node_id));
     }
     let is_open = sql::is_open(&settings);
+    let sql_listener = match sql::Listener::of(&settings) {
+        Ok(listener) => listener,
+        Err(reason) => return fail(&reason),
+    };
     let starting = async {
         let preloaded = serve.migration.run(&world, &mut settings).await?;
         // A node that is not stopped in order ends with the process, as in a crash. Dropping it would shut down runtimes that are in use.
@@ -222,7 +226,7 @@ async fn run_node(world: World, serve: &Serve, signals: &mut Signals) -> ExitCod
     if let Err(error) = banner::print(&mut std::io::stdout(), &node.places(), &port_notes) {
         tracing::debug!(%error, "cannot write to stdout");
     }
-    let worker = sql::Supervisor::start(node.ensemble().config().node_id, is_open, &node.places());
+    let worker = sql::Supervisor::start(&node, is_open, sql_listener);
     serve_until_stopped(node, worker, signals).await
 }
 

@@ -140,8 +140,10 @@ impl QueryClients {
             | Request::ListOffsets(_)
             | Request::ListGroups(_)
             | Request::OffsetFetch(_) => named,
-            Request::CreateTopics(_) | Request::DeleteTopics(_) => self.check_change().map(|()| self.own)?,
-            Request::DeleteGroups(_) => self.check_change().map(|()| named)?,
+            Request::CreateTopics(_) | Request::DeleteTopics(_) | Request::InitProducerId(_) => {
+                self.check_change().map(|()| self.own)?
+            }
+            Request::DeleteGroups(_) | Request::Produce(_) => self.check_change().map(|()| named)?,
             _ => return Err(invalid(header.api)),
         };
         let mut response = self.kafka.call(node, header.version, request).await?;

@@ -20,7 +20,7 @@ use std::sync::LazyLock;
 /// The start of a statement, with its comments, its kind and its name.
 static CREATE: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(
-        r#"(?i-u)^(?u:\s|--.*\n)*CREATE\s+(?:OR\s+REPLACE\s+)?((?:STREAM|TABLE)\s+(?:"([\w.-]+)"|(\w+)))"#,
+        r#"(?i-u)^(?u:\s|--.*\n)*CREATE\s+(?:OR\s+REPLACE\s+)?((?:STREAM|TABLE|VIEW)\s+(?:"([\w.-]+)"|(\w+)))"#,
     )
     .expect("a valid expression")
 });
@@ -60,7 +60,7 @@ pub(super) struct Znode {
     pub(super) acl: Option<Vec<Acl>>,
 }
 
-/// A `CREATE STREAM` or `CREATE TABLE` statement.
+/// A `CREATE STREAM`, `CREATE TABLE` or `CREATE VIEW` statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Statement {
     /// The text after `CREATE` or `CREATE OR REPLACE`.

@@ -99,6 +99,7 @@ pub(crate) const CLOSED_IF_EMPTY: &[&str] = &[
     "schema.registry.listeners",
     "security.inter.broker.protocol",
     "skipACL",
+    "sql.listener",
     "ssl.authProvider",
     "ssl.clientAuth",
     "ssl.context.supplier.class",

@@ -21,6 +21,9 @@ server_rows! { ZOOLOG, Zoolog, WhenSet, Acts;
          its size.";
     "log.set.aside.retention.ms", Long, Some("604800000"), AtLeast(-1), ClusterWide,
         "How long truncated or corrupt data is kept, in milliseconds; -1 sets no limit.";
+    "sql.listener", String, None, Any, ReadOnly,
+        "The `host:port` at which this node serves SQL to PostgreSQL clients. TLS uses the `ssl.*` keys, which \
+         `listener.name.sql.ssl.*` overrides.";
     "transaction.hanging.check.enable", Boolean, Some("true"), Any, ClusterWide,
         "Whether partition leaders end hanging transactions. A cluster link disables this at its source while it \
          writes records back.";

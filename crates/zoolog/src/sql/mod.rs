@@ -1,12 +1,17 @@
 //! SQL runs in a separate binary, `zoolog-sql`, so that no query can harm a node. The `sql` subcommand executes that binary, and
-//! a node keeps one instance running as its worker.
+//! a node keeps one instance running as its worker, and another as its PostgreSQL [`listener`]. [`jobs`] reports the jobs that need
+//! attention.
 //!
 //! Invariants: if the binary is missing, a node silently runs without a worker. A worker has no permission that any client of the
 //! node lacks, because any client that writes a job's znode acts through it. The worker exits with the node, however that exits.
+mod jobs;
+mod listener;
+
 use admin::{SQL_IS_MISSING, sql_program};
 use base::Backoff;
 use controller::config::SecurityProtocol;
-use node::{NodeEndpoints, Settings};
+pub(crate) use listener::Listener;
+use node::{Node, Settings};
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt as _;
@@ -15,7 +20,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 use tokio::process::Command;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The pause before a worker that ran for a long time is restarted. It doubles with each early exit, up to the maximum.
@@ -57,15 +62,18 @@ pub(crate) fn is_open(settings: &Settings) -> bool {
         && for_clients.all(|listener| listener.protocol == SecurityProtocol::Plaintext)
 }
 
-/// Keeps a node's worker running. After it is dropped, the worker exits by itself.
+/// Keeps a node's worker and listener running. After it is dropped, they exit by themselves.
 pub(crate) struct Supervisor {
     stop: oneshot::Sender<()>,
     supervising: JoinHandle<()>,
+    /// The tasks that end with the supervisor.
+    others: JoinSet<()>,
 }
 
 impl Supervisor {
     /// Starts the worker once the program is installed, if neither protocol requires authentication.
-    pub(crate) fn start(node_id: i32, is_open: bool, places: &NodeEndpoints) -> Option<Supervisor> {
+    pub(crate) fn start(node: &Node, is_open: bool, listener: Option<Listener>) -> Option<Supervisor> {
+        let (node_id, places) = (node.ensemble().config().node_id, node.places());
         let kafka = *places.kafka.first()?;
         let zookeeper = places.zookeeper.filter(|address| is_open && !places.with_logins.contains(address));
         let (stop, mut stopped) = oneshot::channel();
@@ -81,12 +89,17 @@ impl Supervisor {
                 ),
             }
         });
-        Some(Supervisor { stop, supervising })
+        let mut others = JoinSet::new();
+        others.spawn(jobs::report(node.ensemble().clone()));
+        if let Some(listener) = listener {
+            others.spawn(listener.supervise(places, node.ensemble().world().problems.clone()));
+        }
+        Some(Supervisor { stop, supervising, others })
     }
 
     /// Lets the worker hand its jobs over while the node still serves it.
     pub(crate) async fn stop(self) {
-        drop(self.stop);
+        drop((self.stop, self.others));
         let _ends_by_itself = timeout(WORKER_STOP_TIMEOUT, self.supervising).await;
     }
 }
@@ -102,17 +115,24 @@ async fn installed() -> PathBuf {
 }
 
 fn worker(program: PathBuf, node_id: i32, kafka: SocketAddr, zookeeper: SocketAddr) -> Command {
-    let mut command = Command::new(program);
-    command.args([
+    let mut command = attached(program);
+    command.stdout(Stdio::null()).args([
         format!("--worker={node_id}"),
         format!("--kafka={}", local_address(kafka)),
         format!("--zk={}", local_address(zookeeper)),
+        "--attached".to_owned(),
     ]);
+    command
+}
+
+/// A command for a process that exits when its standard input is closed, and has no credentials.
+fn attached(program: PathBuf) -> Command {
+    let mut command = Command::new(program);
     for variable in ["ZOOLOG_USER", "ZOOLOG_PASSWORD", "ZOOLOG_COMMAND_CONFIG", "NOTIFY_SOCKET"] {
         command.env_remove(variable);
     }
-    // In its own process group the worker gets no Ctrl-C from the terminal; the node stops it.
-    command.arg("--attached").stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0);
+    // In its own process group it gets no Ctrl-C from the terminal; the node stops it.
+    command.stdin(Stdio::piped()).process_group(0);
     command
 }
 
