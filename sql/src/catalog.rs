@@ -6,12 +6,13 @@ use crate::registry::Registry;
 use crate::relay::NodeSocket;
 use crate::table::{Keeps, Table};
 use crate::tree::{self, Tree};
-use crate::{CLIENT_ID, topic};
-use anyhow::{Context as _, Result, anyhow};
+use crate::{CLIENT_ID, topic, views};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use client::kafka::{Fetched, Kafka};
 use client::zookeeper::{ZooKeeper, child_of};
 use commands::ClusterConnections;
 use rows::Sample;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The maximum number of recent records, and of bytes, from which a layout is inferred.
@@ -24,6 +25,8 @@ pub(crate) struct Catalog {
     pub(crate) kafka: Kafka,
     pub(crate) tree: Tree,
     pub(crate) registry: Registry,
+    /// The names that have been resolved without a declaration.
+    pub(crate) undeclared: BTreeSet<String>,
 }
 
 /// Opens a ZooKeeper session.
@@ -33,6 +36,10 @@ pub(crate) async fn session(connections: &ClusterConnections) -> Result<Box<ZooK
 }
 
 impl Catalog {
+    pub(crate) fn new(kafka: Kafka, tree: Tree, registry: Registry) -> Catalog {
+        Catalog { kafka, tree, registry, undeclared: BTreeSet::new() }
+    }
+
     pub(crate) async fn open(connections: ClusterConnections, registry: Registry) -> Result<Catalog> {
         let tree = match (connections.names_zookeeper, connections.names_kafka) {
             (true, _) => Tree::Session(session(&connections).await?),
@@ -45,28 +52,35 @@ impl Catalog {
                 Tree::Session,
             ),
         };
-        Ok(Catalog { kafka: connections.kafka.with_own_connections(CLIENT_ID), tree, registry })
+        Ok(Catalog::new(connections.kafka.with_own_connections(CLIENT_ID), tree, registry))
     }
 
     pub(crate) fn relayed(relay: NodeSocket, registry: Registry) -> Catalog {
-        Catalog {
-            kafka: Kafka::carried(NodeSocket::own(), Arc::new(relay.clone())),
-            tree: Tree::Relayed(relay),
+        Catalog::new(
+            Kafka::carried(NodeSocket::own(), Arc::new(relay.clone())),
+            Tree::Relayed(relay),
             registry,
-        }
+        )
     }
 
     pub(crate) async fn table(&mut self, name: &str) -> Result<Table> {
         if let Some(table) = self.declared(&tree::name(name)?).await? {
             return Ok(table);
         }
+        self.undeclared.insert(name.to_owned());
         let layout = crate::declaration::infer(name, &self.sample(name).await?.0, &self.registry).await?;
         Ok(Table { topic: name.to_owned(), keeps: Keeps::Stream, layout })
+    }
+
+    /// The CREATE statement of a view.
+    pub(crate) async fn view(&mut self, name: &str) -> Result<Option<String>> {
+        Ok(self.tree.get(&child_of(tree::TABLES, name)).await?.and_then(|it| views::statement_in(&it.text)))
     }
 
     pub(crate) async fn declared(&mut self, name: &str) -> Result<Option<Table>> {
         let path = child_of(tree::TABLES, name);
         if let Some(znode) = self.tree.get(&path).await? {
+            ensure!(views::statement_in(&znode.text).is_none(), "{name} is a view, and has no topic");
             return serde_json::from_str(&znode.text)
                 .with_context(|| format!("{path} is not a valid declaration; correct or DROP it"));
         }

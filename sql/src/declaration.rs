@@ -135,13 +135,7 @@ fn value_format(options: &mut Options) -> Result<Option<Format>> {
         );
         format = Some(framed_format(schemas::Format::Avro, Some(schema)));
     }
-    if let Some(text) = options.text("delimiter") {
-        let (Some(Format::Csv(delimiter)), &[byte]) = (&mut format, text.as_bytes()) else {
-            bail!("a delimiter is one ASCII character, and needs format = 'csv'");
-        };
-        *delimiter = byte;
-    }
-    Ok(format)
+    Ok(options.delimiter(matches!(format, Some(Format::Csv(_))))?.map(Format::Csv).or(format))
 }
 
 fn set_key_format(layout: &mut Layout, options: &mut Options, sample: &Sample) -> Result<()> {

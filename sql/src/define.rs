@@ -3,28 +3,79 @@
 //! Invariants: a job that can't run is rejected before its znode is written. A new job never inherits offsets or state from an
 //! earlier job with the same name. A topic with user records is deleted only by DELETE TOPIC.
 use crate::catalog::Catalog;
-use crate::declaration;
+use crate::execution::OutputOptions;
+use crate::inference::Tables;
 use crate::jobs::job::{Job, Plan, Wanted};
 use crate::jobs::resources;
+use crate::query::Query;
 use crate::statement::Creation;
-use crate::tree::{self, JOBS, TABLES};
+use crate::tree::{self, JOBS, TABLES, Tree, Znode};
+use crate::{declaration, select, views};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use client::zookeeper::{Kind, child_of};
 
-pub(crate) async fn create(creation: Creation, text: &str, catalog: &mut Catalog) -> Result<String> {
-    catalog.tree.demand()?;
-    let (name, noun, is_job) = (creation.name.clone(), creation.keeps.noun(), creation.query.is_some());
-    let (dir, other) = if is_job { (JOBS, TABLES) } else { (TABLES, JOBS) };
-    let path = child_of(dir, &name);
-    let taken = || anyhow!("{name} already exists; DROP it first, or use CREATE OR REPLACE");
+fn taken(name: &str) -> anyhow::Error {
+    anyhow!("{name} already exists; DROP it first, or use CREATE OR REPLACE")
+}
+
+/// The znode under `dir` that a new definition replaces.
+async fn replaced(dir: &str, name: &str, replaces: bool, tree: &mut Tree) -> Result<Option<Znode>> {
+    tree.demand()?;
+    let other = if dir == JOBS { TABLES } else { JOBS };
     ensure!(
-        catalog.tree.get(&child_of(other, &name)).await?.is_none(),
+        tree.get(&child_of(other, name)).await?.is_none(),
         "{name} already exists under {other}; DROP it first"
     );
-    let former = catalog.tree.get(&path).await?;
-    if former.is_some() && !creation.replaces {
-        return Err(taken());
+    let former = tree.get(&child_of(dir, name)).await?;
+    ensure!(former.is_none() || replaces, taken(name));
+    Ok(former)
+}
+
+/// Writes a definition, and returns what has happened to it.
+async fn store(
+    dir: &str,
+    name: &str,
+    content: &str,
+    former: Option<&Znode>,
+    tree: &mut Tree,
+) -> Result<&'static str> {
+    let path = child_of(dir, name);
+    match former {
+        Some(former) => tree.set(&path, content, former.version).await.map(|()| "replaced"),
+        None => tree
+            .create(&path, content, Kind::Persistent)
+            .await?
+            .then_some("created")
+            .ok_or_else(|| taken(name)),
     }
+}
+
+pub(crate) async fn create_view(
+    name: &str,
+    replaces: bool,
+    text: &str,
+    catalog: &mut Catalog,
+    output_options: &OutputOptions,
+) -> Result<String> {
+    let former = replaced(TABLES, name, replaces, &mut catalog.tree).await?;
+    ensure!(
+        former.as_ref().is_none_or(|it| views::statement_in(&it.text).is_some()),
+        "{name} is a stream or a table; DROP it first"
+    );
+    let is_topic = catalog.kafka.cluster_with(&[name]).await.is_ok();
+    ensure!(!is_topic || former.is_some(), "the view would hide the topic {name}; choose another name");
+    let mut own = [(name.to_owned(), text.to_owned())].into();
+    let query = views::expand(Query::all_of(name)?, &mut own, &Tables::new(), catalog).await?;
+    select::describe(&query, catalog, output_options).await?;
+    catalog.tree.ensure(TABLES).await?;
+    let done = store(TABLES, name, &views::znode(text), former.as_ref(), &mut catalog.tree).await?;
+    Ok(format!("{done} the view {name}"))
+}
+
+pub(crate) async fn create(creation: Creation, text: &str, catalog: &mut Catalog) -> Result<String> {
+    let (name, noun, is_job) = (creation.name.clone(), creation.keeps.noun(), creation.query.is_some());
+    let dir = if is_job { JOBS } else { TABLES };
+    let former = replaced(dir, &name, creation.replaces, &mut catalog.tree).await?;
     let mut plan = None;
     let content = match is_job {
         true => {
@@ -42,18 +93,17 @@ pub(crate) async fn create(creation: Creation, text: &str, catalog: &mut Catalog
     };
     catalog.tree.ensure(dir).await?;
     if let Some(plan) = &plan {
+        // A node relays only reads of the registry. The job registers its schema too.
+        if !matches!(catalog.tree, Tree::Relayed(_)) {
+            plan.register_schema().await?;
+        }
         if former.is_none() {
             resources::remove(&catalog.kafka, &name).await?;
         }
         resources::ensure(&catalog.kafka, plan).await?;
     }
-    match &former {
-        Some(former) => catalog.tree.set(&path, &content, former.version).await?,
-        None => {
-            catalog.tree.create(&path, &content, Kind::Persistent).await?.then_some(()).ok_or_else(taken)?
-        }
-    }
-    let done = format!("{} the {noun} {name}", if former.is_some() { "replaced" } else { "created" });
+    let done = store(dir, &name, &content, former.as_ref(), &mut catalog.tree).await?;
+    let done = format!("{done} the {noun} {name}");
     let lacks_worker = is_job && catalog.tree.children(tree::WORKERS).await?.is_empty();
     Ok(if lacks_worker { format!("{done}; waiting for {}", crate::jobs::overview::NO_WORKER) } else { done })
 }
@@ -88,8 +138,9 @@ pub(crate) async fn remove(
         );
         output = catalog.declared(name).await?.map(|it| it.topic);
     }
+    let kept = if catalog.view(name).await?.is_some() { "" } else { "; its topic is kept" };
     if catalog.tree.delete(&child_of(TABLES, name)).await? {
-        return Ok(format!("dropped {name}; its topic is kept"));
+        return Ok(format!("dropped {name}{kept}"));
     }
     if catalog.tree.delete(&child_of(JOBS, name)).await? {
         let removed = resources::remove(&catalog.kafka, name).await;

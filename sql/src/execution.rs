@@ -2,11 +2,11 @@
 //!
 //! Invariant: the output ends with a status, at the latest soon after the timeout.
 use crate::catalog::Catalog;
-use crate::meter::Meter;
-use crate::output::Output;
+use crate::meter::{Limits, Meter};
+use crate::output::{Form, Output};
 use crate::query::Emit;
 use crate::statement::{self, Statement};
-use crate::{Cli, define, follow, select, show};
+use crate::{Cli, define, follow, insert, select, show, views};
 use anyhow::Result;
 use base::Mutex;
 use datafusion::arrow::array::RecordBatch;
@@ -28,6 +28,10 @@ pub(crate) struct OutputOptions {
 }
 
 impl OutputOptions {
+    pub(crate) fn new(output: Output, limits: &Limits, follows: bool) -> OutputOptions {
+        OutputOptions { output: Arc::new(Mutex::new(output)), meter: Arc::new(Meter::new(limits, follows)) }
+    }
+
     /// Prints rows up to the row limit. Returns false if the limit is exceeded.
     pub(crate) fn show(&self, rows: &RecordBatch) -> Result<bool> {
         let granted = self.meter.grant_rows(rows.num_rows());
@@ -52,14 +56,32 @@ impl OutputOptions {
     }
 }
 
-/// Executes a statement.
-pub(crate) async fn execute(text: &str, cli: &Cli, mut catalog: Catalog) -> Result<ExitCode> {
-    let parsed = statement::parse(text);
-    let follows = matches!(&parsed, Ok(Statement::Select(query)) if cli.follow || query.emit != Emit::Once);
-    let output_options = OutputOptions {
-        output: Arc::new(Mutex::new(Output::new(cli.output))),
-        meter: Arc::new(Meter::new(&cli.limits, follows)),
-    };
+/// Executes a statement of the command line.
+pub(crate) async fn execute(text: &str, cli: &Cli, catalog: Catalog) -> Result<ExitCode> {
+    let (mut parsed, mut limits) = (statement::parse(text), cli.limits.clone());
+    if let Ok(Statement::Select(query)) = &mut parsed
+        && cli.follow
+        && query.emit == Emit::Once
+    {
+        query.emit = Emit::Changes;
+    }
+    // An export is meant to be complete.
+    if matches!(cli.output, Form::Csv | Form::Parquet) {
+        limits.max_rows.get_or_insert(0);
+    }
+    execute_parsed(parsed, text, Output::new(cli.output)?, &limits, catalog).await
+}
+
+/// Executes a statement, or reports why it could not be parsed.
+pub(crate) async fn execute_parsed(
+    parsed: Result<Statement>,
+    text: &str,
+    output: Output,
+    limits: &Limits,
+    mut catalog: Catalog,
+) -> Result<ExitCode> {
+    let follows = matches!(&parsed, Ok(Statement::Select(query)) if query.emit != Emit::Once);
+    let output_options = OutputOptions::new(output, limits, follows);
     let done = async {
         let watched = output_options.clone();
         std::thread::Builder::new().spawn(move || watched.watch(follows))?;
@@ -68,7 +90,7 @@ pub(crate) async fn execute(text: &str, cli: &Cli, mut catalog: Catalog) -> Resu
     let done = done.await;
     let summary = match &done {
         Ok(()) => output_options.output.lock().end(&serde_json::json!({})),
-        Err(error) => output_options.output.lock().fail(&crate::sentence(error)),
+        Err(error) => output_options.output.lock().fail(error),
     };
     catalog.tree.close().await;
     done.and(summary)
@@ -84,6 +106,7 @@ async fn execute_statement(
 ) -> Result<()> {
     let sentence = match statement {
         Statement::Select(query) => {
+            let query = views::expand_current(query, catalog).await?;
             match follows {
                 true => tokio::select! {
                     ended = follow::run(query, catalog, output_options) => ended?,
@@ -93,7 +116,19 @@ async fn execute_statement(
             }
             return output_options.output.lock().end(&output_options.meter.end());
         }
-        Statement::Explain(query) => return select::explain(&query, catalog, output_options).await,
+        Statement::Explain(query) => {
+            let query = views::expand_current(query, catalog).await?;
+            return select::explain(&query, catalog, output_options).await;
+        }
+        Statement::Insert { name, columns, query } => {
+            let query = views::expand_current(query, catalog).await?;
+            let count = insert::run(&name, columns, &query, catalog, output_options).await?;
+            let sentence = format!("inserted {count} row{} into {name}", if count == 1 { "" } else { "s" });
+            return output_options.output.lock().done(&sentence, count);
+        }
+        Statement::CreateView { name, replaces, .. } => {
+            define::create_view(&name, replaces, text, catalog, output_options).await?
+        }
         Statement::Show(what) => return show::list(what, catalog, output_options).await,
         Statement::Describe(name) => return show::describe(&name, catalog, output_options).await,
         Statement::Create(creation) => define::create(creation, text, catalog).await?,
@@ -102,5 +137,5 @@ async fn execute_statement(
         }
         Statement::Want(name, wanted) => define::want(&name, wanted, catalog).await?,
     };
-    output_options.output.lock().done(&sentence)
+    output_options.output.lock().done(&sentence, 0)
 }

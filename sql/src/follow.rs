@@ -1,9 +1,9 @@
 //! A continuous SELECT: it emits rows for the records that arrive after it starts, and persists no state. A table that it
-//! aggregates is read from its beginning.
+//! aggregates or joins is read from its beginning.
 use crate::catalog::Catalog;
 use crate::execution::OutputOptions;
 use crate::flow::feed::Feed;
-use crate::flow::{Blueprint, Flow, Settings};
+use crate::flow::{Blueprint, Copies, Flow, Settings};
 use crate::query::Query;
 use crate::table::Keeps;
 use crate::{planner, topic};
@@ -21,7 +21,8 @@ pub(crate) async fn run(
 ) -> Result<()> {
     let mut left = take_limit(&mut query)?;
     let shape = |plan| planner::human_readable(plan, &query);
-    let blueprint = Blueprint::new(&query, shape, &mut BTreeMap::new(), false, false, catalog).await?;
+    let blueprint =
+        Blueprint::new(&query, shape, &mut BTreeMap::new(), false, Copies::Fields, catalog).await?;
     catalog.tree.close().await;
     let (mut flow, mut feed) =
         (Flow::new(&blueprint, Settings::default(), &catalog.registry)?, Feed::new(&catalog.kafka));

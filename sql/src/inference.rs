@@ -144,10 +144,10 @@ pub(crate) fn relax(table: &mut Table, query: &Query) {
         select.projection.iter().filter(is_copy).count()
     };
     // These can compare a column without naming it again.
-    let compares = query.has_keyword(&["GROUP", "DISTINCT", "NATURAL"]);
+    let compares = query.has_keyword(&["GROUP", "DISTINCT", "NATURAL", "UNION"]);
     if table.layout.inferred {
         relax_fields(&mut table.layout.fields, &|name| match query.mentions(name) {
-            0 => !query.has_keyword(&["NATURAL"]),
+            0 => !query.has_keyword(&["NATURAL", "UNION"]),
             count => !compares && count == copies(name),
         });
     }

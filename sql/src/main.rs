@@ -1,22 +1,26 @@
 //! `zoolog-sql`: SQL over the topics of a Kafka cluster, as an ordinary client. It is started by `zoolog sql` and by nodes.
 //!
-//! A process has one of four roles: one [`statement`], a [`prompt`] that starts a process for each statement, the
+//! A process has one role: one [`statement`], a [`prompt`] or a [`postgres`] listener that starts a process for each statement, the
 //! [`worker`](jobs::worker) of a node, or one job of that worker. docs/internals/sql.md explains how the files relate.
 //!
 //! Invariant: a process runs at most one query, within [`process_limits`], so a failing query never affects another.
 mod catalog;
+mod compaction;
 mod declaration;
 mod define;
 mod dialect;
 mod execution;
+mod export;
 mod flow;
 mod follow;
 mod inference;
+mod insert;
 mod jobs;
 mod meter;
 mod newest;
 mod output;
 mod planner;
+mod postgres;
 mod process_limits;
 mod prompt;
 mod pruning;
@@ -30,6 +34,7 @@ mod statement;
 mod table;
 mod topic;
 mod tree;
+mod views;
 
 use anyhow::{Context as _, Result};
 use clap::Parser;
@@ -44,6 +49,8 @@ Examples:
   zoolog sql \"SELECT * FROM orders ORDER BY _timestamp DESC LIMIT 20\"
   zoolog sql \"CREATE STREAM failed AS SELECT * FROM orders WHERE status = 'failed'\"
   zoolog sql \"SHOW JOBS\"
+  zoolog sql -o parquet \"SELECT * FROM orders\" > orders.parquet
+  zoolog sql --listen localhost:5432
 
 Exit codes: 0 success, 1 failed or incomplete, 2 usage error, 3 not found.";
 
@@ -78,6 +85,13 @@ struct Cli {
     #[arg(long, hide = true, conflicts_with_all = ["statement", "worker"])]
     relayed: bool,
 
+    /// Executes the statement that a listener writes to the standard input.
+    #[arg(long, hide = true, requires = "listen")]
+    backend: bool,
+
+    #[command(flatten)]
+    listener: postgres::Flags,
+
     #[command(flatten)]
     limits: meter::Limits,
 
@@ -99,6 +113,9 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> Result<ExitCode> {
     process_limits::enter(&cli.limits)?;
+    if cli.listener.listen.is_some() && !cli.backend {
+        return postgres::serve(cli);
+    }
     // Queries are computed on this thread. The other one serves connections and heartbeats meanwhile.
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime =
@@ -109,6 +126,9 @@ fn run(cli: Cli) -> Result<ExitCode> {
 }
 
 async fn run_command(cli: Cli) -> Result<ExitCode> {
+    if cli.backend {
+        return postgres::backend::run(cli).await;
+    }
     if cli.relayed {
         let (relay, text, of_node) = relay::NodeSocket::open().await?;
         let urls = std::env::var("ZOOLOG_SCHEMA_REGISTRY").ok().filter(|it| !it.is_empty());
@@ -136,6 +156,9 @@ async fn run_command(cli: Cli) -> Result<ExitCode> {
                 cluster.explain(sentence(error)).await;
             }
             done
+        }
+        (None, _, None) if cli.output == output::Form::Parquet => {
+            anyhow::bail!("a Parquet file has one result; give the statement as an argument")
         }
         (None, _, None) => prompt::run(connections.password.as_deref()).await,
     }

@@ -17,17 +17,17 @@ const NAMED_MAX: usize = 12;
 #[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Limits (0 means unlimited)")]
 pub(crate) struct Limits {
-    /// Maximum result rows [default: 10000; unlimited with --follow]
+    /// Maximum result rows [default: 10000; unlimited with --follow, --listen, -o csv and -o parquet]
     #[arg(long, value_name = "COUNT")]
-    max_rows: Option<u64>,
+    pub(crate) max_rows: Option<u64>,
 
-    /// Maximum query time [default: 30; unlimited with --follow]
-    #[arg(long, value_name = "SECONDS", value_parser = commands::seconds_parser(0..=31_536_000))]
-    max_seconds: Option<u64>,
+    /// Maximum query time [default: 30; 300 with --listen; unlimited with --follow]
+    #[arg(long, value_name = "SECONDS", env = "ZOOLOG_SQL_MAX_SECONDS", value_parser = commands::seconds_parser(0..=31_536_000))]
+    pub(crate) max_seconds: Option<u64>,
 
-    /// Maximum data read from the cluster [default: 1024; unlimited with --follow]
+    /// Maximum data read from the cluster [default: 1024; unlimited with --follow and --listen]
     #[arg(long, value_name = "MIB", value_parser = commands::parse_mebibytes)]
-    max_read: Option<u64>,
+    pub(crate) max_read: Option<u64>,
 
     /// Maximum memory of the query, or of each job
     #[arg(long, value_name = "MIB", default_value_t = 1024, env = "ZOOLOG_SQL_MAX_MEMORY", value_parser = commands::parse_mebibytes)]

@@ -13,6 +13,8 @@ use std::ops::ControlFlow;
 
 /// The maximum nesting depth of expressions, which DataFusion traverses recursively.
 const DEPTH_MAX: usize = 256;
+/// The name of the only schema.
+pub(crate) const SCHEMA: &str = "public";
 /// The longest span of time: ten years.
 const SPAN_MS_MAX: i64 = 3653 * 86_400_000;
 
@@ -54,7 +56,7 @@ impl Query {
         let mut session_keys = Vec::new();
         let plain = rewritten(&written, &mut session_keys, 0)?;
         let mut parser = Parser::new(&GenericDialect).with_tokens_with_locations(plain);
-        let tree = parser.parse_query()?;
+        let mut tree = parser.parse_query()?;
         if matches!(parser.peek_token().token, Token::Minus) {
             bail!("put a name with - into double quotes");
         }
@@ -63,7 +65,51 @@ impl Query {
             tree.visit(&mut Depth(0)).is_continue(),
             "expressions can be nested at most {DEPTH_MAX} deep; use IN for many ORs"
         );
+        remove_schema(&mut tree);
         Ok(Query { tree, emit, session_keys, written, wording })
+    }
+
+    /// `SELECT * FROM name`.
+    pub(crate) fn all_of(name: &str) -> Result<Query> {
+        Query::parse([tokens("SELECT * FROM")?, vec![identifier(name)]].concat())
+    }
+
+    /// The query with these named subqueries at the start of its WITH clause.
+    pub(crate) fn with(&self, subqueries: &[(String, Query)]) -> Result<Query> {
+        let is_keyword =
+            |index: usize, word| self.written.get(index).is_some_and(|it| is_word(&it.token, word));
+        let start = if is_keyword(0, "WITH") { 1 + usize::from(is_keyword(1, "RECURSIVE")) } else { 0 };
+        let mut written = if start == 0 { tokens("WITH")? } else { self.written[..start].to_vec() };
+        for (name, query) in subqueries {
+            written.extend(
+                [vec![identifier(name)], tokens("AS (")?, query.written.clone(), tokens("),")?].concat(),
+            );
+        }
+        written.truncate(written.len() - usize::from(start == 0));
+        written.extend_from_slice(&self.written[start..]);
+        Ok(Query { emit: self.emit, ..Query::parse(written)? })
+    }
+
+    /// The names in its FROM clauses, except those that it defines itself.
+    pub(crate) fn relations(&self) -> BTreeSet<String> {
+        let mut found = Relations::default();
+        let _complete = self.tree.visit(&mut found);
+        &found.used - &found.defined
+    }
+
+    /// Whether it is a UNION whose columns come from `*`.
+    pub(crate) fn has_star_in_union(&self) -> bool {
+        let mut first = &*self.tree.body;
+        loop {
+            first = match first {
+                SetExpr::SetOperation { left, .. } => left,
+                SetExpr::Query(inner) if matches!(*self.tree.body, SetExpr::SetOperation { .. }) => {
+                    &inner.body
+                }
+                SetExpr::Select(select) => return select.projection.iter().any(is_star),
+                _ => return false,
+            };
+        }
     }
 
     /// How often a name occurs as an identifier or a string.
@@ -94,9 +140,8 @@ impl Query {
 
     pub(crate) fn star(&self) -> Star {
         let SetExpr::Select(select) = &*self.tree.body else { return Star::Absent };
-        let is_star =
-            |item: &SelectItem| matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..));
         let is_one_topic = self.tree.with.is_none()
+            && !self.has_keyword(&["EXISTS"])
             && matches!(&select.from[..], [from] if from.joins.is_empty() && matches!(from.relation, TableFactor::Table { args: None, .. }));
         match &select.projection[..] {
             [only] if is_one_topic && only.to_string() == "*" => Star::Alone,
@@ -104,6 +149,36 @@ impl Query {
             _ => Star::Absent,
         }
     }
+}
+
+fn is_star(item: &SelectItem) -> bool {
+    matches!(item, SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..))
+}
+
+fn identifier(name: &str) -> TokenWithSpan {
+    TokenWithSpan::wrap(Token::make_word(name, Some('"')))
+}
+
+/// Removes the qualifier `public`, the schema in which PostgreSQL's clients see all topics.
+fn remove_schema(tree: &mut Box<ast::Query>) {
+    let mut qualified = BTreeSet::new();
+    let _complete = ast::visit_relations_mut(tree, |name| {
+        if let [schema, table] = &name.0[..]
+            && schema.as_ident().is_some_and(|it| it.value == SCHEMA)
+        {
+            qualified.extend(table.as_ident().map(|it| it.value.clone()));
+            name.0.remove(0);
+        }
+        ControlFlow::<()>::Continue(())
+    });
+    let _complete = ast::visit_expressions_mut(tree, |expr| {
+        if let ast::Expr::CompoundIdentifier(path) = expr
+            && matches!(&path[..], [schema, table, _, ..] if schema.value == SCHEMA && qualified.contains(&table.value))
+        {
+            path.remove(0);
+        }
+        ControlFlow::<()>::Continue(())
+    });
 }
 
 /// Parses a duration such as `5 minutes` into milliseconds.
@@ -268,6 +343,31 @@ impl Visitor for Aliased {
         | TableFactor::Derived { alias: Some(alias), .. } = factor
         {
             self.expand(alias, factor);
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+#[derive(Default)]
+struct Relations {
+    used: BTreeSet<String>,
+    defined: BTreeSet<String>,
+}
+
+impl Visitor for Relations {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
+        self.defined
+            .extend(query.with.iter().flat_map(|it| &it.cte_tables).map(|it| it.alias.name.value.clone()));
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { name, args: None, .. } = factor
+            && let [name] = &name.0[..]
+        {
+            self.used.extend(name.as_ident().map(|it| it.value.clone()));
         }
         ControlFlow::Continue(())
     }

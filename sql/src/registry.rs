@@ -7,7 +7,8 @@ use anyhow::{Context as _, Result, ensure};
 use client::registry::{self, RegistryError};
 use log::Batch;
 use rows::{Decoded, Decoder, Halt, Payloads, Schemas};
-use schemas::{Part, SchemaId, Type};
+use schemas::{Part, Schema, SchemaId, Type};
+use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
@@ -32,6 +33,33 @@ impl Registry {
     async fn existing(&self) -> Result<Option<&registry::Registry>> {
         let Some(client) = &self.client else { return Ok(None) };
         Ok(client.exists().await?.then_some(client))
+    }
+
+    async fn required(&self) -> Result<&registry::Registry> {
+        self.existing()
+            .await?
+            .context("there is no schema registry; set schema.registry.listeners or --schema-registry")
+    }
+
+    /// Registers a schema, unless the subject has it already.
+    pub(crate) async fn register(
+        &self,
+        subject: &str,
+        format: schemas::Format,
+        text: &str,
+    ) -> Result<SchemaId> {
+        let path = format!("/subjects/{}/versions", registry::escape(subject));
+        let body = json!({ "schemaType": format.name(), "schema": text });
+        let response: Value = self.required().await?.request("POST", &path, Some(&body)).await?;
+        let id = response["id"].as_i64().and_then(|id| id.try_into().ok());
+        id.map(SchemaId::Id).context("the response of the registry has no schema ID")
+    }
+
+    /// The latest version of a subject.
+    pub(crate) async fn latest(&self, subject: &str) -> Result<(SchemaId, Schema)> {
+        let client = self.required().await?;
+        let version = client.version(subject, None).await?;
+        Ok((SchemaId::Id(version.id), client.parse(subject, &version.definition).await?))
     }
 
     /// Decodes records, and fetches their schemas as needed.

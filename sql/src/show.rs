@@ -2,10 +2,11 @@
 use crate::catalog::Catalog;
 use crate::execution::OutputOptions;
 use crate::jobs::overview;
+use crate::query::Query;
 use crate::statement::Listing;
 use crate::table::Keeps;
 use crate::topic::{self, Spans};
-use crate::tree;
+use crate::{select, tree, views};
 use anyhow::Result;
 use client::kafka::Kafka;
 use datafusion::arrow::array::{ArrayRef, Int64Array, RecordBatch, StringArray};
@@ -31,6 +32,14 @@ pub(crate) async fn list(what: Listing, catalog: &mut Catalog, output_options: &
             ["name", "topic", "format"].map(|name| (name, Kind::Text)).to_vec(),
             declared(keeps, catalog).await?,
         ),
+        Listing::Views => {
+            catalog.tree.demand()?;
+            let mut rows = Vec::new();
+            for name in catalog.tree.children(tree::TABLES).await? {
+                rows.extend(catalog.view(&name).await?.map(|statement| json!([name, statement])));
+            }
+            (vec![("name", Kind::Text), ("statement", Kind::Text)], rows)
+        }
         Listing::Jobs => (overview::COLUMNS.to_vec(), overview::rows(catalog).await?),
     };
     output_options.output.lock().list(&columns, &rows)
@@ -43,6 +52,9 @@ async fn declared(keeps: Keeps, catalog: &mut Catalog) -> Result<Vec<Value>> {
     names.sort_unstable();
     let mut rows = Vec::new();
     for name in names {
+        if catalog.view(&name).await?.is_some() {
+            continue;
+        }
         let Some(table) = catalog.declared(&name).await?.filter(|table| table.keeps == keeps) else {
             continue;
         };
@@ -66,11 +78,17 @@ pub(crate) async fn describe(
 ) -> Result<()> {
     let schema = match name {
         GROUPS => groups(&catalog.kafka).await?.schema(),
+        name if catalog.view(name).await?.is_some() => {
+            let query = views::expand_current(Query::all_of(name)?, catalog).await?;
+            select::describe(&query, catalog, output_options).await?.inner().clone()
+        }
         name => catalog.table(name).await?.layout.schema().into(),
     };
-    let rows = schema.fields().iter().map(|field| match field.data_type() {
-        datafusion::arrow::datatypes::DataType::Binary => json!([field.name(), "BYTEA"]),
-        other => json!([field.name(), Kind::of(other).to_string()]),
+    let rows = schema.fields().iter().filter(|it| !it.name().contains(rows::REST)).map(|field| {
+        match field.data_type() {
+            datafusion::arrow::datatypes::DataType::Binary => json!([field.name(), "BYTEA"]),
+            other => json!([field.name(), Kind::of(other).to_string()]),
+        }
     });
     output_options
         .output

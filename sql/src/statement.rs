@@ -2,7 +2,7 @@
 //!
 //! Invariant: DataFusion only receives queries, so its statements that access files are unreachable.
 use crate::jobs::job::Wanted;
-use crate::query::Query;
+use crate::query::{Emit, Query, SCHEMA};
 use crate::table::{Keeps, Options};
 use anyhow::{Result, anyhow, bail, ensure};
 use datafusion::sql::sqlparser::ast::{DataType, ExactNumberInfo, TimezoneInfo, Value};
@@ -23,6 +23,8 @@ pub(crate) enum Statement {
     Show(Listing),
     Describe(String),
     Create(Creation),
+    CreateView { name: String, replaces: bool, query: Query },
+    Insert { name: String, columns: Option<Vec<String>>, query: Query },
     Drop { name: String, may_be_missing: bool, deletes_topic: bool },
     Want(String, Wanted),
 }
@@ -32,6 +34,7 @@ pub(crate) enum Statement {
 pub(crate) enum Listing {
     Topics,
     Declared(Keeps),
+    Views,
     Jobs,
 }
 
@@ -64,8 +67,16 @@ pub(crate) fn is_word(token: &Token, word: &str) -> bool {
 
 /// Parses one statement.
 pub(crate) fn parse(text: &str) -> Result<Statement> {
+    check_size(text)?;
+    parse_tokens(tokens(text)?)
+}
+
+pub(crate) fn check_size(text: &str) -> Result<()> {
     ensure!(text.len() <= TEXT_BYTES_MAX, "the statement exceeds {TEXT_BYTES_MAX} bytes");
-    let mut tokens = tokens(text)?;
+    Ok(())
+}
+
+pub(crate) fn parse_tokens(mut tokens: Vec<TokenWithSpan>) -> Result<Statement> {
     tokens.pop_if(|last| last.token == Token::SemiColon);
     ensure!(
         tokens.iter().all(|it| it.token != Token::SemiColon),
@@ -89,9 +100,13 @@ impl Words {
         } else if self.takes("DESCRIBE") {
             Statement::Describe(self.name()?)
         } else if self.takes("CREATE") {
-            Statement::Create(self.creation()?)
+            self.creation()?
+        } else if self.takes("INSERT") {
+            self.insertion()?
         } else if self.takes("DROP") {
-            self.keeps()?;
+            if !self.takes("VIEW") {
+                self.keeps()?;
+            }
             let may_be_missing = self.takes("IF") && self.expect("EXISTS")?;
             let name = self.name()?;
             Statement::Drop {
@@ -108,7 +123,9 @@ impl Words {
         {
             Statement::Select(self.query()?)
         } else {
-            return Err(self.expected("SELECT, EXPLAIN, SHOW, DESCRIBE, CREATE, DROP, PAUSE or RESUME"));
+            return Err(
+                self.expected("SELECT, EXPLAIN, SHOW, DESCRIBE, INSERT, CREATE, DROP, PAUSE or RESUME")
+            );
         })
     }
 
@@ -117,14 +134,43 @@ impl Words {
             ("TOPICS", Listing::Topics),
             ("STREAMS", Listing::Declared(Keeps::Stream)),
             ("TABLES", Listing::Declared(Keeps::Table)),
+            ("VIEWS", Listing::Views),
             ("JOBS", Listing::Jobs),
         ];
         let found = all.into_iter().find(|(word, _)| self.takes(word));
-        found.map(|(_, listing)| listing).ok_or_else(|| self.expected("TOPICS, STREAMS, TABLES or JOBS"))
+        found
+            .map(|(_, listing)| listing)
+            .ok_or_else(|| self.expected("TOPICS, STREAMS, TABLES, VIEWS or JOBS"))
     }
 
-    fn creation(&mut self) -> Result<Creation> {
+    fn insertion(&mut self) -> Result<Statement> {
+        self.expect("INTO")?;
+        let (name, mut columns) = (self.name()?, None);
+        let starts_query =
+            ["SELECT", "WITH", "VALUES"].iter().any(|it| is_word(&self.0.peek_nth_token(1).token, it));
+        if !starts_query && self.0.consume_token(&Token::LParen) {
+            columns = Some(self.0.parse_comma_separated(|parser| Ok(parser.parse_identifier()?.value))?);
+            self.0.expect_token(&Token::RParen)?;
+        }
+        let query = self.query()?;
+        ensure!(
+            query.emit == Emit::Once,
+            "INSERT runs once; use CREATE STREAM ... AS SELECT to write continuously"
+        );
+        Ok(Statement::Insert { name, columns, query })
+    }
+
+    fn creation(&mut self) -> Result<Statement> {
         let replaces = self.takes("OR") && self.expect("REPLACE")?;
+        if self.takes("VIEW") {
+            let name = self.name()?;
+            let query = self.expect("AS").and_then(|_| self.query())?;
+            ensure!(
+                query.emit == Emit::Once,
+                "a view has no EMIT clause; add it to the query that reads the view"
+            );
+            return Ok(Statement::CreateView { name, replaces, query });
+        }
         let (keeps, name) = (self.keeps()?, self.name()?);
         let fields =
             self.0.consume_token(&Token::LParen).then(|| self.fields(&Token::RParen, 0)).transpose()?;
@@ -134,14 +180,14 @@ impl Words {
             fields.is_none() || query.is_none(),
             "a job has the columns of its SELECT; omit the column list"
         );
-        Ok(Creation { name, keeps, replaces, fields, options, query })
+        Ok(Statement::Create(Creation { name, keeps, replaces, fields, options, query }))
     }
 
     fn keeps(&mut self) -> Result<Keeps> {
         let found = [("STREAM", Keeps::Stream), ("TABLE", Keeps::Table)]
             .into_iter()
             .find(|(word, _)| self.takes(word));
-        found.map(|(_, keeps)| keeps).ok_or_else(|| self.expected("STREAM or TABLE"))
+        found.map(|(_, keeps)| keeps).ok_or_else(|| self.expected("STREAM, TABLE or VIEW"))
     }
 
     fn fields(&mut self, end: &Token, depth: usize) -> Result<Vec<Field>> {
@@ -239,12 +285,12 @@ impl Words {
             let key = parser.parse_identifier()?.value.to_lowercase();
             parser.expect_token(&Token::Eq)?;
             Ok(match parser.parse_value()?.value {
-                Value::SingleQuotedString(text) => (key, text),
+                Value::SingleQuotedString(text) | Value::EscapedStringLiteral(text) => (key, text),
                 other => (key, other.to_string()),
             })
         })?;
         self.0.expect_token(&Token::RParen)?;
-        Ok(Options(pairs.into_iter().collect()))
+        Ok(Options::new(pairs))
     }
 
     fn query(&mut self) -> Result<Query> {
@@ -256,7 +302,10 @@ impl Words {
     }
 
     fn name(&mut self) -> Result<String> {
-        let name = crate::tree::name(&self.0.parse_identifier()?.value)?;
+        let mut name = crate::tree::name(&self.0.parse_identifier()?.value)?;
+        if name == SCHEMA && self.0.consume_token(&Token::Period) {
+            name = crate::tree::name(&self.0.parse_identifier()?.value)?;
+        }
         let is_cut = matches!(self.0.peek_token().token, Token::Minus | Token::Period);
         ensure!(!is_cut, "put a name with - or . into double quotes");
         Ok(name)

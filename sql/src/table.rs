@@ -36,7 +36,36 @@ pub(crate) struct Table {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options(pub(crate) BTreeMap<String, String>);
 
+/// ksqlDB's names of options, with ours.
+const SYNONYMS: [(&str, &str); 3] =
+    [("kafka_topic", "topic"), ("value_format", "format"), ("value_delimiter", "delimiter")];
+
 impl Options {
+    /// The options with these keys, which are in lower case, and values.
+    pub(crate) fn new(pairs: Vec<(String, String)>) -> Options {
+        let pairs = pairs.into_iter().map(|(key, value)| {
+            let key = SYNONYMS.iter().find(|it| it.0 == key).map_or(key, |it| it.1.to_owned());
+            let value = if key == "format" && value.eq_ignore_ascii_case("delimited") {
+                "csv".to_owned()
+            } else {
+                value
+            };
+            (key, value)
+        });
+        Options(pairs.collect())
+    }
+
+    /// The delimiter of CSV, if one is set.
+    pub(crate) fn delimiter(&mut self, is_csv: bool) -> Result<Option<u8>> {
+        let Some(text) = self.text("delimiter") else { return Ok(None) };
+        Ok(Some(match text.as_bytes() {
+            b"\\t" | b"TAB" | b"tab" if is_csv => b'\t',
+            b"SPACE" | b"space" if is_csv => b' ',
+            [byte] if is_csv => *byte,
+            _ => bail!("a delimiter is one ASCII character or TAB, and needs format = 'csv'"),
+        }))
+    }
+
     pub(crate) fn text(&mut self, key: &str) -> Option<String> {
         self.0.remove(key)
     }

@@ -22,15 +22,17 @@ pub(crate) fn split(line: &str, delimiter: u8) -> Option<Vec<Option<Cow<'_, str>
     }
 }
 
-/// Appends a comma-separated line that [`split`] reads back.
-pub(crate) fn write(fields: Vec<Option<String>>, out: &mut Vec<u8>) {
-    let quote = |text: String| match text.is_empty() || text.contains([',', '"', '\r', '\n']) {
-        true => format!("\"{}\"", text.replace('"', "\"\"")),
-        false => text,
-    };
-    out.extend(
-        fields.into_iter().map(|it| it.map(quote).unwrap_or_default()).collect::<Vec<_>>().join(",").bytes(),
-    );
+/// Appends a line that `split` reads back.
+pub fn write(fields: Vec<Option<String>>, delimiter: u8, out: &mut Vec<u8>) {
+    let quote =
+        |text: String| match text.is_empty() || text.contains([char::from(delimiter), '"', '\r', '\n']) {
+            true => format!("\"{}\"", text.replace('"', "\"\"")),
+            false => text,
+        };
+    for (index, field) in fields.into_iter().enumerate() {
+        out.extend((index > 0).then_some(delimiter));
+        out.extend(field.map(quote).unwrap_or_default().bytes());
+    }
 }
 
 /// The text before the closing quote, and the text after it.

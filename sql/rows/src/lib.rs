@@ -8,8 +8,9 @@
 //! [`Fault`].
 
 mod column;
-mod csv;
+pub mod csv;
 mod decoder;
+mod encoding;
 pub mod framed;
 mod guess;
 mod json;
@@ -27,6 +28,7 @@ pub mod warnings;
 
 pub use column::parse_time;
 pub use decoder::{Decoded, Decoder, Fault, Halt, Scope};
+pub use encoding::Encoding;
 pub use framed::Schemas;
 pub use guess::{Payloads, Sample, guess};
 pub use latest::Latest;
@@ -38,7 +40,7 @@ pub use number::Number;
 pub use objects::Objects;
 pub use origin::{Origin, Origins, Rows};
 pub use outbox::Outbox;
-pub use sink::{Sink, SinkOptions};
+pub use sink::{Sink, SinkFormat, SinkOptions};
 
 use arrow::array::{ArrayRef, RecordBatch, RecordBatchOptions};
 use arrow::datatypes::Schema;

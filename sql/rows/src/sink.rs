@@ -1,6 +1,7 @@
 //! Converts the rows of a job to records. The columns `_key`, `_value`, `_timestamp` and `_headers` set those parts of the
 //! record, and the other columns form its value. Without such a column, a record inherits the key, timestamp and headers of its
 //! origin.
+use crate::encoding::{self, Encoding};
 use crate::layout::{self, Field, Layout};
 use crate::{Objects, Outbox, Rows, csv};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, ListArray};
@@ -8,7 +9,20 @@ use arrow::compute::cast;
 use arrow::datatypes::{DataType, Schema, TimestampMillisecondType};
 use arrow::error::ArrowError;
 use log::RecordHeader;
-use schemas::Part;
+use schemas::{Part, SchemaId};
+use std::sync::Arc;
+
+/// The format of the values that a job writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SinkFormat {
+    /// A JSON object.
+    #[default]
+    Json,
+    /// One line of fields, with this delimiter.
+    Csv(u8),
+    /// Avro or Protobuf, with a schema ID.
+    Framed(schemas::Format),
+}
 
 /// How a job's rows become records.
 #[derive(Clone, Debug, Default)]
@@ -19,8 +33,8 @@ pub struct SinkOptions {
     pub prefers_origin_key: bool,
     /// Whether a row of a tombstone is written as a tombstone.
     pub keeps_tombstones: bool,
-    /// Whether values are CSV instead of JSON.
-    pub is_csv: bool,
+    /// The format of values.
+    pub format: SinkFormat,
     /// Whether it is a version 1 job, whose records inherit nothing from the input.
     pub is_legacy: bool,
 }
@@ -34,6 +48,7 @@ pub struct Sink {
     headers: Option<usize>,
     fields: Vec<(String, usize)>,
     layout: Layout,
+    encoding: Option<Arc<Encoding>>,
     options: SinkOptions,
 }
 
@@ -68,24 +83,37 @@ impl Sink {
             .map(|name| place(name).ok_or_else(|| format!("the key {name} is not a selected column")));
         let key = named.transpose()?.or(place(layout::KEY).filter(|_| !options.prefers_origin_key));
         let is_binary = |at: Option<usize>| at.is_some_and(|at| is_bytes(schema.field(at).data_type()));
-        let format = match value {
-            None if options.is_csv => layout::Format::Csv(b','),
-            None => layout::Format::Json,
-            Some(_) if is_binary(value) => layout::Format::Bytes,
-            Some(_) => layout::Format::Text,
+        let format = match (value, options.format) {
+            (None, SinkFormat::Json) => layout::Format::Json,
+            (None, SinkFormat::Csv(delimiter)) => layout::Format::Csv(delimiter),
+            (None, SinkFormat::Framed(format)) => {
+                layout::Format::Framed { name: format.name().to_lowercase(), declared: None }
+            }
+            (Some(_), SinkFormat::Framed(_)) => {
+                return Err("_value has no schema; select fields instead".to_owned());
+            }
+            _ if is_binary(value) => layout::Format::Bytes,
+            _ => layout::Format::Text,
         };
-        let visible: Vec<_> = fields
+        let mut visible: Vec<_> = fields
             .iter()
             .filter(|(_, it)| !it.name().contains(layout::REST))
             .map(|(_, it)| Field::of(it))
             .collect();
         let inferred = visible.len() < fields.len();
-        if inferred && options.is_csv {
-            return Err("CSV output needs fixed columns; list them instead of *".to_owned());
+        if inferred && options.format != SinkFormat::Json {
+            return Err(
+                "CSV, Avro and Protobuf output needs fixed columns; list them instead of *".to_owned()
+            );
+        }
+        let mut encoding = None;
+        if let SinkFormat::Framed(format) = options.format {
+            visible = visible.iter().map(encoding::stored).collect();
+            encoding = Some(Arc::new(Encoding::new(format, &visible)?));
         }
         let layout = Layout { binary_keys: is_binary(key), inferred, ..Layout::new(format, visible) };
         let fields = fields.into_iter().map(|(at, it)| (it.name().clone(), at)).collect();
-        Ok(Sink { key, value, time: place(layout::TIMESTAMP), headers, fields, layout, options })
+        Ok(Sink { key, value, time: place(layout::TIMESTAMP), headers, fields, layout, encoding, options })
     }
 
     /// The layout for reading its records back.
@@ -93,17 +121,24 @@ impl Sink {
         &self.layout
     }
 
+    /// The schema of its values, which the caller has to register.
+    pub fn encoding(&self) -> Option<&Encoding> {
+        self.encoding.as_deref()
+    }
+
     /// Whether the key comes from a column.
     pub fn has_key(&self) -> bool {
         self.key.is_some()
     }
 
-    /// Writes rows that come from `partition` to an outbox. Returns the rows that cannot be written, with the reasons.
+    /// Writes rows that come from `partition` to an outbox. `schema_id` is that of [`Sink::encoding`]. Returns the rows that cannot be
+    /// written, with the reasons.
     pub fn write(
         &self,
         rows: &Rows,
         partition: i32,
         now: i64,
+        schema_id: Option<SchemaId>,
         outbox: &mut Outbox,
     ) -> Result<Vec<(usize, String)>, ArrowError> {
         let (data, options) = (&rows.data, &self.options);
@@ -112,8 +147,12 @@ impl Sink {
         let times = self.time.map(|at| times_of(data.column(at))).transpose()?;
         let times = times.as_ref().map(|times| times.as_primitive::<TimestampMillisecondType>());
         let headers = self.headers.map(|at| data.column(at).as_list::<i32>());
-        let mut objects =
-            Objects::new(self.fields.iter().map(|(name, at)| (name, data.column(*at))), options.is_legacy)?;
+        let columns = self.fields.iter().map(|(_, at)| match options.format {
+            SinkFormat::Framed(format) => encoding::conform(data.column(*at), format),
+            _ => Ok(data.column(*at).clone()),
+        });
+        let columns: Vec<ArrayRef> = columns.collect::<Result<_, _>>()?;
+        let mut objects = Objects::new(self.fields.iter().map(|it| &it.0).zip(&columns), options.is_legacy)?;
         let (mut buffer, mut failures) = (Vec::new(), Vec::new());
         for (row, id) in rows.ids.values().iter().enumerate() {
             let mut origin = rows.origins.get(*id);
@@ -128,10 +167,18 @@ impl Sink {
                 Some(values) => blob_at(values, row),
                 None => {
                     buffer.clear();
-                    if options.is_csv {
-                        csv::write(objects.texts(row), &mut buffer)
-                    } else {
-                        objects.write(row, &mut buffer)
+                    match options.format {
+                        SinkFormat::Csv(delimiter) => csv::write(objects.texts(row), delimiter, &mut buffer),
+                        _ => objects.write(row, &mut buffer),
+                    }
+                    if let Some((encoding, id)) = self.encoding.as_ref().zip(schema_id) {
+                        match encoding.schema.encode(&String::from_utf8_lossy(&buffer), None) {
+                            Ok(encoded) => buffer = id.frame(&encoded.payload),
+                            Err(error) => {
+                                failures.push((row, format!("it does not match the output schema: {error}")));
+                                continue;
+                            }
+                        }
                     }
                     Some(&buffer[..])
                 }

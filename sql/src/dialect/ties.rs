@@ -1,11 +1,12 @@
-//! Makes `first_value`, `last_value`, `row_number`, `lag` and `lead` deterministic.
+//! Makes `first_value`, `last_value`, `row_number`, `lag`, `lead` and frames of `ROWS` deterministic.
 //!
 //! Rows that are equal in ORDER BY are ordered by offset and partition, or by their group keys, in the direction of the last sort key.
 use super::relations::columns;
 use datafusion::common::tree_node::{Transformed, TreeNode as _};
 use datafusion::common::{Column, Result};
 use datafusion::logical_expr::{
-    Aggregate, Expr, JoinType, LogicalPlan, Projection, SortExpr, SubqueryAlias, Window,
+    Aggregate, Expr, JoinType, LogicalPlan, Projection, SortExpr, SubqueryAlias, Window, WindowFrameBound,
+    WindowFrameUnits,
 };
 use std::sync::Arc;
 
@@ -68,7 +69,11 @@ fn order_of(call: &mut Expr) -> Option<&mut Vec<SortExpr>> {
         Expr::AggregateFunction(it) if matches!(it.func.name(), "first_value" | "last_value") => {
             &mut it.params.order_by
         }
-        Expr::WindowFunction(it) if matches!(it.fun.name(), "row_number" | "lag" | "lead") => {
+        Expr::WindowFunction(it)
+            if matches!(it.fun.name(), "row_number" | "lag" | "lead")
+                || (it.params.window_frame.units == WindowFrameUnits::Rows
+                    && matches!(&it.params.window_frame.start_bound, WindowFrameBound::Preceding(it) if !it.is_null())) =>
+        {
             &mut it.params.order_by
         }
         _ => return None,

@@ -1,6 +1,7 @@
 //! The logical plan of a continuous query.
 use super::{rewritable, unsupported};
 use crate::catalog::Catalog;
+use crate::compaction;
 use crate::inference::{self, Tables};
 use crate::planner::Planner;
 use crate::query::Query;
@@ -12,12 +13,24 @@ use datafusion::common::tree_node::{Transformed, TreeNode as _, TreeNodeRecursio
 use datafusion::datasource::empty::EmptyTable;
 use datafusion::execution::SessionState;
 use datafusion::logical_expr::{Expr, LogicalPlan, Volatility};
+use datafusion::optimizer::decorrelate_predicate_subquery::DecorrelatePredicateSubquery;
 use datafusion::optimizer::extract_equijoin_predicate::ExtractEquijoinPredicate;
 use datafusion::optimizer::optimize_projections::OptimizeProjections;
 use datafusion::optimizer::push_down_filter::PushDownFilter;
 use datafusion::optimizer::simplify_expressions::SimplifyExpressions;
 use datafusion::optimizer::{ApplyOrder, OptimizerConfig, OptimizerRule};
 use std::sync::Arc;
+
+/// What the output of a query can take from the input without decoding it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Copies {
+    /// Every column has to have its type, because the output has a schema.
+    Nothing,
+    /// The fields that it only selects.
+    Fields,
+    /// The whole value of a record.
+    Records,
+}
 
 /// A planned query, from which flows are made.
 pub(crate) struct Blueprint {
@@ -33,13 +46,12 @@ pub(crate) struct Blueprint {
 
 impl Blueprint {
     /// `shape` selects the output columns. `tables` takes precedence over the catalog, and afterwards holds exactly the query's tables.
-    /// `copies_records` means that the output is the unchanged value of a record.
     pub(crate) async fn new(
         query: &Query,
         shape: impl Fn(LogicalPlan) -> Result<LogicalPlan>,
         tables: &mut Tables,
         is_legacy: bool,
-        copies_records: bool,
+        copies: Copies,
         catalog: &mut Catalog,
     ) -> Result<Blueprint> {
         // The other rules would produce operators that a flow does not have.
@@ -50,6 +62,7 @@ impl Blueprint {
         ];
         if !is_legacy {
             rules.insert(1, Arc::new(PushDownWhere));
+            rules.insert(1, Arc::new(DecorrelatePredicateSubquery::new()));
         }
         let (planner, mut known) = (Planner::new(Some(rules), is_legacy)?, std::mem::take(tables));
         for name in planner.names(query)? {
@@ -65,11 +78,17 @@ impl Blueprint {
         let (typed, state) =
             (shape(inference::plan(&planner, query, tables, empty).await?)?, planner.context.state());
         check_expressions(&typed)?;
+        compaction::check_joins(&typed, catalog).await?;
         let (mut plan, mut relaxed) = (state.optimize(&typed)?, tables.clone());
         let schema = plan.schema().clone();
-        relaxed.values_mut().for_each(|table| inference::relax(table, query));
+        if copies != Copies::Nothing {
+            relaxed.values_mut().for_each(|table| inference::relax(table, query));
+        }
         // A value that is only copied need not be UTF-8. Stored state would contain it as text.
-        if copies_records && query.mentions(rows::VALUE) == 0 && !query.has_keyword(&["DISTINCT", "OVER"]) {
+        if copies == Copies::Records
+            && query.mentions(rows::VALUE) == 0
+            && !query.has_keyword(&["DISTINCT", "OVER"])
+        {
             let texts = relaxed.values_mut().filter(|it| it.layout.format == rows::Format::Text);
             texts.for_each(|it| it.layout.format = rows::Format::Bytes);
         }
@@ -89,8 +108,9 @@ fn check_expressions(plan: &LogicalPlan) -> Result<()> {
             Expr::ScalarFunction(call) if call.func.signature().volatility != Volatility::Immutable => {
                 found = Some(unsupported(format!("{}(), which is not deterministic", call.name())));
             }
+            Expr::Exists(it) if it.negated => {}
             Expr::InSubquery(_) | Expr::Exists(_) => {
-                let advice = "write a JOIN, or for NOT EXISTS a LEFT JOIN with WHERE ... IS NULL; a join of streams needs a time bound";
+                let advice = "write a JOIN or NOT EXISTS; with two streams, either needs a time bound";
                 found = Some(rewritable("EXISTS or IN with a subquery", advice));
             }
             Expr::ScalarSubquery(_) | Expr::SetComparison(_) => {
@@ -100,7 +120,7 @@ fn check_expressions(plan: &LogicalPlan) -> Result<()> {
         }
         Ok(TreeNodeRecursion::Continue)
     };
-    plan.apply(|node| node.apply_expressions(|expr| expr.apply(&mut check)))?;
+    plan.apply_with_subqueries(|node| node.apply_expressions(|expr| expr.apply(&mut check)))?;
     found.map_or(Ok(()), Err)
 }
 

@@ -9,7 +9,7 @@ use datafusion::arrow::array::{ArrayRef, AsArray as _};
 use datafusion::arrow::datatypes::TimestampMillisecondType;
 use datafusion::arrow::temporal_conversions::timestamp_ms_to_datetime;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
 /// How long no partition is idle after a leader or ISR change: the default `delivery.timeout.ms`, for which producers retry.
@@ -50,8 +50,8 @@ impl Progress {
 
 pub(super) struct Clock {
     settings: Settings,
-    /// The input topic of each scan that has an event time.
-    scans: BTreeMap<usize, usize>,
+    /// Each scan that has an event time, with its input topic. A union is one scan with several.
+    scans: BTreeSet<(usize, usize)>,
     state: State,
     stored: State,
     progress: BTreeMap<(Partition, usize), Progress>,
@@ -62,7 +62,7 @@ fn format(ms: i64) -> String {
 }
 
 impl Clock {
-    pub(super) fn new(settings: Settings, scans: BTreeMap<usize, usize>) -> Clock {
+    pub(super) fn new(settings: Settings, scans: BTreeSet<(usize, usize)>) -> Clock {
         let state = State { watermark: i64::MIN, newest: i64::MIN, leadership: (0, 0), recovering_until: 0 };
         Clock { settings, scans, state, stored: state, progress: BTreeMap::new() }
     }
@@ -80,7 +80,7 @@ impl Clock {
 
     pub(super) fn restore_event_times(&mut self, partition: Partition, times: &[(usize, i64)]) {
         for &(scan, newest) in times {
-            if self.scans.get(&scan) == Some(&partition.0) {
+            if self.scans.contains(&(scan, partition.0)) {
                 self.progress(partition, scan).newest = newest;
             }
         }

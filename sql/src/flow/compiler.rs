@@ -1,7 +1,8 @@
-//! Compiles a logical plan to an operator tree. `grouping`, `ordering`, `ranking` and `joining` add the stateful operators.
+//! Compiles a logical plan to an operator tree. `grouping`, `ordering`, `moving`, `ranking`, `joining` and `union` add the stateful
+//! operators.
 //!
 //! Invariant: a construct that a flow cannot execute is refused by name.
-use super::node::{Node, Operator, Scan, Source, Stateful};
+use super::node::{Node, Operator, Scan, Source, Stateful, TableOperator};
 use super::ordering::Ordering;
 use super::steps::{Expression, Step};
 use super::{Blueprint, Settings, rewritable, unsupported};
@@ -16,7 +17,7 @@ use datafusion::logical_expr::{Distinct, Expr, ExprSchemable as _, LogicalPlan, 
 use datafusion::physical_expr::utils::collect_columns;
 use rows::state::{Window, is_storable};
 use rows::{Decoder, Kind};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// What is known about the values of a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,16 +74,18 @@ pub(crate) struct Properties {
     pub(crate) selects_own_key: bool,
     /// Whether an output row can depend on several records, so that a tombstone cannot be passed on.
     pub(crate) combines_records: bool,
-    /// Whether it deduplicates or has `lag`, so that it remembers keys for `state_ttl`.
+    /// Whether it deduplicates, or has `lag` or moving aggregates of a stream, so that it remembers keys for `state_ttl`.
     pub(crate) remembers_keys: bool,
-    /// Whether it aggregates a table.
-    pub(crate) aggregates_table: bool,
+    /// The scans of tables whose changes an operator follows.
+    pub(crate) table_scans: BTreeSet<usize>,
     /// Whether it has windows or a join of streams.
     pub(super) has_windows: bool,
     /// Whether it unnests arrays.
     pub(crate) unnests: bool,
     /// The scans that advance the watermark.
     pub(super) timed_scans: BTreeSet<usize>,
+    /// For a scan in a union of streams, the ID under which that union advances the watermark.
+    pub(super) united_scans: BTreeMap<usize, usize>,
 }
 
 pub(super) struct Compiler<'a> {
@@ -91,10 +94,12 @@ pub(super) struct Compiler<'a> {
     pub(super) properties: Properties,
     /// The upper bounds that the enclosing filters put on columns, by name.
     pub(super) limits: HashMap<String, i64>,
-    /// Whether the consumer of the current part takes updates.
+    /// Whether the current part is the result of a table.
     pub(super) takes_updates: bool,
+    /// Whether the consumer of the current part can process updates.
+    pub(super) may_update: bool,
     pub(super) ordering: Ordering,
-    scan_count: usize,
+    pub(super) scan_count: usize,
 }
 
 /// Uses the first way of ordering rows that the other operators of the query can work with.
@@ -116,16 +121,16 @@ fn compile_with(
         properties,
         limits,
         takes_updates: settings.takes_updates,
+        may_update: settings.takes_updates,
         ordering,
         scan_count: 0,
     };
     let mut root = compiler.branch(&blueprint.plan)?;
-    if let Some(scan) =
-        root.node.stages().into_iter().filter_map(|it| it.0).find(|it| it.table.keeps == Keeps::Table)
-        && !compiler.properties.aggregates_table
-    {
+    let is_unfollowed =
+        |it: &Scan| it.table.keeps == Keeps::Table && !compiler.properties.table_scans.contains(&it.id);
+    if let Some(scan) = root.node.stages().into_iter().filter_map(|it| it.0).find(|it| is_unfollowed(it)) {
         return Err(unsupported(format!(
-            "reading the table on {}, except in an aggregation or on the right of a JOIN with a stream",
+            "reading the table on {}, except in an aggregation, a JOIN or a UNION ALL",
             scan.table.topic
         )));
     }
@@ -166,6 +171,23 @@ impl Branch {
 
     pub(super) fn is_updating(&self) -> bool {
         matches!(&self.node.source, Source::Stateful(it) if it.is_updating)
+    }
+
+    /// Whether its rows can be replaced and deleted.
+    pub(super) fn has_changes(&self) -> bool {
+        self.is_table() || self.is_updating()
+    }
+
+    /// Refuses an updating result.
+    pub(super) fn appending(self) -> Result<Branch> {
+        ensure!(
+            !self.is_updating(),
+            rewritable(
+                "this use of a result whose rows are updated",
+                "aggregate it, join it with a table, or store it with CREATE TABLE and join a stream with that table"
+            )
+        );
+        Ok(self)
     }
 
     /// The offset of the watermark of an expression in milliseconds, if it is an event time of the rows already.
@@ -211,7 +233,7 @@ impl Compiler<'_> {
             .collect()
     }
 
-    fn branch(&mut self, plan: &LogicalPlan) -> Result<Branch> {
+    pub(super) fn branch(&mut self, plan: &LogicalPlan) -> Result<Branch> {
         let construct = match plan {
             LogicalPlan::TableScan(it) => return self.scan(it),
             LogicalPlan::SubqueryAlias(it) => return self.branch(&it.input),
@@ -221,7 +243,11 @@ impl Compiler<'_> {
             LogicalPlan::Window(it) if it.window_expr.iter().all(super::ordering::is_lag) => {
                 return self.lag(it);
             }
+            LogicalPlan::Window(it) if it.window_expr.iter().all(super::moving::is_moving) => {
+                return self.moving(it);
+            }
             LogicalPlan::Window(it) => return self.rank(it),
+            LogicalPlan::Union(it) => return self.union(it),
             LogicalPlan::Distinct(Distinct::All(input)) => return self.distinct(input),
             LogicalPlan::Filter(it) => {
                 self.limits
@@ -249,7 +275,7 @@ impl Compiler<'_> {
             LogicalPlan::Sort(_) => "ORDER BY",
             LogicalPlan::Limit(_) => "LIMIT",
             LogicalPlan::Distinct(_) => "DISTINCT ON (row_number() can deduplicate)",
-            LogicalPlan::Union(_) => "UNION",
+
             LogicalPlan::RecursiveQuery(_) => "WITH RECURSIVE",
             LogicalPlan::EmptyRelation(_) | LogicalPlan::Values(_) => "a source that is not a topic",
             _ => "a lateral or ASOF join",
@@ -257,18 +283,19 @@ impl Compiler<'_> {
         Err(unsupported(construct))
     }
 
-    /// Compiles the input of an operator, which must be append-only.
+    /// Compiles the input of an operator, which must not be an updating result.
     pub(super) fn input(&mut self, plan: &LogicalPlan) -> Result<Branch> {
+        let outer = std::mem::replace(&mut self.may_update, false);
+        let branch = self.any_input(plan)?;
+        self.may_update = outer;
+        branch.appending()
+    }
+
+    /// Compiles the input of an operator that can also follow changes.
+    pub(super) fn any_input(&mut self, plan: &LogicalPlan) -> Result<Branch> {
         let outer = std::mem::replace(&mut self.takes_updates, false);
         let branch = self.branch(plan)?;
         self.takes_updates = outer;
-        ensure!(
-            !branch.is_updating(),
-            rewritable(
-                "joining, unnesting or regrouping aggregates, except those of windows with EMIT FINAL",
-                "store the inner query with CREATE TABLE, then aggregate that table or join a stream with it"
-            )
-        );
         Ok(branch)
     }
 
@@ -357,6 +384,10 @@ impl Compiler<'_> {
         if let Some(offset_ms) = branch.time_offset(time, schema) {
             return Ok(offset_ms);
         }
+        // The windows of an updating result never close.
+        if branch.is_updating() {
+            return Ok(0);
+        }
         ensure!(
             branch.scan.is_some(),
             unsupported(format!(
@@ -395,14 +426,25 @@ impl Compiler<'_> {
         };
         let mode = match operator {
             Operator::Deduplicate(_) => "first ",
-            Operator::TableGroups(_) => "table ",
+            Operator::Table(TableOperator::Groups(_)) => "table ",
+            Operator::Table(TableOperator::Join(..)) => "table join ",
+            Operator::Table(TableOperator::Moving(_)) => "table moving ",
+            Operator::Table(TableOperator::Union(_)) => "table union ",
+            Operator::Moving(_) => "moving ",
+            Operator::Union => "union ",
             Operator::Reorder(_) => "held ",
             Operator::Lag(_) => "lag ",
             Operator::Groups(_) | Operator::Sessions(_) | Operator::TopN(_) | Operator::Join(..) => "",
         };
         self.properties.has_windows |= offset_ms.is_some() && !matches!(operator, Operator::Reorder(_));
         self.properties.state_types.push(format!("{prefix} {mode}{}", kinds.join(", ")));
+        let follows_changes = matches!(operator, Operator::Table(_));
+        self.properties.has_group_keys |= follows_changes;
+        self.properties.combines_records |= follows_changes;
         let connect = |(Branch { mut node, scan, .. }, columns)| {
+            self.properties
+                .table_scans
+                .extend(scan.filter(|_| follows_changes && matches!(node.source, Source::Scan(_))));
             node.steps.push(Step::Project(columns));
             node.timed_scan = scan.filter(|_| offset_ms.is_some());
             self.properties.timed_scans.extend(node.timed_scan);

@@ -199,6 +199,11 @@ impl Feed {
         self.looked_ms.filter(|_| self.is_at_end())
     }
 
+    /// The last stable offset of a partition at the last refresh, and a wall-clock time before that.
+    pub(crate) fn last_end(&self, partition: Partition) -> Option<(i64, i64)> {
+        self.stable_offsets.get(&partition).copied().zip(self.looked_ms)
+    }
+
     /// How many committed offsets of a partition are unprocessed.
     pub(super) fn unread(&self, partition: Partition) -> i64 {
         self.stable_offsets.get(&partition).map_or(0, |end| end - self.positions[&partition])

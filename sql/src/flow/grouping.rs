@@ -1,6 +1,6 @@
 //! Compiles GROUP BY.
 use super::compiler::{Branch, Compiler, Lineage, types};
-use super::node::Operator;
+use super::node::{Operator, TableOperator};
 use super::unsupported;
 use crate::dialect::relations::{WINDOW_END, WINDOW_START};
 use crate::query::Emit;
@@ -19,7 +19,7 @@ impl Compiler<'_> {
             !keys.iter().any(|key| matches!(key, Expr::GroupingSet(_))),
             unsupported("ROLLUP, CUBE or GROUPING SETS")
         );
-        let (input, mut columns, mut functions) = (self.input(&plan.input)?, keys.clone(), Vec::new());
+        let (input, mut columns, mut functions) = (self.any_input(&plan.input)?, keys.clone(), Vec::new());
         for expr in &plan.aggr_expr {
             let Expr::AggregateFunction(call) = expr.clone().unalias_nested().data else {
                 bail!(unsupported(expr.schema_name()))
@@ -51,9 +51,11 @@ impl Compiler<'_> {
         let (window, offset_ms) = self.window(&lineage).unzip();
         let (operator, offset_ms) = match session {
             // The windows of a table never close, because any row can change.
-            None if input.is_table() => {
-                self.properties.aggregates_table = true;
-                (Operator::TableGroups(TableGroups::new(functions, types.clone())), None)
+            None if input.has_changes() => {
+                (Operator::Table(TableOperator::Groups(TableGroups::new(functions, types.clone()))), None)
+            }
+            Some(_) if input.is_updating() => {
+                bail!(unsupported("SESSION over a result whose rows are updated"))
             }
             Some((gap_ms, offset_ms)) => {
                 (Operator::Sessions(Sessions::new(functions, types.clone(), edges, gap_ms)), Some(offset_ms))
@@ -84,7 +86,7 @@ fn legacy_name(data_type: &DataType) -> String {
 }
 
 /// The function of a call, whose columns are added to `columns`.
-fn function(call: AggregateFunction, columns: &mut Vec<Expr>) -> Result<Function> {
+pub(super) fn function(call: AggregateFunction, columns: &mut Vec<Expr>) -> Result<Function> {
     let (name, given) = (call.func.name(), call.params);
     let order = |is_turned: bool| {
         ensure!(!given.order_by.is_empty(), "{name} needs an order, such as {name}(x ORDER BY _timestamp)");

@@ -1,9 +1,10 @@
-//! Compiles joins: of a stream with a table, and of two streams within a time bound.
+//! Compiles joins: of a stream with a table, of two tables, and of two streams within a time bound.
 use super::compiler::{Branch, Compiler, Lineage, columns, plain_time, types};
 use super::lookup::Lookup;
-use super::node::{Node, Operator, Source};
+use super::node::{Node, Operator, Source, TableOperator};
 use super::steps::Step;
 use super::{OnError, rewritable, unsupported};
+use crate::compaction::TombstoneRetention;
 use crate::dialect::time;
 use crate::table::Keeps;
 use anyhow::{Result, ensure};
@@ -11,8 +12,11 @@ use datafusion::arrow::datatypes::DataType;
 use datafusion::common::{DFSchema, NullEquality, ScalarValue};
 use datafusion::logical_expr::Operator::{Eq, Gt, GtEq, Lt, LtEq, Minus, Plus};
 use datafusion::logical_expr::utils::split_conjunction;
-use datafusion::logical_expr::{Expr, ExprSchemable as _, Join, JoinType, lit};
-use rows::state::{Index, JoinBuffer, JoinSide};
+use datafusion::logical_expr::{
+    Expr, ExprSchemable as _, Filter, Join, JoinType, LogicalPlan, Projection, col, lit,
+};
+use rows::state::{Index, JoinBuffer, JoinSide, TableJoin};
+use std::sync::Arc;
 
 /// The condition `time <= limit + shift_ms`, where `time` is from one side and `limit` from the other.
 #[derive(Clone)]
@@ -67,8 +71,39 @@ fn bounds(join: &Join) -> Option<[Bound<'_>; 2]> {
     })
 }
 
+/// Rewrites the anti join of NOT EXISTS as a LEFT JOIN that keeps the rows without a match.
+fn as_left_join(join: &Join) -> Result<LogicalPlan> {
+    const MARKER: &str = "$matched";
+    let marked = [columns(join.right.schema()), vec![lit(true).alias(MARKER)]].concat();
+    let outer = Join::try_new(
+        join.left.clone(),
+        Arc::new(LogicalPlan::Projection(Projection::try_new(marked, join.right.clone())?)),
+        join.on.clone(),
+        join.filter.clone(),
+        JoinType::Left,
+        join.join_constraint,
+        join.null_equality,
+        false,
+    )?;
+    let unmatched =
+        Filter::try_new(col(format!("\"{MARKER}\"")).is_null(), Arc::new(LogicalPlan::Join(outer)))?;
+    let kept = Projection::try_new(columns(join.left.schema()), Arc::new(LogicalPlan::Filter(unmatched)))?;
+    Ok(LogicalPlan::Projection(kept))
+}
+
+/// Which sides keep their rows without a match.
+fn outer_sides(join: &Join) -> [bool; 2] {
+    [JoinType::Left, JoinType::Right].map(|it| join.join_type == it || join.join_type == JoinType::Full)
+}
+
 impl Compiler<'_> {
     pub(super) fn join(&mut self, join: &Join) -> Result<Branch> {
+        if join.join_type == JoinType::LeftAnti
+            && join.null_equality == NullEquality::NullEqualsNothing
+            && !join.null_aware
+        {
+            return self.branch(&as_left_join(join)?);
+        }
         let is_plain =
             matches!(join.join_type, JoinType::Inner | JoinType::Left | JoinType::Right | JoinType::Full);
         ensure!(is_plain, unsupported("INTERSECT, EXCEPT, or semi and anti joins"));
@@ -76,15 +111,12 @@ impl Compiler<'_> {
             join.null_equality == NullEquality::NullEqualsNothing,
             unsupported("a join on IS NOT DISTINCT FROM")
         );
-        let (mut left, right) = (self.input(&join.left)?, self.input(&join.right)?);
+        let (left, right) = (self.any_input(&join.left)?, self.any_input(&join.right)?);
         let (left_keys, right_keys): (Vec<_>, Vec<_>) = join.on.iter().cloned().unzip();
-        ensure!(
-            !(left.is_table() && right.is_table()),
-            rewritable(
-                "a join of two tables",
-                "declare the left topic as a stream to join each of its changes, or use Flink"
-            )
-        );
+        if left.has_changes() && right.has_changes() {
+            return self.join_tables(join, [(left, left_keys), (right, right_keys)]);
+        }
+        let (mut left, right) = (left.appending()?, right.appending()?);
         ensure!(!left.is_table(), rewritable("a join with a table on the left", "put the stream first"));
         let (table, mut steps) = match right.node {
             Node { source: Source::Scan(scan), steps, .. } if scan.table.keeps == Keeps::Table => {
@@ -102,6 +134,10 @@ impl Compiler<'_> {
             (join.right.schema(), join.join_type == JoinType::Left, self.settings.on_error);
         steps.push(Step::Project(self.stored(&[right_keys, columns(schema)].concat(), schema)?));
         let lookup = Lookup {
+            // Znodes in other formats are expected.
+            is_strict: on_error == OnError::Stop && table.table.topic != crate::catalog::ZNODES,
+            retention: TombstoneRetention::new(Keeps::Table),
+            read_at: 0,
             topic: table.table.topic,
             decoder: table.decoder,
             steps,
@@ -119,6 +155,27 @@ impl Compiler<'_> {
         Ok(left)
     }
 
+    fn join_tables(&mut self, join: &Join, branches: [(Branch, Vec<Expr>); 2]) -> Result<Branch> {
+        let (schemas, is_outer) = ([join.left.schema(), join.right.schema()], outer_sides(join));
+        let [(left, _), (right, right_keys)] = &branches;
+        // Different bytes can be the same value of a typed key.
+        let keeps_left_key = matches!(&right.node.source, Source::Scan(it) if it.table.layout.key.is_none())
+            && right_keys.iter().any(|it| right.lineage_of(it, schemas[1]) == Lineage::Key)
+            && !is_outer[1]
+            && !self.properties.unnests;
+        let is_kept = |it: &Lineage| keeps_left_key && *it == Lineage::Key;
+        let mut lineage: Vec<_> =
+            left.lineage.iter().map(|it| if is_kept(it) { *it } else { Lineage::Unknown }).collect();
+        lineage.resize(join.schema.fields().len(), Lineage::Unknown);
+        let mut inputs = Vec::new();
+        for ((branch, keys), schema) in branches.into_iter().zip(schemas) {
+            inputs.push((branch, self.stored(&[keys, columns(schema)].concat(), schema)?));
+        }
+        let state = TableJoin::new(join.on.len(), schemas.map(|it| types(it)), is_outer, keeps_left_key);
+        let operator = TableOperator::Join(state.into(), self.filters(join.filter.as_ref(), &join.schema)?);
+        Ok(Branch { node: self.stateful(Operator::Table(operator), inputs, None, true), lineage, scan: None })
+    }
+
     fn join_streams(&mut self, join: &Join, branches: [(Branch, Vec<Expr>); 2]) -> Result<Branch> {
         let bounds = bounds(join).ok_or_else(|| {
             unsupported("a join of two streams without a bound on their timestamps, such as b._timestamp BETWEEN a._timestamp AND a._timestamp + INTERVAL '1 hour'")
@@ -132,9 +189,7 @@ impl Compiler<'_> {
             offsets[side] = self.event_time(&time, &mut branch, schema)?;
             inputs.push((branch, self.stored(&[vec![time, limit], keys, columns(schema)].concat(), schema)?));
         }
-        let is_outer = [JoinType::Left, JoinType::Right]
-            .map(|it| join.join_type == it || join.join_type == JoinType::Full);
-        let mut lineage = Vec::new();
+        let (is_outer, mut lineage) = (outer_sides(join), Vec::new());
         for (side, (branch, _)) in inputs.iter().enumerate() {
             let (time, other) = (bounds[side].time, &bounds[1 - side]);
             // A row is emitted until the other side's watermark passes its limit, which delays the watermark of its time.

@@ -1,7 +1,10 @@
 //! The join of a stream with a table. The whole table is in memory, so the two need not be co-partitioned.
 //!
-//! Invariants: the table is read to its end before each round; an invalid table record affects only the stream rows that match it.
+//! Invariants: the table is read to its end before each round, and from its start if tombstones may have expired meanwhile. An invalid
+//! table record affects only the stream rows that match it, unless its join key is unknown.
 use super::steps::{self, Evaluated, Expression, Step};
+use super::{SKIP_ADVICE, now_ms};
+use crate::compaction::TombstoneRetention;
 use crate::registry::Registry;
 use crate::topic::{self, Spans};
 use anyhow::{Result, bail};
@@ -24,7 +27,12 @@ pub(super) struct Lookup {
     pub(super) outer: Option<Expression>,
     /// Whether invalid values in the table are NULL.
     pub(super) uses_nulls: bool,
+    /// Whether an invalid record that might match any row stops the flow.
+    pub(super) is_strict: bool,
     pub(super) index: Index,
+    pub(super) retention: TombstoneRetention,
+    /// The wall-clock time at which the last refresh began.
+    pub(super) read_at: i64,
     /// The topic's ID, and the offsets that were read last.
     pub(super) progress: Option<(Uuid, Spans)>,
 }
@@ -39,12 +47,17 @@ impl Lookup {
         self.keys.iter().chain(&self.outer).any(|it| it.reads(columns))
     }
 
-    /// Applies the table's new records. It starts again if the topic was re-created, or if unread records were deleted.
+    /// Applies the table's new records. It starts again if the topic was re-created, or if unread records may have been deleted.
     pub(super) async fn refresh(&mut self, kafka: &Kafka, registry: &Registry) -> Result<()> {
         let id = kafka.cluster_with(&[&self.topic]).await?.topic(&self.topic)?.id;
+        let (now, retention) = (now_ms(), self.retention.get(kafka, &self.topic).await);
         let mut unread = topic::extent(kafka, &self.topic).await?;
+        // The other half of the retention is left for the read itself.
+        let is_stale = retention.is_some_and(|ms| now - self.read_at >= ms / 2);
         let has_gap = |read: &Spans| {
-            read.iter().any(|(partition, it)| unread.get(partition).is_none_or(|now| now.start > it.end))
+            read.iter().any(|(partition, it)| {
+                unread.get(partition).is_none_or(|now| now.start > it.end || (is_stale && now.end > it.end))
+            })
         };
         match self.progress.take().filter(|(former, read)| *former == id && !has_gap(read)) {
             Some((_, read)) => {
@@ -63,8 +76,11 @@ impl Lookup {
             }
         }
         self.index.prune();
-        self.progress = Some((id, unread));
-        Ok(())
+        (self.progress, self.read_at) = (Some((id, unread)), now);
+        match self.index.fault_without_key().filter(|_| self.is_strict) {
+            Some(reason) => bail!("{reason}; write that key again or, {SKIP_ADVICE}"),
+            None => Ok(()),
+        }
     }
 
     fn update(&mut self, partition: i32, Decoded { rows, origins, mut faults }: Decoded) -> Result<()> {
@@ -81,7 +97,7 @@ impl Lookup {
             let place =
                 topic::fault(&self.topic, partition, row.origins.offsets[id as usize], &failure.reason);
             let reason = format!("the table row {key:.200} is invalid ({place})");
-            if row.data.columns()[..self.keys.len()].iter().any(|it| it.is_null(0)) {
+            if !self.is_strict && row.data.columns()[..self.keys.len()].iter().any(|it| it.is_null(0)) {
                 rows::warnings::warn("table", &self.topic, || format!("{reason}, so it matches nothing"));
             }
             self.index.insert(partition, &row, Some(&reason))?;

@@ -9,17 +9,19 @@ pub(crate) mod feed;
 mod grouping;
 mod joining;
 mod lookup;
+mod moving;
 mod node;
 mod ordering;
 mod ranking;
 mod steps;
+mod union;
 
 use crate::registry::Registry;
 use crate::table::{Keeps, Table};
 use crate::topic;
 use anyhow::{Result, anyhow, bail};
 use base::{Clock as _, SystemClock};
-pub(crate) use blueprint::Blueprint;
+pub(crate) use blueprint::{Blueprint, Copies};
 use client::kafka::{Fetched, Kafka};
 use clock::Clock;
 pub(crate) use compiler::Properties;
@@ -27,7 +29,7 @@ use feed::{Feed, Partition};
 use node::{Node, Pass, Scan};
 use rows::state::Changelog;
 use rows::{Fault, Origins, Rows, Scope};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use steps::{Evaluated, Step};
 
@@ -167,7 +169,7 @@ impl Output {
 /// The operators of a query with their state.
 pub(crate) struct Flow {
     pub(crate) properties: Properties,
-    /// The streams that it reads, one for each topic. Output records inherit from the first.
+    /// The streams and tables that it consumes, one for each topic. Output records inherit from the first.
     pub(crate) inputs: Vec<Table>,
     pub(crate) settings: Settings,
     root: Node,
@@ -182,15 +184,17 @@ impl Flow {
         if properties.combines_records && settings.tombstones == Tombstones::Keep {
             settings.tombstones = Tombstones::Row;
         }
-        if properties.aggregates_table {
-            settings.tombstones = Tombstones::Skip;
-        }
+
         settings.closes_when_idle.get_or_insert(!properties.has_windows);
-        let (mut inputs, mut timed) = (Vec::<Table>::new(), BTreeMap::new());
+        let (mut inputs, mut timed) = (Vec::<Table>::new(), BTreeSet::new());
         for scan in root.stages().into_iter().filter_map(|it| it.0) {
             let input = inputs.iter().position(|it| it.topic == scan.table.topic).unwrap_or(inputs.len());
             inputs.extend((input == inputs.len()).then(|| scan.table.clone()));
-            timed.extend(properties.timed_scans.contains(&scan.id).then_some((scan.id, input)));
+            if scan.table.keeps == Keeps::Table {
+                inputs[input].keeps = Keeps::Table;
+            }
+            let unions = std::iter::successors(Some(scan.id), |id| properties.united_scans.get(id).copied());
+            timed.extend(unions.filter(|id| properties.timed_scans.contains(id)).map(|id| (id, input)));
         }
         let clock = (!timed.is_empty()).then(|| Clock::new(settings, timed));
         Ok(Flow {
@@ -362,8 +366,8 @@ fn evaluate(
     settings: &Settings,
 ) -> Result<Evaluated> {
     let uses_nulls = settings.on_error == OnError::Null;
-    let tombstones =
-        if settings.tombstones == Tombstones::Row { Vec::new() } else { rows.origins.tombstones() };
+    let action = if scan.table.keeps == Keeps::Table { Tombstones::Skip } else { settings.tombstones };
+    let tombstones = if action == Tombstones::Row { Vec::new() } else { rows.origins.tombstones() };
     if tombstones.is_empty() {
         return Evaluated::new(steps, rows, faults, uses_nulls);
     }
@@ -373,7 +377,7 @@ fn evaluate(
         faults,
         uses_nulls,
     )?;
-    if settings.tombstones == Tombstones::Keep {
+    if action == Tombstones::Keep {
         result.rows.extend(steps::apply_partly(steps, rows.take(tombstones)?, scan.decoder.field_columns())?);
         result.rows = steps::merge(result.rows)?;
     }

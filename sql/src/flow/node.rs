@@ -7,7 +7,8 @@ use crate::table::Table;
 use anyhow::Result;
 use datafusion::arrow::array::ArrayRef;
 use rows::state::{
-    Changelog, Deduplicate, Groups, JoinBuffer, Lag, Pending, Reorder, Sessions, TableGroups, TopN,
+    Change, Changelog, Condition, Deduplicate, Groups, JoinBuffer, Lag, Moving, Pending, Reorder, Sessions,
+    TableGroups, TableJoin, TableMoving, TableUnion, TopN,
 };
 use rows::{Decoder, Origins, Rows};
 use std::collections::HashSet;
@@ -54,11 +55,23 @@ pub(super) enum Operator {
     Sessions(Sessions),
     TopN(TopN),
     Deduplicate(Deduplicate),
-    TableGroups(TableGroups),
     Reorder(Reorder),
     Lag(Lag),
+    Moving(Moving),
     /// With the filters of the join condition.
     Join(JoinBuffer, Vec<Step>),
+    /// UNION ALL of streams. It has no state, but one worker must read all of its topics.
+    Union,
+    Table(TableOperator),
+}
+
+/// An operator whose inputs are tables or updating results.
+pub(super) enum TableOperator {
+    Groups(TableGroups),
+    /// With the filters of the join condition.
+    Join(Box<TableJoin>, Vec<Step>),
+    Moving(TableMoving),
+    Union(TableUnion),
 }
 
 /// One traversal of the tree.
@@ -97,7 +110,12 @@ impl Node {
             Operator::Sessions(it) => it.restore(key, value),
             Operator::TopN(it) => it.restore(key, value),
             Operator::Deduplicate(it) => it.restore(key, value),
-            Operator::TableGroups(it) => it.restore(key, value),
+            Operator::Table(TableOperator::Groups(it)) => it.restore(key, value),
+            Operator::Table(TableOperator::Join(it, _)) => it.restore(key, value),
+            Operator::Table(TableOperator::Moving(it)) => it.restore(key, value),
+            Operator::Table(TableOperator::Union(it)) => it.restore(key, value),
+            Operator::Moving(it) => it.restore(key, value),
+            Operator::Union => return None,
             Operator::Reorder(it) => it.restore(key, value),
             Operator::Lag(it) => it.restore(key, value),
             Operator::Join(it, _) => it.restore(key, value),
@@ -114,7 +132,11 @@ impl Node {
             Operator::TopN(it) => it.pending(own_limit),
             Operator::Join(it, _) => it.pending(own_limit),
             Operator::Reorder(it) => it.pending(own_limit),
-            Operator::Deduplicate(_) | Operator::TableGroups(_) | Operator::Lag(_) => Pending::default(),
+            Operator::Deduplicate(_)
+            | Operator::Lag(_)
+            | Operator::Moving(_)
+            | Operator::Union
+            | Operator::Table(_) => Pending::default(),
         };
         all.deadlines.iter_mut().for_each(|time| *time = time.saturating_sub(it.offset_ms));
         for input in it.inputs.iter().map(|input| input.pending(limit)) {
@@ -146,22 +168,49 @@ impl Node {
         pass.times.extend(results.iter().filter_map(|rows| self.timed_scan.zip(rows.times.clone())));
         Ok(results)
     }
+
+    /// Like [`Node::pull`], for a table or an updating result.
+    fn pull_changes(&mut self, pass: &mut Pass<'_, '_>) -> Result<Vec<Change>> {
+        let of_others = std::mem::take(&mut pass.output.deleted);
+        let batches = self.pull(pass)?;
+        let deleted = std::mem::replace(&mut pass.output.deleted, of_others);
+        Ok(match &mut self.source {
+            Source::Scan(scan) => match scan.records.take() {
+                Some((partition, records)) => Change::of_records(partition, &records, &batches)?,
+                None => Vec::new(),
+            },
+            Source::Stateful(_) => Change::of_results(&batches, deleted, pass.now)?,
+        })
+    }
+}
+
+impl TableOperator {
+    fn update(&mut self, side: usize, changes: Vec<Change>, pass: &mut Pass<'_, '_>) -> Result<()> {
+        let now = pass.now;
+        match self {
+            TableOperator::Groups(it) => it.update(changes, now),
+            TableOperator::Moving(it) => it.update(changes, now),
+            TableOperator::Union(it) => it.update(side, changes, now),
+            TableOperator::Join(it, filters) => {
+                let condition: &mut Condition<'_, anyhow::Error> =
+                    &mut |rows| Ok(steps::ids(&pass.evaluate(filters, rows)?).collect());
+                it.update(side, changes, now, (!filters.is_empty()).then_some(condition))?;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Stateful {
     fn pull(&mut self, pass: &mut Pass<'_, '_>) -> Result<Vec<Rows>> {
         let mut results = Vec::new();
         for side in 0..self.inputs.len() {
-            let batches = self.inputs[side].pull(pass)?;
-            if let (Operator::TableGroups(groups), Source::Scan(scan)) =
-                (&mut self.operator, &mut self.inputs[side].source)
-            {
-                if let Some((partition, records)) = scan.records.take() {
-                    groups.update(partition, &records, &batches, pass.now)?;
-                }
+            if let Operator::Table(operator) = &mut self.operator {
+                let changes = self.inputs[side].pull_changes(pass)?;
+                operator.update(side, changes, pass)?;
                 continue;
             }
-            for rows in batches {
+            for rows in self.inputs[side].pull(pass)? {
                 for start in (0..rows.count()).step_by(CHUNK_ROWS) {
                     let chunk = rows.slice(start..rows.count().min(start + CHUNK_ROWS));
                     for row in self.add(side, &chunk, pass, &mut results)? {
@@ -187,8 +236,15 @@ impl Stateful {
             Operator::Deduplicate(it) => it.flush(pass.now - pass.settings.state_ttl_ms, changelog),
             Operator::Lag(it) => it.flush(pass.now - pass.settings.state_ttl_ms, changelog),
             Operator::Reorder(it) => results.push(it.flush(watermark, changelog)?),
-            Operator::TableGroups(it) => {
-                let (changed, emptied) = it.flush(pass.settled, pass.now, changelog)?;
+            Operator::Moving(it) => it.flush(pass.now - pass.settings.state_ttl_ms, changelog),
+            Operator::Union => {}
+            Operator::Table(operator) => {
+                let (changed, emptied) = match operator {
+                    TableOperator::Groups(it) => it.flush(pass.settled, pass.now, changelog)?,
+                    TableOperator::Join(it, _) => it.flush(pass.settled, changelog)?,
+                    TableOperator::Moving(it) => it.flush(pass.settled, changelog)?,
+                    TableOperator::Union(it) => it.flush(pass.settled, changelog)?,
+                };
                 results.push(changed);
                 pass.output.deleted.extend(emptied);
             }
@@ -210,7 +266,16 @@ impl Stateful {
             Operator::Groups(it) => it.add(rows, watermark)?,
             Operator::Sessions(it) => it.add(rows, watermark)?,
             Operator::TopN(it) => it.add(rows, watermark)?,
-            Operator::TableGroups(_) => unreachable!("its input is the scan of a table"),
+            Operator::Table(_) => unreachable!("it takes changes"),
+            Operator::Union => {
+                results.push(rows.clone());
+                Vec::new()
+            }
+            Operator::Moving(it) => {
+                let (passed, late) = it.add(rows, pass.now)?;
+                results.push(passed);
+                late
+            }
             Operator::Reorder(it) => {
                 results.push(it.add(rows, watermark, passes_tombstones)?);
                 Vec::new()

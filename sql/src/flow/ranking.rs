@@ -53,7 +53,7 @@ impl Compiler<'_> {
     pub(super) fn rank(&mut self, plan: &Window) -> Result<Branch> {
         let refusal = || {
             unsupported(format!(
-                "OVER, except for lag() and one row_number() that a condition limits to at most {RANKS_MAX}"
+                "OVER, except for lag(), aggregates of ROWS n PRECEDING, and one row_number() that a condition limits to at most {RANKS_MAX}"
             ))
         };
         let [expr] = &plan.window_expr[..] else { return Err(refusal()) };
@@ -66,9 +66,10 @@ impl Compiler<'_> {
         let key_lineage: Vec<_> = keys.iter().map(|it| input.lineage_of(it, schema)).collect();
         let (window, offset_ms) = self.window(&key_lineage).unzip();
         let is_final = window.is_some_and(|it| it.is_final);
-        if !is_final && !self.takes_updates {
+        let keeps_first = limit == 1 && order.first().is_none_or(|it| it.asc);
+        if !is_final && !self.takes_updates && (keeps_first || !self.may_update) {
             ensure!(
-                limit == 1 && order.first().is_none_or(|it| it.asc),
+                keeps_first,
                 unsupported(
                     "keeping the last or the top rows, except as the result of CREATE TABLE or per window with EMIT FINAL"
                 )

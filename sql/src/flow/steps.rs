@@ -201,9 +201,13 @@ impl Evaluated {
         }
         for (columns, faults) in alike {
             let invalid = select(rows, |id| faults.contains_key(&id))?;
-            // A value in another format has no fields, so a condition on a field does reject it.
+            // A value in another format has no fields, so a condition on a field does reject it. A join or an array does not.
+            let end = steps.iter().position(|it| matches!(it, Step::Lookup(_) | Step::Unnest(..)));
             let mut as_nulls = Evaluated::default();
-            as_nulls.bisect(steps, select(&invalid, |id| faults[&id].scope == Scope::Value)?)?;
+            as_nulls.bisect(
+                &steps[..end.unwrap_or(steps.len())],
+                select(&invalid, |id| faults[&id].scope == Scope::Value)?,
+            )?;
             let passing: HashSet<_> = ids(&as_nulls.rows).chain(as_nulls.failures.into_keys()).collect();
             let partial = apply_partly(steps, invalid, columns.to_vec())?;
             for id in ids(&partial) {

@@ -4,15 +4,17 @@
 //! identically.
 use super::options::JobOptions;
 use crate::catalog::Catalog;
-use crate::flow::{Blueprint, Flow, Properties, Tombstones};
+use crate::flow::{Blueprint, Copies, Flow, Properties, Tombstones};
 use crate::planner::without;
 use crate::query::Star;
 use crate::registry::Registry;
 use crate::statement::{self, Creation, Statement};
 use crate::table::{Keeps, Table};
+use crate::views::{self, Views};
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use datafusion::logical_expr::LogicalPlan;
-use rows::{KEY, Layout, OF_RECORD, OFFSET, PARTITION, Sink, SinkOptions, TIMESTAMP, VALUE};
+use rows::{KEY, Layout, OF_RECORD, OFFSET, PARTITION, Sink, SinkFormat, SinkOptions, TIMESTAMP, VALUE};
+use schemas::{Part, SchemaId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -35,6 +37,9 @@ pub(crate) struct Job {
     /// The resolved names of the statement.
     #[serde(default)]
     pub(crate) tables: BTreeMap<String, Table>,
+    /// The definitions of the views in the statement.
+    #[serde(default, skip_serializing_if = "Views::is_empty")]
+    views: Views,
     /// How its output is decoded.
     #[serde(default)]
     output: Option<Output>,
@@ -143,16 +148,24 @@ impl Plan {
         ensure!(version <= VERSION, "the job has version {version}; upgrade zoolog-sql");
         let is_legacy = version == 1;
         let options = JobOptions::new(options, keeps, version)?;
+        let query = views::expand(query, &mut job.views, &job.tables, catalog).await?;
         let star = match query.star() {
             Star::Alone
-                if options.is_csv || options.key.as_deref().is_some_and(|it| !OF_RECORD.contains(&it)) =>
+                if options.format != SinkFormat::Json
+                    || options.key.as_deref().is_some_and(|it| !OF_RECORD.contains(&it)) =>
             {
                 Star::Among
             }
+            Star::Absent if query.has_star_in_union() => Star::Among,
             star => star,
         };
         let inherits = !is_legacy && options.key.is_none();
-        let (shape, copies) = (|plan| written(plan, star, inherits), inherits && star == Star::Alone);
+        let copies = match options.format {
+            SinkFormat::Framed(_) => Copies::Nothing,
+            _ if inherits && star == Star::Alone => Copies::Records,
+            _ => Copies::Fields,
+        };
+        let shape = |plan| written(plan, star, inherits);
         let blueprint = Blueprint::new(&query, shape, &mut job.tables, is_legacy, copies, catalog).await?;
         let flow = Flow::new(&blueprint, options.flow, &catalog.registry)?;
         let properties = &flow.properties;
@@ -160,7 +173,7 @@ impl Plan {
             key: options.key.clone(),
             prefers_origin_key: properties.selects_own_key && (properties.is_updating || !is_legacy),
             keeps_tombstones: flow.settings.tombstones == Tombstones::Keep,
-            is_csv: options.is_csv,
+            format: options.format,
             is_legacy,
         };
         let sink = Sink::new(blueprint.schema.as_arrow(), sink_options).map_err(|reason| anyhow!(reason))?;
@@ -168,7 +181,7 @@ impl Plan {
         check_kind(keeps, &flow, &sink)?;
         let inherits_key = !sink.has_key() && !properties.has_group_keys;
         let layout = match &job.output {
-            Some(Output::Legacy(table)) if !options.is_csv => table.layout.clone(),
+            Some(Output::Legacy(table)) if options.format == SinkFormat::Json => table.layout.clone(),
             _ => output_layout(job, &flow.inputs[0].layout, &sink, star, inherits_key),
         };
         let output = Table { topic: options.topic.clone().unwrap_or(named), keeps, layout };
@@ -203,6 +216,14 @@ impl Plan {
     /// Its operators, without state.
     pub(super) fn flow(&self) -> Result<Flow> {
         Flow::new(&self.blueprint, self.options.flow, &self.registry)
+    }
+
+    /// Registers the schema of its output, if that has one.
+    pub(crate) async fn register_schema(&self) -> Result<Option<SchemaId>> {
+        let Some(encoding) = self.sink.encoding() else { return Ok(None) };
+        let subject = Part::Value.subject(&self.output.topic);
+        let id = self.registry.register(&subject, encoding.schema.format(), &encoding.text).await;
+        id.map(Some).with_context(|| format!("cannot register the output schema under {subject}"))
     }
 
     pub(crate) fn check_identity(&self, former: &str) -> Result<()> {
@@ -241,16 +262,16 @@ fn check_kind(keeps: Keeps, flow: &Flow, sink: &Sink) -> Result<()> {
     match keeps {
         Keeps::Table => ensure!(
             has_group_keys,
-            "a job's table needs aggregates or row_number(); use CREATE STREAM, or last_value(x ORDER BY {TIMESTAMP}) with GROUP BY"
+            "a job's table needs aggregates, a join of tables or row_number(); use CREATE STREAM, or last_value(x ORDER BY {TIMESTAMP}) with GROUP BY"
         ),
         Keeps::Stream => ensure!(
             !is_updating,
-            "aggregate rows are updated, but a stream is append-only; use CREATE TABLE, or windows with EMIT FINAL"
+            "the rows of an aggregate or a join of tables are updated, but a stream is append-only; use CREATE TABLE, or windows with EMIT FINAL"
         ),
     }
     ensure!(
         !(is_updating && sink.has_key()),
-        "a table is keyed by its GROUP BY columns; omit the key option, and rename {KEY} with AS"
+        "a table is keyed by its GROUP BY columns or by the keys of its inputs; omit the key option, and rename {KEY} with AS"
     );
     Ok(())
 }

@@ -2,11 +2,12 @@
 //!
 //! [`job`] is the znode, and [`resources`] its topics and its group. A [`worker`] starts a [`runner`] process for each job. The
 //! runner gets its partitions through [`membership`] in the group, and does the [`work`], in rounds that are [`transaction`]s. It
-//! reports its [`status`], which [`overview`] summarizes for SHOW JOBS.
+//! reports its [`status`] and its [`lag`], which [`overview`] summarizes for SHOW JOBS.
 //!
 //! Invariant: output, state and input offsets are committed atomically. After any uncertain outcome, a runner discards its
 //! in-memory state and resumes from the last commit.
 pub(crate) mod job;
+mod lag;
 mod membership;
 mod options;
 pub(crate) mod overview;
@@ -48,7 +49,7 @@ impl RestartBackoff {
 }
 
 /// Waits until standard input is closed, which happens when the parent process exits.
-async fn end_of_input() {
+pub(crate) async fn end_of_input() {
     let (ended, end) = tokio::sync::oneshot::channel::<()>();
     std::thread::spawn(move || {
         let _whatever = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());

@@ -4,14 +4,20 @@ use crate::query::span_ms;
 use crate::table::{Keeps, Options};
 use crate::tree;
 use anyhow::{Result, bail, ensure};
+use rows::SinkFormat;
 use std::time::Duration;
+
+/// The default of `max_lag`.
+const MAX_LAG_MS: i64 = 300_000;
 
 pub(super) struct JobOptions {
     pub(super) topic: Option<String>,
     pub(super) key: Option<String>,
     pub(super) partitions: Option<i32>,
     pub(super) replicas: Option<i16>,
-    pub(super) is_csv: bool,
+    pub(super) format: SinkFormat,
+    /// How far the job may be behind before it is reported.
+    pub(super) max_lag_ms: i64,
     /// Whether the output topic may already contain records.
     pub(super) appends: bool,
     /// Whether late records are copied to a topic.
@@ -31,6 +37,7 @@ impl JobOptions {
         ];
         let tombstones = [("keep", Tombstones::Keep), ("skip", Tombstones::Skip), ("row", Tombstones::Row)];
         let mut span = |key| options.text(key).map(|text| span_ms(&text)).transpose();
+        let max_lag_ms = span("max_lag")?.unwrap_or(MAX_LAG_MS);
         let flow = Settings {
             delay_ms: span("delay")?.unwrap_or(defaults.delay_ms),
             idle_timeout: span("idle_timeout")?
@@ -51,19 +58,30 @@ impl JobOptions {
             !flow.idle_timeout.is_zero() && flow.state_ttl_ms > 0,
             "idle_timeout and state_ttl must be positive"
         );
+        // An idle job looks for new records once a second.
+        ensure!(max_lag_ms >= 5000, "max_lag must be at least 5 seconds");
+        let formats = [
+            ("json", SinkFormat::Json),
+            ("csv", SinkFormat::Csv(b',')),
+            ("avro", SinkFormat::Framed(schemas::Format::Avro)),
+            ("protobuf", SinkFormat::Framed(schemas::Format::Protobuf)),
+        ];
+        let format = options.choice("format", &formats)?.unwrap_or_default();
+        let format = options.delimiter(matches!(format, SinkFormat::Csv(_)))?.map_or(format, SinkFormat::Csv);
         let parsed = JobOptions {
             topic: options.text("topic").map(|name| tree::name(&name)).transpose()?,
             key: options.text("key"),
             partitions: options.number("partitions")?,
             replicas: options.number("replicas")?,
-            is_csv: options.choice("format", &[("json", false), ("csv", true)])?.unwrap_or(false),
+            format,
+            max_lag_ms,
             appends: options.choice("append", &[("false", false), ("true", true)])?.unwrap_or(false),
             keeps_late: options.choice("on_late", &[("skip", false), ("topic", true)])?.unwrap_or(false),
             flow,
             written,
         };
-        let known = "topic, key, partitions, replicas, format, append, tombstones, on_error, on_late, on_idle, delay, idle_timeout, \
-                     max_clock_skew and state_ttl";
+        let known = "topic, key, partitions, replicas, format, delimiter, append, tombstones, on_error, on_late, on_idle, delay, idle_timeout, \
+                     max_clock_skew, max_lag and state_ttl";
         options.reject_unknown(known).map(|()| parsed)
     }
 
@@ -72,8 +90,8 @@ impl JobOptions {
         for key in self.written.0.keys() {
             match &**key {
                 "on_late" | "state_ttl" if flow.properties.remembers_keys => {}
-                "delay" if flow.properties.aggregates_table => {}
-                "tombstones" if flow.properties.aggregates_table => {
+                "delay" if !flow.properties.table_scans.is_empty() => {}
+                "tombstones" if !flow.properties.table_scans.is_empty() => {
                     bail!("a tombstone deletes a row of a table; omit the tombstones option")
                 }
                 "delay" | "idle_timeout" | "on_idle" | "on_late" | "max_clock_skew"
@@ -83,7 +101,9 @@ impl JobOptions {
                         "{key} is for windows with GROUP BY window_start, joins of two streams, ordered deduplication and lag"
                     )
                 }
-                "state_ttl" => bail!("state_ttl is for DISTINCT, deduplication and lag"),
+                "state_ttl" => {
+                    bail!("state_ttl is for DISTINCT, deduplication, lag and moving aggregates of a stream")
+                }
                 "tombstones" if flow.settings.tombstones != self.flow.tombstones => {
                     bail!("a job that combines records cannot keep tombstones; choose skip or row")
                 }

@@ -55,8 +55,10 @@ pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
             };
         // A job whose topic is gone or forbidden is still listed.
         let (lag, counts) = progress(&catalog.kafka, &name, &job).await.ok().flatten().unzip();
-        let warnings: BTreeSet<&str> =
+        let mut warnings: BTreeSet<&str> =
             statuses.iter().flat_map(|(_, it)| &it.warnings).map(String::as_str).collect();
+        warnings
+            .extend(statuses.iter().any(|(_, it)| it.is_lagging).then_some("it is more than max_lag behind"));
         rows.push(json!([
             name,
             state,
@@ -73,18 +75,20 @@ pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
 
 /// The offsets that a job has yet to read, and its counts.
 async fn progress(kafka: &Kafka, name: &str, job: &Job) -> Result<Option<(i64, Counts)>> {
-    // A table has offsets only if it is aggregated, and then the job reads no stream.
-    let has_stream = job.tables.values().any(|it| it.keeps == Keeps::Stream);
-    let inputs: BTreeSet<_> = job
-        .tables
-        .values()
-        .filter(|it| it.keeps == Keeps::Stream || !has_stream)
-        .map(|it| &it.topic)
-        .collect();
     let committed = kafka
         .committed(&resources::group(name))
         .await
         .or_else(|error| if error.is_missing() { Ok(Default::default()) } else { Err(error) })?;
+    // A table that is joined with a stream has no offsets.
+    let has_stream = job.tables.values().any(|it| it.keeps == Keeps::Stream);
+    let inputs: BTreeSet<_> = job
+        .tables
+        .values()
+        .filter(|it| {
+            it.keeps == Keeps::Stream || !has_stream || committed.contains_key(&(it.topic.clone(), 0))
+        })
+        .map(|it| &it.topic)
+        .collect();
     let (mut lag, mut sum) = (0, Counts::default());
     for &input in &inputs {
         for (partition, span) in topic::extent(kafka, input).await? {

@@ -40,6 +40,7 @@ pub(crate) async fn run(
         plan = status_cell.during("its znode and its topics to be read", load(name, &connections, registry)) => plan?,
         () = &mut stop => return Ok(ExitCode::SUCCESS),
     };
+    status_cell.lag_after(crate::flow::now_ms() + plan.options.max_lag_ms);
     let mut membership = Membership::new(&kafka, name, worker);
     tokio::select! {
         () = run_generations(&kafka, &plan, &mut membership, &status_cell) => {}
@@ -72,11 +73,8 @@ async fn load(name: &str, connections: &ClusterConnections, registry: Registry) 
         (catalog::session(connections).await?, child_of(tree::JOBS, &tree::name(name)?));
     let guarded =
         if connections.kafka.is_secured() { check_closed(&mut session, &path).await } else { Ok(()) };
-    let mut catalog = Catalog {
-        kafka: connections.kafka.with_own_connections(CLIENT_ID),
-        tree: Tree::Session(session),
-        registry,
-    };
+    let mut catalog =
+        Catalog::new(connections.kafka.with_own_connections(CLIENT_ID), Tree::Session(session), registry);
     let planning = async {
         guarded?;
         let znode = catalog.tree.get(&path).await?.context("its znode was deleted")?;

@@ -1,6 +1,7 @@
 //! A job's status on one worker, including what it waits for. Its runner prints it, and the worker stores it in a znode.
 //!
 //! Invariant: a status always has a reason. A failure is reported until the job makes progress.
+use super::lag::Deadline;
 use base::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -30,11 +31,23 @@ pub(super) struct Status {
     pub(super) waits_for: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) warnings: Vec<String>,
+    /// Whether it is more than `max_lag` behind. Nodes report that as a problem.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_lagging: bool,
+    /// The Unix time in seconds after which it lags. The worker turns this into `is_lagging`, so that it also notices a frozen runner.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) lags_after: Option<i64>,
 }
 
 impl Status {
     pub(super) fn new(state: State, waits_for: impl Into<String>) -> Status {
-        Status { state, waits_for: waits_for.into(), warnings: rows::warnings::all() }
+        Status {
+            state,
+            waits_for: waits_for.into(),
+            warnings: rows::warnings::all(),
+            is_lagging: false,
+            lags_after: None,
+        }
     }
 }
 
@@ -51,7 +64,14 @@ impl StatusCell {
     }
 
     pub(super) fn set_state(&self, state: State, waits_for: impl Into<String>) {
-        *self.0.lock() = (Status::new(state, waits_for), None);
+        let mut own = self.0.lock();
+        let lags_after = own.0.lags_after.filter(|_| state != State::Standby);
+        *own = (Status { lags_after, ..Status::new(state, waits_for) }, None);
+    }
+
+    /// Sets the wall-clock time after which the job lags unless it makes progress.
+    pub(super) fn lag_after(&self, ms: i64) {
+        self.0.lock().0.lags_after = Some(ms / 1000);
     }
 
     /// Runs a step. If it takes long, it is reported as what the job waits for.
@@ -64,8 +84,8 @@ impl StatusCell {
 
     pub(super) fn status(&self) -> Status {
         match &*self.0.lock() {
-            (_, Some((what, since))) if since.elapsed() >= REPORT_THRESHOLD => {
-                Status::new(State::Waiting, what)
+            (status, Some((what, since))) if since.elapsed() >= REPORT_THRESHOLD => {
+                Status { lags_after: status.lags_after, ..Status::new(State::Waiting, what) }
             }
             (status, _) => status.clone(),
         }
@@ -87,6 +107,8 @@ pub(super) struct OffsetMetadata {
     /// Each scan with the newest event time that it has read in the partition.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) times: Vec<(usize, i64)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) tombstones: Option<Deadline>,
 }
 
 impl OffsetMetadata {

@@ -3,18 +3,22 @@
 //! Invariants: the state is read only after the offsets are stable, and up to the log end, so both belong to the same commit. A
 //! job that has lost its offsets doesn't start over automatically.
 use super::job::Plan;
+use super::lag::Lag;
 use super::membership::Share;
 use super::resources;
 use super::status::{Counts, OffsetMetadata, State, StatusCell};
 use super::transaction::{Load, Offsets, Producer, stable_offsets};
+use crate::compaction::TombstoneRetention;
 use crate::flow::feed::{Feed, Partition};
-use crate::flow::{Flow, Output, Rejected, SKIP_ADVICE, now_ms};
+use crate::flow::{Flow, Output, Rejected, SKIP_ADVICE, Tombstones, now_ms};
+use crate::table::Keeps;
 use crate::topic;
 use anyhow::{Context as _, Result, anyhow, bail};
 use client::kafka::{Committed, Isolation, Kafka, OffsetSpec, partition_of};
 use kafka_wire::ErrorCode;
 use log::{Batch, RecordHeader};
 use rows::{Latest, Outbox};
+use schemas::SchemaId;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 
@@ -77,6 +81,8 @@ struct Work<'a> {
     producer: Producer,
     flow: Flow,
     feed: Feed,
+    lag: Lag,
+    schema_id: Option<SchemaId>,
     counts: BTreeMap<Partition, Counts>,
     committed: BTreeMap<Partition, i64>,
     output: Destination,
@@ -98,6 +104,7 @@ pub(super) async fn run(
         status_cell.set_state(State::Standby, "another worker to fail");
         return std::future::pending().await;
     }
+    status_cell.lag_after(now_ms() + plan.options.max_lag_ms);
     let mut work = Work::begin(kafka, plan, share, status_cell, producer).await?;
     loop {
         work.round().await?;
@@ -151,15 +158,23 @@ impl<'a> Work<'a> {
             bail!("the state in {} is missing; DROP and recreate the job", state.0);
         }
         let committed = offsets.iter().map(|(partition, it)| (*partition, it.offset)).collect();
+        let forwards_tombstones = plan.preserves_keys && flow.settings.tombstones == Tombstones::Keep;
+        let mut lag = Lag::new(flow.inputs.iter().map(|it| {
+            let needs_tombstones = it.keeps == Keeps::Table || forwards_tombstones;
+            (it.topic.clone(), needs_tombstones.then(|| TombstoneRetention::new(it.keeps)))
+        }));
         let mut counts = BTreeMap::new();
         for (partition, offset) in &offsets {
             let metadata = OffsetMetadata::read(&offset.metadata);
             flow.restore_event_times(*partition, &metadata.times);
+            lag.restore(*partition, metadata.tombstones);
             counts.insert(*partition, metadata.counts);
         }
         let mut feed = Feed::new(kafka);
         starts.iter().for_each(|(name, positions, count)| feed.add(name, positions, *count));
         Ok(Work {
+            schema_id: status_cell.during("the schema registry", plan.register_schema()).await?,
+            lag,
             output: Destination::open(kafka, plan.output.topic.clone()).await?,
             errors: Destination::open_optional(kafka, resources::errors_topic(plan)).await?,
             late: Destination::open_optional(kafka, resources::late_topic(plan)).await?,
@@ -185,7 +200,9 @@ impl<'a> Work<'a> {
         status_cell
             .during("its tables to be loaded", self.flow.refresh_tables(self.kafka, !arrived.is_empty()))
             .await?;
+        self.lag.refresh(self.kafka).await;
         for (input, fetched) in &arrived {
+            self.lag.check(self.kafka, *input, fetched).await?;
             let mut output = self.flow.take(*input, fetched, &mut self.feed).await?;
             let halt = output.halt.take();
             self.put(output, (*input, fetched.partition), &fetched.batches)?;
@@ -196,7 +213,9 @@ impl<'a> Work<'a> {
                 bail!("{reason}; {SKIP_ADVICE}");
             }
         }
+        self.lag.advance(&self.feed);
         self.commit().await?;
+        status_cell.lag_after(self.lag.read_at() + self.plan.options.max_lag_ms);
         if self.feed.is_at_end() {
             status_cell.set_state(
                 State::Running,
@@ -214,7 +233,9 @@ impl<'a> Work<'a> {
     fn put(&mut self, mut output: Output, (input, partition): Partition, batches: &[Batch]) -> Result<()> {
         let now = now_ms();
         for rows in std::mem::take(&mut output.rows) {
-            for (row, reason) in self.plan.sink.write(&rows, partition, now, &mut self.output.1)? {
+            for (row, reason) in
+                self.plan.sink.write(&rows, partition, now, self.schema_id, &mut self.output.1)?
+            {
                 output.fail(&rows.origins, rows.ids.value(row), reason, self.flow.settings.on_error)?;
             }
         }
@@ -248,7 +269,7 @@ impl<'a> Work<'a> {
                 load.entry((name.clone(), partition)).or_default().extend(batches);
             }
         }
-        if load.is_empty() && *self.feed.positions() == self.committed {
+        if load.is_empty() && *self.feed.positions() == self.committed && !self.lag.is_commit_due() {
             return Ok(());
         }
         let mut offsets = Offsets::new();
@@ -256,6 +277,7 @@ impl<'a> Work<'a> {
             let metadata = serde_json::to_string(&OffsetMetadata {
                 counts: self.counts.get(partition).copied().unwrap_or_default(),
                 times: self.flow.event_times(*partition),
+                tombstones: self.lag.commit(*partition),
             })?;
             let of_topic = offsets.entry(self.plan.inputs[partition.0].clone()).or_default();
             of_topic.insert(partition.1, Committed { offset: *offset, metadata });

@@ -199,7 +199,9 @@ impl Worker<'_> {
             self.tree.delete(&path(&job)).await?;
         }
         for (job, charge) in &self.charges {
-            let status = charge.status.lock().clone();
+            let mut status = charge.status.lock().clone();
+            status.is_lagging =
+                status.lags_after.take().is_some_and(|time| crate::flow::now_ms() / 1000 > time);
             let text = serde_json::to_string(&status)?;
             match published.insert(job.clone(), status.clone()) {
                 Some(former) if former == status => {}
@@ -267,11 +269,13 @@ fn listen(status_reader: PipeReader, status: &Mutex<Status>) {
         .is_ok_and(|count| count > 0)
     {
         let text = String::from_utf8_lossy(&line);
-        let reported = serde_json::from_str(&text)
+        let reported: Status = serde_json::from_str(&text)
             .unwrap_or_else(|_| Status::new(State::Failed, text.trim().trim_start_matches("zoolog: ")));
         let mut status = status.lock();
         // Merely starting a retry does not clear a failure.
-        if status.state != State::Failed || reported != Status::new(State::Waiting, "startup") {
+        if status.state != State::Failed
+            || (reported.state, &*reported.waits_for) != (State::Waiting, "startup")
+        {
             *status = reported;
         }
         line.clear();

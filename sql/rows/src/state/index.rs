@@ -102,13 +102,22 @@ impl Index {
         }
     }
 
+    /// Why a current record is invalid whose join key is unknown, if there is one.
+    pub fn fault_without_key(&self) -> Option<&str> {
+        let rows = self.rows.iter().take_while(|(id, _)| id.0.first() == Some(&Cell::Null));
+        rows.filter(|(id, _)| !self.superseded.contains(&id.1))
+            .find_map(|(_, row)| row.as_ref().err())
+            .map(String::as_str)
+    }
+
     /// Adds rows: the join keys, then the columns. With `fault`, a stream row that matches one of them fails for that reason.
     pub fn insert(&mut self, partition: i32, rows: &Rows, fault: Option<&str>) -> Result<(), ArrowError> {
         Cell::each_row(&rows.data, |row, cells| {
             let (key, cells) = cells.split_at(cells.len() - self.types.len());
-            let record = rows.origins.get(rows.ids.value(row)).key.filter(|_| !key.contains(&Cell::Null));
+            let has_null = key.contains(&Cell::Null);
+            let record = rows.origins.get(rows.ids.value(row)).key.filter(|_| !has_null || fault.is_some());
             if let Some(versions) = record.and_then(|it| self.records.get_mut(it)) {
-                let id = (Key::from(key), self.next_id);
+                let id = (if has_null { Key::from([Cell::Null]) } else { Key::from(key) }, self.next_id);
                 if versions.current().is_some_and(|(current, _)| current != partition) {
                     self.superseded.insert(id.1);
                 }
@@ -128,7 +137,10 @@ impl Index {
         let (mut indices, mut found) = (Vec::new(), Vec::new());
         Cell::each_row(keys, |index, key| {
             let key = Key::from(&*key);
-            let rows = self.rows.range((key.clone(), 0)..).take_while(|(id, _)| id.0 == key);
+            let rows = self
+                .rows
+                .range((key.clone(), 0)..)
+                .take_while(|(id, _)| id.0 == key && !key.contains(&Cell::Null));
             for (_, row) in rows.filter(|(id, _)| !self.superseded.contains(&id.1)) {
                 indices.push(index as u32);
                 found.push(row.as_ref());

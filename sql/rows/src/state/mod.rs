@@ -4,28 +4,36 @@
 //! Invariant: restoring all changelog records so far gives the same state.
 mod aggregate;
 mod cell;
+mod changes;
 mod groups;
 mod index;
 mod join;
 mod lag;
+mod moving;
 mod rank;
 mod reorder;
 mod retraction;
 mod sessions;
 mod store;
 mod table_groups;
+mod table_join;
+mod table_union;
 
 pub use aggregate::{Function, Order};
 pub use cell::is_storable;
+pub use changes::{Change, Updated};
 pub use groups::Groups;
 pub use index::{Index, Matches};
 pub use join::{JoinBuffer, JoinSide};
 pub use lag::{Lag, LagCall};
+pub use moving::{Frames, Moving, TableMoving};
 pub use rank::{Deduplicate, TopN};
 pub use reorder::{Reorder, sort_times};
 pub use sessions::Sessions;
 pub use store::{Changelog, Pending};
 pub use table_groups::TableGroups;
+pub use table_join::{Condition, TableJoin};
+pub use table_union::TableUnion;
 
 use crate::{Objects, Origin, Origins, Rows, json, nameless, variant};
 use arrow::array::ArrayRef;
