@@ -106,5 +106,15 @@
         </dependency>
       </dependencies>
     </profile>
+    <profile>
+      <id>pgjdbc-42.7.15</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.postgresql</groupId>
+          <artifactId>postgresql</artifactId>
+          <version>42.7.15</version>
+        </dependency>
+      </dependencies>
+    </profile>
   </profiles>
 </project>

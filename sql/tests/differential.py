@@ -92,9 +92,9 @@ class Comparison:
         assert (status["bad"], status["late"]) == (0, 0)
         assert_same(self.sql.latest(name) if case.kind == "TABLE" else self.sql.values(name), expected, "the job")
         if case.kind in TIMED:
-            # Deduplication and lag remember their keys for `state_ttl`.
+            # Deduplication, lag and moving aggregates remember their keys for `state_ttl`.
             identity = self.sql.state(name)[b"job"]
-            remembering = tuple(re.findall(rb"(\d+:) (?:first|lag) ", identity))
+            remembering = tuple(re.findall(rb"(\d+:) (?:first|lag|moving) ", identity))
             assert {it for it in self.sql.state(name) if not it.startswith(remembering)} == {b"job", b"clock"}
 
     def close(self) -> None:

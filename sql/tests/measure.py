@@ -5,14 +5,16 @@ import random
 import resource
 import signal
 import statistics
+import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
+import psycopg
 from kazoo.client import KazooClient
-from querying import EAGER, SEED, SMALL, TIMEOUT, Record, User, child, installed
+from querying import EAGER, POSTGRESQL, SEED, SMALL, TIMEOUT, Record, User, child, installed, postgresql_port
 
 from harness import host
 from harness.node import Node
@@ -23,6 +25,7 @@ BIDS = 2_000_000
 PARTITIONS = 4
 BEGIN = 1_700_000_000_000
 RUNS = 3
+LOOKUPS = 20_000
 RESULTS = ROOT / "bench" / "results" / "sql.md"
 METHOD = f"""# SQL benchmarks
 
@@ -117,8 +120,7 @@ def first_rows(sql: User, topic: str, label: str) -> Iterator[Figure]:
 def job_seconds(node: Node, name: str) -> float:
     """The CPU time of a job's process."""
     worker = child(node.process.pid if node.process else None, "--attached")
-    fields = Path(f"/proc/{child(worker, f'--job={name}')}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    return process_seconds(child(worker, f"--job={name}"))
 
 
 def stateful(sql: User, node: Node, topic: str) -> Iterator[Figure]:
@@ -196,10 +198,61 @@ def latencies(sql: User, node: Node, topic: str) -> Iterator[Figure]:
         yield f"{name} during a scan", ", ".join(parts), "+10%"
 
 
+def process_seconds(pid: int | None) -> float:
+    """The CPU time of a running process."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def lookups(sql: User, node: Node, keys: int) -> Iterator[Figure]:
+    """One connection looks up random keys of a job's table, one at a time."""
+    topic, dice = sql.topic(Record({"k": key, "n": key}) for key in range(keys)), random.Random(SEED)
+    sql(f"CREATE TABLE totals AS SELECT k, sum(n) AS total FROM {topic} GROUP BY k")
+    sql.caught_up("totals")
+    sql("PAUSE totals")
+    with psycopg.connect(host="127.0.0.1", port=postgresql_port(node), user="me", autocommit=True) as db:
+
+        def look_up() -> float:
+            key, begun = dice.randrange(keys), time.perf_counter()
+            assert db.execute("SELECT total FROM totals WHERE k = %s", [key]).fetchall() == [(key,)]
+            return time.perf_counter() - begun
+
+        yield f"first lookup in {keys:,} keys, which loads the table", f"{look_up():.1f} s", ""
+        listener = child(node.process.pid if node.process else None, "--listen=127.0.0.1:0")
+        before, took = process_seconds(listener), [look_up() for _ in range(LOOKUPS)]
+        rate = LOOKUPS / (process_seconds(listener) - before)
+    yield f"lookups in {keys:,} keys per CPU-second of the listener", f"{round(rate, -2):,.0f}", "10,000"
+    yield f"lookup in {keys:,} keys: median with psycopg", f"{1000 * statistics.median(took):.2f} ms", "1 ms"
+    sql("DROP TABLE totals DELETE TOPIC")
+
+
+def interfaces(sql: User, node: Node, topic: str, count: int) -> Iterator[Figure]:
+    """The time to fetch some bids, and ten times as many, through each interface."""
+    url = f"postgresql://me@127.0.0.1:{postgresql_port(node)}/zoolog"
+
+    def with_psycopg(query: str) -> None:
+        with psycopg.connect(url, autocommit=True) as db:
+            db.execute(query).fetchall()
+
+    def with_flag(output: str) -> Callable[[str], object]:
+        return lambda query: sql.run("sql", "-o", output, "--max-rows", 0, "--max-seconds", 0, query).check_returncode()
+
+    clients: dict[str, Callable[[str], object]] = {f"-o {it}": with_flag(it) for it in ["json", "csv", "parquet"]}
+    clients["psql"] = lambda query: subprocess.run(["psql", "-XAt", url, "-c", query], stdout=subprocess.DEVNULL, check=True)
+    clients["psycopg"] = with_psycopg
+    for name, fetch in clients.items():
+        took = []
+        for rows in [count, 10 * count]:
+            begun = time.perf_counter()
+            fetch(f"{NEXMARK['q0'].format(topic)} LIMIT {rows}")
+            took.append(f"{time.perf_counter() - begun:.2f} s")
+        yield f"{name}: {count:,} and {10 * count:,} rows", " and ".join(took), ""
+
+
 def figures() -> Iterator[Figure]:
     """Runs all measurements."""
     os.environ.update(EAGER)
-    with installed() as program, Node(SMALL, binary=program) as node:
+    with installed() as program, Node(SMALL | POSTGRESQL, binary=program) as node:
         sql = User(program, node.kafka, node.zk)
         # Batches as large as those of Java's producer.
         topic = sql.topic(bids(), PARTITIONS, batch_size=16384)
@@ -214,6 +267,9 @@ def figures() -> Iterator[Figure]:
         yield from nexmark(sql, node, topic)
         yield from stateful(sql, node, topic)
         yield from latencies(sql, node, topic)
+        yield from interfaces(sql, node, topic, BIDS // 20)
+        for keys in [100_000, 1_000_000]:
+            yield from lookups(sql, node, keys)
 
 
 def main() -> None:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import uuid
@@ -16,6 +17,7 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness.command import environment
+from harness.node import Node
 from harness.paths import ROOT, TOOLS, server_binary
 from harness.waiting import wait_until
 
@@ -26,6 +28,8 @@ EAGER = {"ZOOLOG_SQL_NICE": "0"}
 # Few partitions of the coordinators' topics are quicker to create.
 SMALL = {"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
 HTTP = {"admin.enableServer": None, "admin.serverPort": "0", "admin.serverAddress": "127.0.0.1"}
+
+POSTGRESQL = {"sql.listener": "127.0.0.1:0"}
 
 Row = dict[str, Any]
 
@@ -65,6 +69,11 @@ def children(pid: int) -> dict[int, list[str]]:
 def child(pid: int | None, argument: str) -> int | None:
     """The process with this argument that a process has started."""
     return next((found for found, arguments in children(pid).items() if argument in arguments), None) if pid else None
+
+
+def postgresql_port(node: Node) -> int:
+    """The port of a node's `sql.listener`, once it is open."""
+    return int(wait_until(lambda: re.findall(r"postgresql listening on \S+:(\d+)", node.said()), TIMEOUT)[-1])
 
 
 @dataclass(frozen=True)

@@ -254,10 +254,11 @@ def test_the_console_has_an_editor(sql, node):
     assert not troubles
 
 
-def test_every_command_in_the_manual_works_as_documented(program):
+@pytest.mark.parametrize("pages", [("sql", "sql-jobs"), ("sql-postgresql",)], ids="+".join)
+def test_every_command_in_the_manual_works_as_documented(program, pages):
     # The page uses the default ports, so it runs in a private network where they are free.
     done = subprocess.run(
-        ["unshare", "--map-root-user", "--net", sys.executable, "-m", "manual", "docs/using/sql.md", "docs/using/sql-jobs.md"],
+        ["unshare", "--map-root-user", "--net", sys.executable, "-m", "manual", *(f"docs/using/{it}.md" for it in pages)],
         cwd=ROOT / "compat",
         env=os.environ | {"ZOOLOG_BIN": str(program)},
         stdin=subprocess.DEVNULL,

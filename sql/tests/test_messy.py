@@ -67,6 +67,13 @@ CASES = {
         "QUALIFY row_number() OVER (PARTITION BY window_end ORDER BY n DESC, k) <= 2",
     ),
     "outer": Case("JOINED", f"SELECT a.id AS one, b.id AS other, b.lines FROM {{t}} a FULL JOIN {{t}} b ON {PAIRS}"),
+    "union": Case("STREAM", "SELECT id, k FROM {t} WHERE id % 2 = 0 UNION ALL SELECT -id, 'other' FROM {t} WHERE id % 3 = 0"),
+    "union_in_windows": Case(
+        "FINAL",
+        "WITH u AS (SELECT ts, id FROM {t} WHERE id % 2 = 0 UNION ALL SELECT ts, 1 FROM {t}) "
+        "SELECT window_start, sum(id) AS s FROM TUMBLE(u, ts, INTERVAL '5 seconds') GROUP BY 1",
+    ),
+    "not_exists": Case("JOINED", f"SELECT a.id FROM {{t}} a WHERE NOT EXISTS (SELECT 1 FROM {{t}} b WHERE {PAIRS})"),
     "cascade": Case(
         "FINAL",
         f"WITH p AS (SELECT a.ts, b.id FROM {{t}} a LEFT JOIN {{t}} b ON {PAIRS}) "

@@ -1,7 +1,6 @@
-"""21 of Nexmark's 23 queries run as jobs and agree with DuckDB.
+"""All 23 of Nexmark's queries run as jobs and agree with DuckDB.
 
-q4 and q6 aggregate an updating result, which jobs do not support. q3 and q20 get a time bound, q10 writes to a topic instead of
-files, and q12 uses the record timestamp instead of processing time.
+q3 and q20 get a time bound, q10 writes to a topic instead of files, and q12 uses the record timestamp instead of processing time.
 """
 
 import contextlib
@@ -21,6 +20,7 @@ COLUMNS = {
     "side": "id BIGINT, label TEXT",
 }
 NEAR = "BETWEEN a.dateTime - INTERVAL '1 minute' AND a.dateTime + INTERVAL '1 minute'"
+OFFERS = "FROM {auction} a, {bid} b WHERE a.id = b.auction AND b.dateTime BETWEEN a.dateTime AND a.expires"
 TEN = "dateTime, INTERVAL '10 seconds')"
 RANKS = ["true", "price < 10000", "price >= 10000 AND price < 1000000", "price >= 1000000"]
 COUNTS = ", ".join(
@@ -35,6 +35,17 @@ CASES = {name: Case("STREAM", query.format("{bid}")) for name, query in NEXMARK.
         "JOINED",
         f"SELECT p.name, p.city, p.state, a.id FROM {{auction}} a JOIN {{person}} p ON a.seller = p.id AND p.dateTime {NEAR} "
         "WHERE a.category = 10 AND p.state IN ('OR', 'ID', 'CA')",
+    ),
+    "q4": Case(
+        "TABLE",
+        f"SELECT category, avg(final) AS mean FROM (SELECT max(b.price) AS final, a.category {OFFERS} GROUP BY a.id, a.category) "
+        "GROUP BY category",
+    ),
+    "q6": Case(
+        "TABLE",
+        "SELECT seller, avg(price) OVER (PARTITION BY seller ORDER BY dateTime ROWS 10 PRECEDING) AS mean "
+        f"FROM (SELECT a.seller, b.price, b.dateTime {OFFERS} "
+        "QUALIFY row_number() OVER (PARTITION BY a.id, a.seller ORDER BY b.price DESC, b.dateTime) <= 1)",
     ),
     "q5": Case(
         "FINAL",

@@ -1,4 +1,4 @@
-"""Deduplication and `lag` see the rows of all partitions in their sort order."""
+"""Deduplication, `lag` and moving aggregates see the rows of all partitions in their sort order."""
 
 import contextlib
 import random
@@ -56,6 +56,16 @@ CASES = {
     "lag_of_windows": Case(
         "FINAL",
         "SELECT window_start, k, n - lag(n) OVER (PARTITION BY k ORDER BY window_start) AS growth FROM "
+        "(SELECT window_start, k, count(*) AS n FROM TUMBLE({t}, ts, INTERVAL '5 seconds') GROUP BY 1, 2) w",
+    ),
+    "moving": Case(
+        "HELD",
+        "SELECT id, avg(v) OVER w AS mean, count(v) OVER w AS n, max(v) OVER (PARTITION BY k ORDER BY ts ROWS 2 PRECEDING) AS hi "
+        "FROM {t} WINDOW w AS (PARTITION BY k ORDER BY ts ROWS BETWEEN 9 PRECEDING AND CURRENT ROW)",
+    ),
+    "moving_over_windows": Case(
+        "FINAL",
+        "SELECT window_start, k, sum(n) OVER (PARTITION BY k ORDER BY window_start ROWS 2 PRECEDING) AS recent FROM "
         "(SELECT window_start, k, count(*) AS n FROM TUMBLE({t}, ts, INTERVAL '5 seconds') GROUP BY 1, 2) w",
     ),
 }

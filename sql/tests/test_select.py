@@ -145,7 +145,7 @@ def test_a_continuous_query_emits_new_records(sql, ends):
         ("SELECT 1; SELECT 2", "one statement"),
         ("SELECT 1 / (id - id) FROM {}", "Divide by zero"),
         ("COPY (SELECT 1) TO 'rows.csv'", "expected SELECT"),
-        ("CREATE EXTERNAL TABLE t STORED AS CSV LOCATION 'rows.csv'", "expected STREAM or TABLE"),
+        ("CREATE EXTERNAL TABLE t STORED AS CSV LOCATION 'rows.csv'", "expected STREAM, TABLE or VIEW"),
         ("SELECT * FROM './rows.csv'", "invalid name"),
         ("SELECT 1 AS a INTO t", "DDL not supported"),
         ("SELECT * FROM TUMBLE({}, _timestamp, INTERVAL '1 month')", "invalid interval"),

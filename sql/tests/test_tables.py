@@ -76,7 +76,6 @@ def test_aggregates_over_a_table_match_the_query_and_duckdb_after_kills(jobs, no
 def test_two_jobs_compute_an_aggregate_of_an_aggregate(jobs):
     topic, inner, outer = jobs.topic([Record({"k": k}) for k in "abb"]), fresh(), fresh()
     counts = f"SELECT k, count(*) AS n FROM {topic} GROUP BY k"
-    assert "with CREATE TABLE" in jobs.refused(f"CREATE TABLE {outer} AS SELECT n, count(*) FROM ({counts}) GROUP BY n")
     jobs(f"CREATE TABLE {inner} AS {counts}")
     jobs(f"CREATE TABLE {outer} AS SELECT n, count(*) AS keys FROM {inner} GROUP BY n")
     wait_until(lambda: len(jobs.latest(outer)) == 2, TIMEOUT, every=0.3)
@@ -89,7 +88,7 @@ def test_an_invalid_update_stops_the_job_or_removes_its_row(jobs):
     jobs(f"CREATE TABLE {topic}")
     query = f"SELECT sum(n) AS s FROM {topic}"
     assert "omit the tombstones option" in jobs.refused(f"CREATE TABLE {name} WITH (tombstones = 'skip') AS {query}")
-    assert "two tables" in jobs.refused(f"CREATE STREAM {name} AS SELECT a.n FROM {topic} a JOIN {topic} b ON a.n = b.n")
+    assert "CREATE TABLE" in jobs.refused(f"CREATE STREAM {name} AS SELECT a.n FROM {topic} a JOIN {topic} b ON a.n = b.n")
     jobs(f"CREATE TABLE {name} AS {query}")
     jobs.write(topic, [Record({"n": "x"}, "a")])
     jobs.until(name, state="failed", lag=1)

@@ -53,6 +53,7 @@ const KERBEROS: Tool = Tool {
     packages: &["krb5-kdc", "krb5-admin-server", "krb5-user", "libkrb5-dev", "libclang-dev"],
 };
 const PROMETHEUS: Tool = Tool { probe: "command -v prometheus", packages: &["prometheus"] };
+const PSQL: Tool = Tool { probe: "psql --version", packages: &["postgresql-client"] };
 const NGINX: Tool = Tool { probe: "command -v nginx", packages: &["nginx"] };
 
 /// The packages of the tools that are not usable.
@@ -106,7 +107,7 @@ pub(crate) fn for_suites(root: &Path, dirs: &[&str], extent: Extent) -> Result<(
             "packages" if extent == Extent::Whole => vec![DPKG, UNSHARE, PACKAGING, CONTAINERS, IPROUTE],
             "packages" => vec![DPKG, UNSHARE],
             "service" => server(root, PROMETHEUS).into_iter().collect(),
-            "sql" => vec![CHROMIUM, DPKG],
+            "sql" => [CHROMIUM, DPKG, PSQL, UNSHARE].into_iter().chain(server(root, PROMETHEUS)).collect(),
             _ => Vec::new(),
         });
     }

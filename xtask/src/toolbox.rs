@@ -22,8 +22,8 @@ pub(crate) fn target(root: &Path) -> PathBuf {
 }
 
 /// The jar sets that the suites use. Each is a profile of compat/apache/pom.xml and a subdirectory of `jars/`.
-pub(crate) const JAR_SETS: [&str; 5] =
-    ["zookeeper-3.9.5", "curator-5.9.0", "kafka-4.3.1", "kafka-3.9.1", "streams-4.3.1"];
+pub(crate) const JAR_SETS: [&str; 6] =
+    ["zookeeper-3.9.5", "curator-5.9.0", "kafka-4.3.1", "kafka-3.9.1", "streams-4.3.1", "pgjdbc-42.7.15"];
 
 /// Installs the Python packages and the jars that the suites in `dirs` need.
 pub(crate) fn install_for_suites(root: &Path, dirs: &[&str]) -> Result<()> {

@@ -53,6 +53,20 @@ impl Rewriter {
 impl VisitorMut for Rewriter {
     type Break = ();
 
+    /// DataFusion has only the LIMIT spelling of `FETCH FIRST n ROWS ONLY`.
+    fn pre_visit_query(&mut self, query: &mut ast::Query) -> ControlFlow<()> {
+        if query.fetch.as_ref().is_some_and(|it| !it.percent && !it.with_ties) {
+            let unlimited = ast::LimitClause::LimitOffset { limit: None, offset: None, limit_by: Vec::new() };
+            if let ast::LimitClause::LimitOffset { limit: limit @ None, .. } =
+                query.limit_clause.get_or_insert(unlimited)
+            {
+                let count = query.fetch.take().and_then(|it| it.quantity);
+                *limit = Some(count.unwrap_or_else(|| Expr::value(Value::Number("1".to_owned(), false))));
+            }
+        }
+        ControlFlow::Continue(())
+    }
+
     fn post_visit_expr(&mut self, expr: &mut Expr) -> ControlFlow<()> {
         match expr {
             Expr::Value(it) => {

@@ -101,7 +101,12 @@ impl Failure {
                 "42703"
             }
             (_, Some(DataFusionError::Execution(_) | DataFusionError::ArrowError(..))) => "22000",
-            _ if error.is::<ParserError>() || error.is::<TokenizerError>() => "42601",
+            _ if error.is::<ParserError>()
+                || error.is::<TokenizerError>()
+                || text.starts_with("expected ") =>
+            {
+                "42601"
+            }
             _ => "42000",
         };
         Failure::new(code, &text)

@@ -66,12 +66,42 @@ fn tokens(text: &str, dialect: &dyn Dialect) -> Result<Vec<TokenWithSpan>> {
     Ok(tokens)
 }
 
+/// An interval in which `H:MM:SS` is spelled out with units.
+fn interval_with_units(text: &str) -> String {
+    let parts = text.split_whitespace().map(|part| {
+        let (sign, digits) = part.strip_prefix('-').map_or(("", part), |rest| ("-", rest));
+        match digits.trim_start_matches('+').split(':').collect::<Vec<_>>()[..] {
+            [hours, minutes] => format!("{sign}{hours} hours {sign}{minutes} minutes"),
+            [hours, minutes, seconds] => {
+                format!("{sign}{hours} hours {sign}{minutes} minutes {sign}{seconds} seconds")
+            }
+            _ => part.to_owned(),
+        }
+    });
+    parts.collect::<Vec<_>>().join(" ")
+}
+
+/// If the tokens end with a cast of a string whose syntax only PostgreSQL has, rewrites the string.
+fn translate_constant(tokens: &mut [TokenWithSpan]) {
+    let [.., constant, cast, to] = tokens else { return };
+    let Token::SingleQuotedString(text) = &constant.token else { return };
+    if cast.token != Token::DoubleColon && !is_word(&cast.token, "AS") {
+        return;
+    }
+    if is_word(&to.token, "INTERVAL") {
+        constant.token = Token::SingleQuotedString(interval_with_units(text));
+    } else if let Some(digits) = text.strip_prefix("\\x").filter(|_| is_word(&to.token, "BYTEA")) {
+        constant.token = Token::HexStringLiteral(digits.to_owned());
+    }
+}
+
 /// The tokens of a statement with its parameters.
 pub(super) fn bind(sql: &str, literals: &[String], dialect: &dyn Dialect) -> Result<Vec<TokenWithSpan>> {
     let mut bound: Vec<TokenWithSpan> = Vec::new();
     for token in tokens(sql, dialect)? {
         let Token::Placeholder(name) = &token.token else {
             bound.push(token);
+            translate_constant(&mut bound);
             continue;
         };
         let index = name.strip_prefix('$').and_then(|it| it.parse::<usize>().ok()?.checked_sub(1));
@@ -89,7 +119,10 @@ pub(super) fn bind(sql: &str, literals: &[String], dialect: &dyn Dialect) -> Res
             let items = items.into_iter().map(|it| it.map_or(Value::Null, Value::Text));
             own = tokens(&literal(UNSPECIFIED, &Value::Array(items.collect()))?, dialect)?;
         }
-        bound.extend(own.into_iter().map(|it| TokenWithSpan::new(it.token, token.span)));
+        for it in own {
+            bound.push(TokenWithSpan::new(it.token, token.span));
+            translate_constant(&mut bound);
+        }
     }
     Ok(bound)
 }

@@ -78,9 +78,14 @@ pub(super) fn compare(one: &Value, other: &Value) -> Option<Ordering> {
 
 /// True if any is true, and otherwise NULL if any is NULL.
 fn any(truths: impl IntoIterator<Item = Option<bool>>) -> Option<bool> {
-    truths.into_iter().fold(Some(false), |so_far, it| {
-        if so_far == Some(true) || it == Some(true) { Some(true) } else { so_far.and(it) }
-    })
+    let mut result = Some(false);
+    for truth in truths {
+        if truth == Some(true) {
+            return truth;
+        }
+        result = result.and(truth);
+    }
+    result
 }
 
 fn contains(value: &Value, list: &[Value], negated: bool) -> Value {
@@ -114,13 +119,14 @@ pub(super) fn is_aggregate(expr: &Expr) -> bool {
 }
 
 /// The regular expression of a LIKE pattern.
-fn like(pattern: &str) -> String {
+fn like(pattern: &str, escape: Option<char>) -> String {
     let (mut expression, mut chars) = ("(?s)^".to_owned(), pattern.chars());
     while let Some(next) = chars.next() {
         expression += &match next {
+            _ if Some(next) == escape => regex::escape(&chars.next().unwrap_or(next).to_string()),
             '%' => ".*".to_owned(),
             '_' => ".".to_owned(),
-            '\\' => regex::escape(&chars.next().unwrap_or(next).to_string()),
+
             other => regex::escape(&other.to_string()),
         };
     }
@@ -222,6 +228,10 @@ impl Scope<'_> {
             "||" => Ok(left.string().zip(right.string()).map_or(Value::Null, |it| Value::Text(it.0 + &it.1))),
             "~" | "~*" | "!~" | "!~*" => {
                 self.matches(left, right.string(), name.ends_with('*'), name.starts_with('!'))
+            }
+            "~~" | "~~*" | "!~~" | "!~~*" => {
+                let pattern = right.string().map(|it| like(&it, Some('\\')));
+                self.matches(left, pattern, name.ends_with('*'), name.starts_with('!'))
             }
             _ => Err(unsupported(format!("the operator {name}"))),
         }
@@ -380,9 +390,11 @@ impl Scope<'_> {
                 ensure!(values.len() <= 1, "a subquery that is used as an expression has several rows");
                 values.pop().unwrap_or(Value::Null)
             }
-            Expr::Like { negated, expr: text, pattern, escape_char: None, .. }
-            | Expr::ILike { negated, expr: text, pattern, escape_char: None, .. } => {
-                let pattern = self.evaluate(pattern)?.string().map(|it| like(&it));
+            Expr::Like { negated, expr: text, pattern, escape_char, .. }
+            | Expr::ILike { negated, expr: text, pattern, escape_char, .. } => {
+                let escape = escape_char.as_ref().map_or(Ok("\\".into()), |it| self.evaluate(it))?;
+                let escape = escape.string().and_then(|it| it.chars().next());
+                let pattern = self.evaluate(pattern)?.string().map(|it| like(&it, escape));
                 self.matches(&self.evaluate(text)?, pattern, matches!(expr, Expr::ILike { .. }), *negated)?
             }
             Expr::Case { operand, conditions, else_result, .. } => {
