@@ -234,7 +234,7 @@ def test_a_job_that_takes_too_much_memory_harms_no_other(jobs, node):
     ("statement", "reason"),
     [
         ("STREAM j AS SELECT id FROM {0} ORDER BY id", "does not support ORDER BY; use Flink"),
-        ("STREAM j AS SELECT id FROM {0} EXCEPT SELECT amount FROM {0}", "two streams without a bound"),
+        ("STREAM j AS SELECT id FROM {0} EXCEPT SELECT amount FROM {0}", "INTERSECT, EXCEPT"),
         ("STREAM j AS SELECT id FROM {0} WHERE _timestamp > now()", "now(), which is not deterministic"),
         ("STREAM j AS SELECT id FROM {0} WHERE id IN (SELECT amount FROM {0})", "subquer"),
         ("STREAM j AS SELECT a.id FROM {0} a JOIN {0} b ON a.id = b.id", "two streams without a bound"),
