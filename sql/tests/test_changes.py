@@ -11,6 +11,7 @@ from test_failures import strike, worker_of
 
 from harness.waiting import wait_until
 
+LONG = [pytest.mark.long, pytest.mark.timeout(900)]
 COLUMNS = {"id": "BIGINT", "ref": "BIGINT", "city": "VARCHAR", "amount": "BIGINT"}
 PAIRS = "SELECT a.id AS a, a.amount AS x, b.id AS b, b.amount AS y FROM {a} a"
 # `a` and `b` are tables, and `s` is a stream.
@@ -56,7 +57,7 @@ def changes(dice, count, first):
 
 
 @pytest.mark.parametrize(
-    ("queries", "kills"), [(QUERIES, 1), pytest.param(QUERIES | MORE_QUERIES, 3, marks=pytest.mark.long)], ids=["few", "many"]
+    ("queries", "kills"), [(QUERIES, 1), pytest.param(QUERIES | MORE_QUERIES, 3, marks=LONG)], ids=["few", "many"]
 )
 def test_updating_results_match_the_query_and_duckdb_after_kills(jobs, node, queries, kills):
     dice, producer = random.Random(SEED), jobs.producer()
