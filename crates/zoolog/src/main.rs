@@ -196,6 +196,10 @@ async fn run_node(world: World, serve: &Serve, signals: &mut Signals) -> ExitCod
     }
     let is_open = sql::is_open(&settings);
     let file = startup_file::StartupFile::announce(&serve.apply, &settings, &world.problems);
+    let sql_listener = match sql::Listener::of(&settings) {
+        Ok(listener) => listener,
+        Err(reason) => return fail(&reason),
+    };
     let starting = async {
         let preloaded = serve.migration.run(&world, &mut settings).await?;
         // A node that is not stopped in order ends with the process, as in a crash. Dropping it would shut down runtimes that are in use.
@@ -232,7 +236,7 @@ async fn run_node(world: World, serve: &Serve, signals: &mut Signals) -> ExitCod
             tracing::debug!(%error, "cannot write to stdout");
         }
     };
-    let worker = sql::Supervisor::start(node.ensemble().config().node_id, is_open, &places);
+    let worker = sql::Supervisor::start(&node, is_open, sql_listener);
     serve_until_stopped(node, worker, ready, signals).await
 }
 
