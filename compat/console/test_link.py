@@ -21,7 +21,7 @@ class Linked:
         self.old("write", "orders", "a", "b", "c")
         self.healthy = snapshot(node)
         assert "zoolog_link_" not in get(node, "/metrics")[1]
-        self.new("link", "start", "--no-tree", "--from", source.kafka, "-y")
+        self.new("link", "start", "--foreign", "--from", source.kafka, "-y")
         self.wait_for('zoolog_link_partition_lag_records{topic="orders",partition="0"}', 0)
         self.new("status", "--wait")
 

@@ -18,7 +18,7 @@ def linked(cluster, *options, names=("orders",)):
     for name in names:
         topics.create(source.kafka, name, 1, 1)
         write(source, name, *range(10))
-    target.link("start", "--from", source.kafka, "--no-tree", *options)
+    target.link("start", "--from", source.kafka, "--foreign", *options)
     logs.wait_equal(source.kafka, target.kafka, "orders")
     return source, target
 
@@ -95,7 +95,7 @@ def test_a_wait_covers_a_topic_that_was_created_just_before_it(cluster, writes_b
 def test_a_wait_for_a_write_back_covers_the_records_above_the_high_watermark_of_a_new_leader(cluster):
     source, target = cluster(), cluster(count=3, settings={"auto.leader.rebalance.enable": "false"})
     topics.create(source.kafka, "orders", 1, 1)
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.link("status", "--wait")
     target.cli(*PROMOTE)
     topics.create(target.kafka, "late", 1, 3, min_insync_replicas=3)

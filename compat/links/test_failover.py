@@ -4,7 +4,7 @@ from collections import Counter
 from contextlib import closing
 
 import pytest
-from confluent_kafka import Consumer, KafkaException, TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 
 from harness import topics
 from links import logs
@@ -41,7 +41,7 @@ class Payer(Worker):
 
 
 @pytest.mark.parametrize(("kind", "count", "options"), [
-    pytest.param("zoolog", 3, [], id="zoolog"), pytest.param("zoolog", 1, ["--poll-offsets"], id="polled"),
+    pytest.param("zoolog", 3, [], id="zoolog"), pytest.param("zoolog", 1, ["--foreign", "--poll-offsets"], id="polled"),
     pytest.param("kafka-4.3.1", 3, [], id="kafka-4.3.1"), pytest.param("kafka-3.9.1", 3, [], id="kafka-3.9.1"),
 ])
 def test_the_source_is_killed_under_transactional_load(cluster, kind, count, options):
@@ -105,7 +105,7 @@ def test_groups_that_may_have_skipped_a_compacted_key_have_their_own_table(clust
     topics.create(source.kafka, "prices", 1, 1, cleanup_policy="compact")
     write(source, "prices", *"abc")
     commit(source, "billing", "prices", 2)
-    standby.link("start", "--from", source.kafka, "--no-tree", "--poll-offsets")
+    standby.link("start", "--from", source.kafka, "--foreign", "--poll-offsets")
     logs.wait_equal(source.kafka, standby.kafka, "prices")
     eventually(lambda: committed(standby, "billing", "prices"), 2)
     standby.link("pause")
@@ -119,30 +119,6 @@ def test_groups_that_may_have_skipped_a_compacted_key_have_their_own_table(clust
 
     assert rows("Groups that may have skipped a key") == [("billing", "prices", "2", "0", "compaction")]
     assert rows("Groups that may lack output") == [("billing", "prices", "2", "0", "unknown-output")]
-
-
-@pytest.mark.parametrize("count", [1, 3])
-def test_with_polled_offsets_a_promotion_fences_the_producers_of_a_former_source(cluster, count):
-    east, west = cluster(count=count), cluster()
-    topics.create(east.kafka, "orders", 1, count)
-
-    def transact(producer, value):
-        producer.begin_transaction()
-        producer.produce("orders", value, partition=0)
-        producer.commit_transaction(SECONDS)
-
-    replaced = transactions.producer(east.kafka, "payer")
-    transact(replaced, "east")
-    west.link("start", "--from", east.kafka, "--no-tree", "--poll-offsets")
-    logs.wait_equal(east.kafka, west.kafka, "orders")
-    west.link("failover", "--yes")
-    transact(transactions.producer(west.kafka, "payer"), "west")
-    east.link("start", "--from", west.kafka, "--no-tree", "--poll-offsets", "--failback", "--yes")
-    east.link("promote", "--quiet-period", "0s", "--pause-timeout", "60s", "--yes")
-    with pytest.raises(KafkaException):
-        transact(replaced, "stale")
-    transact(transactions.producer(east.kafka, "payer"), "promoted")
-    assert transactions.committed(east.kafka, "orders") == ["east", "west", "promoted"]
 
 
 @pytest.mark.parametrize("count", [1, 3])

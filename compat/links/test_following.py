@@ -111,7 +111,7 @@ def test_a_source_without_topic_ids_is_followed_with_polled_offsets(cluster, own
     standby = cluster()
     topics.create(old, "orders")
     write(source, "orders", *range(5))
-    standby.link("start", "--from", old, "--poll-offsets", "--no-tree")
+    standby.link("start", "--from", old, "--poll-offsets", "--foreign")
     logs.wait_equal(old, standby.kafka, "orders")
     for offset in (4, 2, 9):
         commit(source, "billing", "orders", offset)
@@ -201,7 +201,7 @@ def test_compacted_and_tiered_topics_follow(cluster, tmp_path_factory):
 @long
 def test_a_new_tiered_topic_is_written_back_to_a_source_without_a_bucket(cluster, tmp_path_factory):
     source, target = cluster(), cluster(settings=FileBucket(tmp_path_factory.mktemp("bucket")).settings)
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.link("promote", "--yes", "--quiet-period", "0s")
     topics.create(target.kafka, "tiered", remote_storage_enable="true")
     write(target, "tiered", "x")
@@ -213,7 +213,7 @@ def test_a_new_tiered_topic_is_written_back_to_a_source_without_a_bucket(cluster
 def test_a_paused_or_frozen_source_leaves_the_standby_working(cluster):
     source, standby = cluster(), cluster()
     topics.create(source.kafka, "orders")
-    standby.link("start", "--from", source.kafka, "--topics", "orders", "--no-tree", "--poll-offsets")
+    standby.link("start", "--from", source.kafka, "--topics", "orders", "--foreign", "--poll-offsets")
     standby.link("pause")
     write(source, "orders", "late")
     eventually(lambda: standby.status()["lag_ms"] > 2000, True)

@@ -41,7 +41,7 @@ def linked(cluster, *names):
     for name in names:
         topics.create(east.kafka, name)
         topics.produce(east.kafka, name, [("k", f"both-{it}") for it in range(10)], batch_num_messages=1)
-    west.link("start", "--from", east.kafka, "--no-tree")
+    west.link("start", "--from", east.kafka, "--foreign")
     logs.wait_equal(east.kafka, west.kafka, *names)
     return east, west
 
@@ -66,17 +66,6 @@ def test_a_round_trip_keeps_the_records_that_the_old_cluster_has_deleted(cluster
     west.link("start", "--from", east.kafka, "--no-tree", "--failback", "--yes")
     west.link("verify", "--full")
     assert [values(west, name) for name in names] == expected
-
-
-def test_a_promotion_names_the_deleted_records_that_the_delete_delay_has_kept(cluster):
-    east, west = linked(cluster, "trimmed", "whole")
-    delete_records(east, "trimmed", 4)
-    warnings = west.cli.json("link", *PROMOTE)["warnings"]
-    (warning,) = [it for it in warnings if "keeps records that the source has deleted" in it]
-    assert warning.endswith(": trimmed-0 before offset 4")
-    assert len(values(west, "trimmed")) == 10
-    west.cli("topic", "delete-records", "trimmed", "--before", "4", "--yes")
-    assert values(west, "trimmed") == values(east, "trimmed")
 
 
 def test_a_fail_back_delays_and_sets_aside_what_only_the_old_cluster_has(cluster):
@@ -114,7 +103,7 @@ def test_a_fail_back_sets_aside_an_unexpired_record_that_precedes_an_expired_one
 def test_a_deletion_waits_for_the_write_back_and_reaches_the_source_at_the_demotion(cluster, kind):
     source, target = cluster(kind), cluster()
     topics.create(source.kafka, "orders")
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.link(*PROMOTE)
     source.freeze(1)
     write(target, "orders", *range(10))
@@ -139,7 +128,7 @@ def test_a_demotion_stops_at_unexpired_records_that_the_source_lacks_and_warns_o
         for name in ("sized", "unordered"):
             producer.produce(name, value="v", partition=0, timestamp=now_ms - age_ms)
         assert producer.flush(SECONDS) == 0
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.link(*PROMOTE)
     delete_records(source, "sized", 2)
     delete_records(source, "unordered", 2)
@@ -164,7 +153,7 @@ def test_records_that_expire_soon_are_shown_by_a_verification_and_logged_by_a_de
         producer.produce("recent", value="old", partition=partition, timestamp=timestamp)
         producer.produce("recent", value="new", partition=partition)
     assert producer.flush(SECONDS) == 0
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.link(*PROMOTE)
     admin = AdminClient({"bootstrap.servers": source.kafka})
     results(admin.delete_records([TopicPartition("recent", it, 1) for it in partitions]))

@@ -38,7 +38,5 @@ def test_a_copy_stops_only_if_a_lost_marker_would_change_an_outcome(cluster, tmp
         standby.wait_status("the source has lost offsets 1 to 1, and with them the marker")
         assert transactions.committed(standby.kafka, "tiered") == []
         delete_records(source, "tiered", 2)
-        standby.wait_status("before they were copied")
-        standby.link("release", "tiered", "--yes")
     standby.link("status", "--wait")
     assert transactions.committed(standby.kafka, "tiered") == expected

@@ -29,7 +29,7 @@ def supported(kind, names):
 
 
 def link(source, target, *options):
-    target.link("start", "--from", source.kafka, "--no-tree", *options)
+    target.link("start", "--from", source.kafka, "--foreign", *options)
     target.link("forward")
 
 
@@ -64,7 +64,7 @@ def test_clients_move_are_promoted_and_go_back(cluster, owned, kind, count, name
     source, target = cluster(kind, count, GROUPS), cluster("zoolog", count, GROUPS)
     applications = owned(Applications(source.kafka, supported(kind, names)))
     applications.progress()
-    assert "continue through a promotion" in target.link("check", "--from", source.kafka, "--no-tree")
+    assert "continue through a promotion" in target.link("check", "--from", source.kafka, "--foreign")
     link(source, target)
     producer, member, *others = applications.names
     applications.move(target.kafka, *others)
@@ -117,7 +117,7 @@ def test_open_transactions_continue_without_write_back(cluster, owned, kind):
 @pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1", "kafka-3.9.1"])
 def test_with_polled_offsets_only_transactional_producers_restart(cluster, owned, kind):
     source, target, applications = moved(cluster, owned, kind, 1, LIBRDKAFKA, "--poll-offsets")
-    findings = cluster().link("check", "--from", source.kafka, "--no-tree", "--poll-offsets")
+    findings = cluster().link("check", "--from", source.kafka, "--foreign", "--poll-offsets")
     assert "must restart: librdkafka-pipeline" in " ".join(findings.split())
     promote(target)
     applications.restart_transactional(target.kafka)

@@ -21,7 +21,7 @@ PROMOTE = ("promote", "--quiet-period", "0s", "--pause-timeout", "60s", "--yes")
 
 
 def follow(standby, source, *options):
-    standby.link("start", "--from", source.kafka, "--no-tree", *options)
+    standby.link("start", "--from", source.kafka, "--foreign", *options)
 
 
 def partition(standby, topic):
@@ -196,29 +196,6 @@ def test_a_fail_back_replaces_diverging_records_that_were_uploaded(cluster, tmp_
     old.link(*PROMOTE, "--no-write-back")
     eventually(lambda: local_start() > 4, True)
     assert transactions.committed(old.kafka, "tiered") == ["common"] + ["new"] * 10
-
-
-def test_a_fail_back_keeps_the_records_that_were_written_back(cluster):
-    old, new, names = cluster(), cluster(), ("orders", "stamped")
-    topics.create(old.kafka, "orders")
-    topics.create(old.kafka, "stamped", message_timestamp_type="LogAppendTime")
-    write(old, "orders", "common")
-    follow(new, old)
-    new.link(*PROMOTE)
-    write(new, "stamped", "written back")
-    writer = transactions.producer(new.kafka, "writer")
-    transactions.begin(writer, "orders", "written back")
-    writer.commit_transaction(SECONDS)
-    eventually(lambda: [transactions.committed(old.kafka, it)[-1:] for it in names], [["written back"]] * 2)
-    new.link("finalize", "--yes")
-    # No record is written after the first fail-back, so the leader epochs still differ in the second one.
-    for standby, source in ((old, new), (new, old)):
-        follow(standby, source, "--failback", "--yes")
-        standby.link("status", "--wait")
-        assert [set_aside(standby, it) for it in names] == [b"", b""]
-        standby.link("verify", "--full")
-        standby.link(*PROMOTE)
-        standby.link("finalize", "--yes")
 
 
 @pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1", "kafka-3.9.1"])

@@ -69,7 +69,7 @@ def test_the_sources_own_deny_rule_is_copied_and_is_not_removed_with_the_fence(c
     cli(source)("acl", "create", *OWN_RULE)
     eventually(lambda: len(acls(source)), 1)
     own = acls(source)
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     assert acls(target) == own
     target.cli("acl", "create", "--allow", "eve", "--operation", "write", "--topic", "orders")
     assert "User:eve" in target.cli.fails(1, "link", "forward")
@@ -91,7 +91,7 @@ def test_an_unrecorded_fence_is_removed_except_for_the_rules_that_the_operator_k
     topics.create(source.kafka, "orders")
     source.cli("acl", "create", *OWN_RULE)
     own = acls(source)
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.cli(*PROMOTE)
     replace(target, 1)
     target.wait_status("To keep one, create it on this cluster first")
@@ -109,7 +109,7 @@ def test_a_cancelled_promotion_keeps_the_sources_own_size_limit(cluster):
     source.cli("topic", "set", "frozen", "max.message.bytes=0")
     # The link cannot fence this topic, so the promotion removes the fence from the others again.
     source.cli("acl", "create", "--allow", "ANONYMOUS", "--operation", "read,describe-configs", "--topic", "protected")
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     assert "cannot fence the source" in target.cli.fails(1, *PROMOTE, "--no-write-back")
     assert [config(source, it)["max.message.bytes"] == "0" for it in names] == [True, False, False]
     target.wait_status("max.message.bytes=0, which is not copied: frozen")
@@ -139,7 +139,7 @@ def test_a_minimum_above_the_sources_replication_factor_is_no_weaker_here(cluste
 def test_a_copy_follows_the_replication_factor_and_a_promotion_names_a_lower_one(cluster):
     source, target = cluster(count=3), cluster(count=2, settings={"default.replication.factor": 1})
     topics.create(source.kafka, "orders", 1, 1)
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
 
     def replicas():
         return [it["replicas"] for it in target.cli.json("topic", "list") if it["topic"] == "orders"]
@@ -157,7 +157,7 @@ def test_a_demotion_admits_no_client_that_was_excluded_after_the_promotion(clust
     topics.create(source.kafka, "orders")
     for one in (source, target):
         cli(one)("user", "create", "eve", stdin=b"secret")
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.cli(*PROMOTE)
     target.cli("acl", "create", "--deny", "bob", "--operation", "read", "--topic", "orders")
     target.cli("user", "delete", "eve", "--yes")
@@ -178,7 +178,7 @@ def test_a_demotion_stops_at_a_password_that_has_changed_since_the_promotion(clu
     for one in (source, target):
         for user in ("ann", "eve"):
             one.cli("user", "create", user, stdin=b"secret")
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.cli(*PROMOTE)
     target.cli("user", "set", "eve", stdin=b"changed")
     assert "may still work at the source: eve;" in target.cli.fails(1, *DEMOTE)
@@ -196,7 +196,7 @@ def test_forward_finds_out_whether_kafka_allows_everyone(with_sasl, cluster, tmp
     topics.create(source.kafka, "orders")
     if value == "false":
         cli(source)("acl", "create", "--allow", "link", "--operation", "all", "--topic", "*", "--cluster")
-    target.link("start", "--from", address, "--no-tree", "--source-config", file)
+    target.link("start", "--from", address, "--foreign", "--source-config", file)
     # The link authenticates and this cluster's clients do not, which is another obstacle.
     refusal = target.cli.fails(1, "link", "forward")
     assert "anonymous clients" in refusal
@@ -206,7 +206,7 @@ def test_forward_finds_out_whether_kafka_allows_everyone(with_sasl, cluster, tmp
 def test_update_gives_a_running_link_other_credentials(with_sasl, cluster, tmp_path):
     (source, address), target = with_sasl("zoolog", PLAIN), cluster()
     topics.create(source.kafka, "orders")
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.link("forward")
     update = ("link", "update", "--from", address, "--source-config", file := tmp_path / "source.properties")
     file.write_text(PLAIN_LOGIN.replace("secret", "wrong"))
@@ -229,7 +229,7 @@ def test_a_demotion_writes_each_change_back_or_lists_it(cluster, kind):
     for name in ("deleted", "orders"):
         topics.create(source.kafka, name)
     cli(source)("user", "create", "ann", stdin=b"secret")
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.wait_status("create these SCRAM users here: ann")
     target.cli(*PROMOTE)
     topics.create(target.kafka, "new")
@@ -256,7 +256,7 @@ def test_a_topic_that_is_recreated_after_the_promotion_is_recreated_at_the_sourc
     source, target = cluster(kind), cluster()
     topics.create(source.kafka, "orders")
     write(source, "orders", *"abc")
-    target.link("start", "--from", source.kafka, "--no-tree", "--delete-delay", delay)
+    target.link("start", "--from", source.kafka, "--foreign", "--delete-delay", delay)
     target.cli(*PROMOTE)
     target.cli("topic", "delete", "orders", "--yes")
     topics.create(target.kafka, "orders")
@@ -285,7 +285,7 @@ def allow_all_but_topic_creation(source):
 def test_an_empty_predecessor_is_reused_if_the_link_may_not_create_topics(with_sasl, cluster, tmp_path, kind):
     (source, address), target = with_sasl(kind, AUTHORIZER | PLAIN), cluster(settings=AUTHORIZER)
     (file := tmp_path / "source.properties").write_text(PLAIN_LOGIN + WIDER_ACCESS)
-    options = ("--from", address, "--no-tree", "--source-config", file)
+    options = ("--from", address, "--foreign", "--source-config", file)
     for name in ("orders", "other"):
         topics.create(source.kafka, name)
     commit(source, "billing", "other", 0)
@@ -307,7 +307,7 @@ def start_link_with_acls(with_sasl, cluster, tmp_path):
     commit(source, "billing", "orders", 0)
     transactions.producer(source.kafka, "writer")
     allow_all_but_topic_creation(source)
-    target.link("start", "--from", address, "--no-tree", "--source-config", file)
+    target.link("start", "--from", address, "--foreign", "--source-config", file)
     return source, target
 
 
@@ -341,7 +341,7 @@ def test_a_wait_fails_and_records_wait_while_the_source_refuses_a_setting(with_s
 def test_check_names_each_missing_permission_and_the_documented_acls_suffice(with_sasl, cluster, tmp_path, kind):
     (source, address), target = with_sasl(kind, AUTHORIZER | PLAIN), cluster(settings=AUTHORIZER)
     (file := tmp_path / "source.properties").write_text(PLAIN_LOGIN)
-    options = ("--from", address, "--no-tree", "--source-config", file)
+    options = ("--from", address, "--foreign", "--source-config", file)
 
     def allow(operations, *resources):
         cli(source)("acl", "create", "--allow", "link", "--operation", operations, *resources)
@@ -427,7 +427,7 @@ def test_no_request_fails_when_the_sessions_at_the_source_expire(with_sasl, clus
     (source, address), target = with_sasl(kind, PLAIN | {"connections.max.reauth.ms": 6000}), cluster()
     (file := tmp_path / "source.properties").write_text(PLAIN_LOGIN + WIDER_ACCESS)
     topics.create(source.kafka, "orders")
-    target.link("start", "--from", address, "--no-tree", "--source-config", file)
+    target.link("start", "--from", address, "--foreign", "--source-config", file)
     target.link("forward")
     forward_until(target, lambda count: count == 150)
     target.cli(*PROMOTE)
@@ -439,7 +439,7 @@ def test_the_link_logs_in_with_oauth_client_credentials_and_renews_its_token(wit
     with closing(Service(seconds=8)) as service:
         source, address = with_sasl("zoolog", {"sasl.enabled.mechanisms": "OAUTHBEARER"} | service.settings())
         target, file = cluster(), tmp_path / "source.properties"
-        options = ("--from", address, "--no-tree", "--source-config", file)
+        options = ("--from", address, "--foreign", "--source-config", file)
 
         def use_endpoint(path):
             file.write_text(

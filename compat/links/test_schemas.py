@@ -24,7 +24,7 @@ def test_registrations_are_forwarded_and_keep_their_ids_through_a_promotion_and_
     old, new, file = source.nodes[1], target.nodes[1], tmp_path / "source.properties"
     file.write_text(f"schema.registry.url={old.settings[LISTENERS]}\n")
     topics.create(source.kafka, "orders", confluent_value_schema_validation="true")
-    target.link("start", "--from", source.kafka, "--no-tree", "--source-config", file)
+    target.link("start", "--from", source.kafka, "--foreign", "--source-config", file)
     status, body = call(new, "POST", "/subjects/orders-value/versions", {"schema": record("A")})
     assert status == 422 and "read-only" in body["message"]
 
@@ -63,7 +63,7 @@ def switch_back(old, new):
 def test_ids_start_at_one_after_repeated_links_without_a_failover(cluster):
     old, new = cluster(settings=settings()), cluster(settings=settings())
     topics.create(old.kafka, "orders")
-    new.link("start", "--from", old.kafka, "--no-tree")
+    new.link("start", "--from", old.kafka, "--foreign")
     new.link("promote", "--yes", "--quiet-period", "0s", "--no-fence")
     switch_back(old, new)
     assert register(old.nodes[1], "orders-value", record("A")) == 1

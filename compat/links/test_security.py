@@ -110,7 +110,7 @@ def test_forwarding_grants_no_rights_and_the_fence_covers_only_the_linked_topics
     cli(source)("acl", "create", "--allow", "ann", "--operation", "read,write", "--topic", "*")
     cli(source)("acl", "create", "--allow", "bob", "--operation", "read", "--topic", "*")
     acls = cli(source).json("acl", "list")
-    admin("link", "start", "--from", source_address, "--no-tree", "--topics", "orders", "--source-config", properties("admin"))
+    admin("link", "start", "--from", source_address, "--foreign", "--topics", "orders", "--source-config", properties("admin"))
     admin("link", "forward")
     ann("write", "orders", "forwarded")
     for words in (("write", "orders", "denied"), ("topic", "delete", "orders", "--yes")):
@@ -135,7 +135,7 @@ def test_a_promotion_reports_that_it_may_not_disable_transaction_verification(se
     allow = ("acl", "create", "--allow", "link", "--operation")
     cli(source)(*allow, "all", "--topic", "*", "--group", "*", "--transactional-id", "*")
     cli(source)(*allow, "describe,describe-configs", "--cluster")
-    options = ("--from", source_address, "--no-tree", "--source-config", properties("link"))
+    options = ("--from", source_address, "--foreign", "--source-config", properties("link"))
     assert "cannot prepare the source" in " ".join(admin("link", "check", *options).split())
     admin("link", "start", *options)
     assert "transactions cannot be written back" in str(admin.json(*PROMOTE)["warnings"])
@@ -156,7 +156,7 @@ def test_a_link_that_is_no_super_user_finds_the_records_that_the_source_has_dele
     allow = ("acl", "create", "--allow", "link", "--operation")
     cli(source)(*allow, "all", "--topic", "*", "--group", "*", "--transactional-id", "*")
     cli(source)(*allow, "describe,describe-configs", "--cluster")
-    admin("link", "start", "--from", source_address, "--no-tree", "--source-config", properties("link"))
+    admin("link", "start", "--from", source_address, "--foreign", "--source-config", properties("link"))
     admin(*PROMOTE)
     cli(source)("topic", "delete-records", "orders", "--before", "1", "--yes")
     expected = "orders-0: offsets 0 to 0 exist only in this cluster"

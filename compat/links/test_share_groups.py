@@ -64,7 +64,7 @@ def test_a_link_copies_the_deletion_of_start_offsets_and_of_the_group(cluster):
         # Kafka 4.3.1 still reports the start offset 0 after these acknowledgements.
         cli(source)("group", "seek", name, 2)
         write(source, name, *"cd")
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     eventually(start_offsets, [2, 2, 2])
     cli(source)("group", "delete-offsets", "deleted-offsets", "deleted-offsets", "--yes")
     cli(source)("group", "delete", "deleted-group", "--yes")
@@ -78,7 +78,7 @@ def test_a_link_copies_the_deletion_of_start_offsets_and_of_the_group(cluster):
 
 
 def promote(source, target):
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.link("promote", "--quiet-period", "0s", "--pause-timeout", "60s", "--yes")
 
 

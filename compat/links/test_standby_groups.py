@@ -4,14 +4,13 @@ from contextlib import ExitStack, closing
 
 import pytest
 from confluent_kafka import Consumer, KafkaException, TopicPartition
-from confluent_kafka.admin import AdminClient
 
 from harness import topics
 from harness.waiting import wait_until
 from links import logs
 from links.clusters import SECONDS
 from links.steps import cli, commit, committed, eventually, write
-from moving.clients import QUICK, results
+from moving.clients import QUICK
 from transactions import clients as transactions
 
 pytestmark = pytest.mark.timeout(900)
@@ -65,7 +64,7 @@ def test_local_groups_consume_on_a_standby_and_survive_a_restart_and_a_failover(
     write(source, "orders", "a", "b")
     assert "--local-groups" in standby.cli.fails(1, "link", "start", "--from", source.kafka, "--local-groups", "(")
     commit(source, "analytics-classic", "orders", 1)
-    standby.link("start", "--from", source.kafka, "--no-tree", *LOCAL, *options)
+    standby.link("start", "--from", source.kafka, "--foreign", *LOCAL, *options)
     assert_continue(standby, "a", "b")
     write(source, "orders", "c", "d")
     commit(source, "analytics-classic", "orders", 4)
@@ -92,7 +91,7 @@ def test_running_members_of_local_groups_continue_through_a_promotion_and_a_demo
     source, standby = cluster(kind), cluster(count=3, settings=SETTINGS)
     topics.create(source.kafka, "orders", 1, 1)
     commit(source, "billing", "orders", 0)
-    standby.link("start", "--from", source.kafka, "--no-tree")
+    standby.link("start", "--from", source.kafka, "--foreign")
     standby.link("update", *LOCAL)
     with ExitStack() as stack:
         consumers = [stack.enter_context(member(standby, it)) for it in PROTOCOLS]
@@ -114,65 +113,25 @@ def test_a_fail_back_keeps_the_offsets_of_local_groups(cluster):
     assert_continue(west, "a")
     logs.wait_equal(east.kafka, west.kafka, "__consumer_offsets")
     west.link("failover", "--yes")
-    west.link("start", "--from", east.kafka, "--no-tree", "--failback", "--yes", *LOCAL)
+    west.link("start", "--from", east.kafka, "--no-tree", "--failback", "--accept-data-loss", "--yes", *LOCAL)
     write(east, "orders", "b")
     assert_continue(west, "b")
 
 
-@pytest.mark.parametrize("options", [
-    pytest.param([], id="copied"), pytest.param(["--poll-offsets"], id="polled", marks=pytest.mark.long)])
-def test_a_fail_back_returns_local_groups_to_the_first_replaced_record(cluster, options):
+def test_a_fail_back_returns_local_groups_to_the_first_replaced_record(cluster):
     east, west = cluster(settings=SETTINGS), cluster()
     topics.create(east.kafka, "orders", 1, 1)
     write(east, "orders", "a")
     commit(east, "billing", "orders", 1)
-    west.link("start", "--from", east.kafka, "--no-tree", *options)
+    west.link("start", "--from", east.kafka, "--no-tree")
     logs.wait_equal(east.kafka, west.kafka, "orders")
     west.link("failover", "--yes")
     write(east, "orders", "lost", "also lost")
     commit(east, "analytics-classic", "orders", 3)
     write(west, "orders", "b", "c", "d")
-    east.link("start", "--from", west.kafka, "--no-tree", "--failback", "--yes", *LOCAL, *options)
+    east.link("start", "--from", west.kafka, "--no-tree", "--failback", "--yes", *LOCAL)
     logs.wait_equal(west.kafka, east.kafka, "orders")
     assert committed(east, "analytics-classic", "orders") == 1
-
-
-def test_the_offsets_in_a_topic_that_a_fail_back_leaves_out_return_to_the_first_differing_record(cluster):
-    east, west = cluster(), cluster()
-    for topic in ("orders", "equal", "selected"):
-        topics.create(east.kafka, topic, 1, 1)
-        write(east, topic, "a", "b")
-    commit(east, "billing", "orders", 1)
-    west.link("start", "--from", east.kafka, "--no-tree")
-    logs.wait_equal(east.kafka, west.kafka, "orders", "equal", "selected", "__consumer_offsets")
-    west.link("failover", "--yes")
-    write(east, "orders", "only east", "also only east")
-    write(west, "orders", "c", "d", "e")
-    commit(west, "billing", "equal", 2)
-    commit(west, "shipping", "orders", 4)
-    commit(west, "audit", "orders", 5)
-    east.link("start", "--from", west.kafka, "--no-tree", "--failback", "--yes", "--topics", "selected")
-    logs.wait_equal(west.kafka, east.kafka, "selected", "__consumer_offsets")
-    east.link("failover", "--yes")
-    offsets = [("billing", "orders"), ("billing", "equal"), ("shipping", "orders"), ("audit", "orders")]
-    eventually(lambda: [committed(east, *it) for it in offsets], [1, 2, 2, 2])
-
-
-def test_a_fail_back_names_the_partitions_that_it_leaves_out_without_a_common_record(cluster):
-    east, west = cluster(), cluster()
-    names = ("trimmed", "equal", "selected")
-    for topic in names:
-        topics.create(east.kafka, topic, 1, 1)
-        write(east, topic, "a", "b")
-    commit(east, "billing", "trimmed", 2)
-    west.link("start", "--from", east.kafka, "--no-tree")
-    logs.wait_equal(east.kafka, west.kafka, *names, "__consumer_offsets")
-    west.link("failover", "--yes")
-    write(west, "trimmed", "c", "d")
-    admin = AdminClient({"bootstrap.servers": west.kafka})
-    results(admin.delete_records([TopicPartition("trimmed", 0, 3)]))
-    report = east.cli.json("link", "start", "--from", west.kafka, "--no-tree", "--failback", "--yes", "--topics", "selected")
-    assert any(it.endswith("rewinds their groups to the beginning: trimmed-0") for it in report["warnings"]), report
 
 
 def test_update_changes_which_groups_consume_on_the_standby(cluster):

@@ -23,7 +23,7 @@ def linked(cluster, count=1, settings=None, kind="zoolog"):
     source.cli = Zoolog(ZOOLOG_KAFKA=source.kafka)
     source.cli("topic", "create", "orders", "--partitions", 3)
     source.cli("write", "orders", "first")
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     logs.wait_equal(source.kafka, target.kafka, "orders")
     return source, target
 
@@ -112,11 +112,10 @@ def test_a_planned_switch_fences_the_source_in_both_directions(cluster):
     assert "--failback" in old.cli.fails(1, *back)
     new.cli("topic", "delete", "deleted", "--yes")
     warnings = old.cli.json(*back, "--failback", "--topics", "orders|deleted", "--yes")["warnings"]
-    assert any("fence" in it and it.endswith(": excluded") for it in warnings), warnings
-    assert any("can lack records" in it and it.endswith(": excluded") for it in warnings), warnings
-    assert any("lose their offsets" in it and it.endswith(": deleted") for it in warnings), warnings
-    assert "MESSAGE_TOO_LARGE" in old.cli.fails(1, "write", "excluded", "stray")
-    old.cli("write", "deleted", "accepted")
+    assert any("they are held" in it and it.endswith(": deleted, excluded") for it in warnings), warnings
+    for topic in ("deleted", "excluded"):
+        assert "POLICY_VIOLATION" in old.cli.fails(1, "write", topic, "stray")
+        old.link("release", topic, "--yes")
     old.cli(*PROMOTE, "--no-write-back")
     old.cli("write", "orders", "fourth")
     assert "MESSAGE_TOO_LARGE" in new.cli.fails(1, "write", "orders", "stray")
@@ -207,7 +206,7 @@ def test_a_failover_names_an_offline_topic_and_completes_without_it(cluster):
     source, target = cluster(), cluster(count=3, settings={"default.replication.factor": 1, "min.insync.replicas": 1})
     source.cli("topic", "create", "lost", "--partitions", 3)
     source.cli("topic", "create", "orders", "--partitions", 1)
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     topics = AdminClient({"bootstrap.servers": target.kafka}).list_topics(timeout=SECONDS).topics
     source.kill_all()
     survivor = topics["orders"].partitions[0].leader

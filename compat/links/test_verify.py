@@ -59,7 +59,7 @@ def test_equal_clusters_have_no_difference_in_any_state_while_clients_write(clus
         sender.end()
 
     work(source)
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     check(source)
     target.link(*PROMOTE)
     check(target)
@@ -73,15 +73,13 @@ def test_each_difference_is_named(cluster):
     for name in ("orders", "recreated", "grown"):
         topics.create(source.kafka, name)
     write(source, "orders", "copied")
-    source.cli("create", "/setting", "copied")
     commit(source, "billing", "orders", 0)
-    standby.link("start", "--from", source.kafka, "--poll-offsets")
+    standby.link("start", "--from", source.kafka, "--foreign", "--poll-offsets")
     assert "No difference" in standby.link("verify", "--full", "--throttle", "1MB")
 
     standby.link("pause")
     write(source, "orders", "behind")
     commit(source, "billing", "orders", 2)
-    source.cli("set", "/setting", "behind")
     source.cli("topic", "delete", "recreated", "--yes")
     for name in ("recreated", "new"):
         topics.create(source.kafka, name)
@@ -89,12 +87,12 @@ def test_each_difference_is_named(cluster):
     source.cli("quota", "set", "--client-id", "ann", "producer_byte_rate=1000")
     found = differences(standby)
     assert {it for it in found if it[0] != "quota"} == {
-        ("lag", "orders"), ("lag", "__znodes"), ("group-offset", "billing"), ("topic-id", "recreated"), ("topic", "new"),
+        ("lag", "orders"), ("group-offset", "billing"), ("topic-id", "recreated"), ("topic", "new"),
         ("setting", "orders"),
     }
     assert {kind for kind, resource in found if "ann" in resource} == {"quota"}
     printed = standby.cli.run("link", "verify", code=1)
-    assert b"orders-0: offsets 1 to 1 exist only at the source\n" in printed.stdout and b"7 differences" in printed.stderr
+    assert b"orders-0: offsets 1 to 1 exist only at the source\n" in printed.stdout and b"6 differences" in printed.stderr
     source.kill_all()
     assert "cannot read the source" in standby.cli.fails(1, "link", "verify")
 

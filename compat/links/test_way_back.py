@@ -25,7 +25,7 @@ PREVIOUS = ("link.previous.transaction.partition.verification.enable", "link.pre
 
 def forward(source, target, **config):
     topics.create(source.kafka, "orders", **config)
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.link("forward")
 
 
@@ -73,7 +73,7 @@ def test_a_demotion_lists_the_committed_offsets_that_only_the_source_has(cluster
         topics.create(source.kafka, name)
         write(source, name, *"ab")
         commit(source, "billing", name, 1)
-    target.link("start", "--from", source.kafka, "--no-tree")
+    target.link("start", "--from", source.kafka, "--foreign")
     target.link(*PROMOTE)
     commit(target, "billing", "orders", 2)
     target.cli("group", "delete-offsets", "billing", "refunds", "--yes")
@@ -144,7 +144,7 @@ def test_followers_compact_only_what_is_written_back(cluster):
     config = {"cleanup_policy": "compact", "min_cleanable_dirty_ratio": 0, "internal_segment_bytes": 300}
     topics.create(source.kafka, "orders", **config)
     topics.create(target.kafka, "unlinked", copies=3, **config)
-    target.link("start", "--from", source.kafka, "--no-tree", "--topics", "orders")
+    target.link("start", "--from", source.kafka, "--foreign", "--topics", "orders")
     target.link(*PROMOTE)
     source.kill_all()
 
@@ -203,7 +203,7 @@ def test_a_group_uses_a_topic_that_has_another_id_at_the_source(cluster, kind):
 def test_a_failover_after_a_demotion_fences_no_producer_that_runs_on_the_standby(cluster):
     source, target = cluster(), cluster()
     topics.create(source.kafka, "orders")
-    target.link("start", "--from", source.kafka, "--no-tree", "--poll-offsets", "--topics", "orders")
+    target.link("start", "--from", source.kafka, "--foreign", "--poll-offsets", "--topics", "orders")
     target.link(*PROMOTE)
     earlier = transactions.producer(target.kafka, "earlier")
     transactions.begin(earlier, "orders", "promoted")

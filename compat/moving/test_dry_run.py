@@ -28,6 +28,10 @@ def test_a_dry_run_is_proven_against_the_running_server(owned, kazoo):
     done = check(f"--override=dataDir={place.folder / 'outdated'}")
     assert done.returncode == 1 and "but the files end before it" in done.stderr, done
 
+    shutil.copytree(place.data, place.folder / "swapped", ignore=shutil.ignore_patterns("*Epoch"))
+    done = check("--rolling", f"--override=dataDir={place.folder / 'swapped'}")
+    assert done.returncode == 1 and "lacks the files currentEpoch and acceptedEpoch" in done.stderr, done
+
     for flags, code in [((), 0), (("--rolling",), 1)]:
         done = check("--override=group.1=1", *flags)
         assert done.returncode == code and "a rolling replacement is not possible: the ensemble uses group.N" in done.stderr, done

@@ -52,16 +52,15 @@ def test_a_key_that_is_deleted_during_a_long_pause_is_removed(owned, tmp_path, p
     assert b"old value" in stored(tmp_path / "new")
     if pause == "suspended":
         first.process.send_signal(signal.SIGCONT)
-        wait_until(lambda: any((tmp_path / "new" / "state-0").glob("*.set-aside")), TIMEOUT, "the check")
+        wait_until(lambda: b"old value" not in stored(tmp_path / "new"), TIMEOUT, "a new copy")
         first.interrupt()
     succeeded("import", file, "--from-kafka", old.kafka, "--finish")
     new = owned(node_on(tmp_path, file)).start()
     assert {value for _, _, value in records_of(new.kafka, "state")} == {b"kept value", b"filler"}
-    assert any(b"old value" in it.read_bytes() for it in (tmp_path / "new" / "state-0").glob("*.set-aside"))
 
 
-@pytest.mark.parametrize("has_evidence", [True, False])
-def test_a_deleted_key_is_found_after_compaction_was_turned_off(owned, tmp_path, has_evidence):
+@pytest.mark.parametrize("is_idempotent", [True, False])
+def test_a_deleted_key_is_found_after_compaction_was_turned_off(owned, tmp_path, is_idempotent):
     old = owned(Node(SINGLE_NODE | {"log.cleaner.backoff.ms": 50})).start()
     topics.create(old.kafka, "state", cleanup_policy="compact", min_cleanable_dirty_ratio=0, delete_retention_ms=1, segment_ms=1)
     topics.produce(old.kafka, "state", [("deleted", "old value")])
@@ -71,7 +70,7 @@ def test_a_deleted_key_is_found_after_compaction_was_turned_off(owned, tmp_path,
     first.wait_for_output("caught up")
     first.interrupt()
     # Compaction keeps the header of an idempotent producer's last batch.
-    (tombstone,) = topics.produce(old.kafka, "state", [("deleted", None)], enable_idempotence=has_evidence)
+    (tombstone,) = topics.produce(old.kafka, "state", [("deleted", None)], enable_idempotence=is_idempotent)
 
     def is_cleaned():
         topics.produce(old.kafka, "state", [("filler", "filler")])
@@ -79,10 +78,9 @@ def test_a_deleted_key_is_found_after_compaction_was_turned_off(owned, tmp_path,
 
     wait_until(is_cleaned, TIMEOUT, "the removal of the tombstone")
     Zoolog(ZOOLOG_KAFKA=old.kafka)("topic", "set", "state", "cleanup.policy=delete", "--yes")
-    second = owned(Import(tmp_path, file, "--from-kafka", old.kafka, "--finish"))
-    assert (second.process.wait(TIMEOUT) == 0) == has_evidence, second.output.read_text()
-    assert (b"old value" in stored(tmp_path / "new")) != has_evidence
-    assert has_evidence or "while it compacted the topic, or lost" in second.output.read_text()
+    succeeded("import", file, "--from-kafka", old.kafka, "--finish")
+    assert b"old value" not in stored(tmp_path / "new")
+    assert b"kept value" in stored(tmp_path / "new")
 
 
 def test_a_log_that_ends_in_a_compaction_gap_is_copied_to_its_end(owned, tmp_path):

@@ -590,8 +590,6 @@ impl Broker {
                 one.offset = partition.wait_for_write_back(one.offset, deadline).await;
             }
         }
-        // A lease outlasts the quorum by several seconds, so the state write must not use up the whole timeout.
-        let state_deadline = deadline - timeout / 2;
         let count = wanted.len();
         let broker = self.clone();
         let delete = move || wanted.iter().map(|one| broker.delete_records_of(one)).collect();
@@ -603,7 +601,7 @@ impl Broker {
         for deletion in deleted {
             let outcome = match deletion {
                 Ok(deletion) => {
-                    let completed = deletion.completed(&self.partitions, state_deadline);
+                    let completed = deletion.completed(&self.partitions);
                     match tokio::time::timeout_at(deadline, completed).await {
                         Ok(outcome) => outcome,
                         Err(_) => Err(ErrorCode::REQUEST_TIMED_OUT),
@@ -626,11 +624,11 @@ impl Broker {
             }
             Source::Partition(partition) => {
                 let leader_epoch = partition.check_leader(-1)?;
-                let offset = if wanted.offset == -1 { partition.high_watermark() } else { wanted.offset };
-                // Read first, because the log forgets the leader epochs of deleted records.
-                let writer_id = partition.log().writer_at(offset.saturating_sub(1));
-                partition.delete_records(offset)?;
-                let awaits_state = self.writes_states && partition.record_deletion(offset, writer_id);
+                let offset = partition.check_deletion(wanted.offset)?;
+                let awaits_state = self.writes_states && partition.record_deletion(offset);
+                if !awaits_state {
+                    partition.delete_records(offset)?;
+                }
                 Ok(Deletion { partition, leader_epoch, offset, awaits_state })
             }
             // The znode log is trimmed by its own snapshots.
@@ -670,12 +668,12 @@ impl Broker {
     }
 }
 
-/// A deletion that is done on the leader but possibly not yet on the followers.
+/// A deletion that the leader has accepted.
 struct Deletion {
     partition: Arc<Partition>,
     leader_epoch: i32,
     offset: i64,
-    /// Whether the partition state is to record it.
+    /// Whether the partition state must record it before it is applied.
     awaits_state: bool,
 }
 
@@ -684,21 +682,13 @@ impl Deletion {
     const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
     /// Waits until the deletion is durable and all live replicas have applied it, and returns their smallest log start offset.
-    /// After `state_deadline`, it no longer waits for the partition state if the replicas' confirmations suffice.
-    async fn completed(
-        &self,
-        partitions: &Partitions,
-        state_deadline: tokio::time::Instant,
-    ) -> Result<i64, ErrorCode> {
+    async fn completed(&self, partitions: &Partitions) -> Result<i64, ErrorCode> {
         tiering::delete_records(partitions, &self.partition, self.leader_epoch, self.offset).await?;
         let waiter = Waiter::new();
         let outcome = loop {
             let mark = self.partition.waiters().mark();
-            let is_overdue = tokio::time::Instant::now() >= state_deadline;
             match self.partition.low_watermark() {
-                Ok(_)
-                    if self.awaits_state && !self.partition.is_deletion_durable(self.offset, is_overdue) =>
-                {
+                Ok(_) if self.awaits_state && !self.partition.is_deletion_recorded(self.offset) => {
                     self.partition.propose_deletion();
                 }
                 Ok(low_watermark) if low_watermark < self.offset => {}

@@ -1,14 +1,18 @@
 //! `link`: starts, inspects, switches and ends a cluster link. The controller's node does the work, so an interrupted command
 //! leaves no step half done.
-use crate::balance::items;
+
 use crate::failure::Failure;
-use crate::link_report::{print_failover, print_notices, print_status};
+use crate::link_report::{print_failover, print_notices, print_status, to_json};
 use crate::output::{Output, counted, note, warn};
 use crate::quota::parse_byte_rate;
 use crate::target::{Context, Target};
 use crate::terminal::Confirmation;
 use client::kafka::Kafka;
-use serde_json::{Value, json};
+use link_api::{
+    FailoverReport, Finding, LinkRequest, LinkState, LinkStatus, PartitionStatus, PromoteOptions, Severity,
+    StartOptions, UpdateOptions,
+};
+use serde::de::DeserializeOwned;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -41,7 +45,7 @@ enum Action {
         /// Limits the copying to this many bytes per second and node, such as 50MB
         #[arg(long, value_name = "RATE", value_parser = parse_byte_rate)]
         throttle: Option<u64>,
-        /// Starts the fail-back although the source has deleted records that this cluster still has
+        /// Starts the fail-back although it removes data that the source has not superseded by a failover
         #[arg(long, requires = "failback")]
         accept_data_loss: bool,
         #[command(flatten)]
@@ -70,11 +74,14 @@ enum Action {
         /// Bytes per second and node, such as 50MB, or `none`
         rate: String,
     },
-    /// Applies the source's deletion, recreation or truncation of a topic to the copy; deletes the copy of a deselected topic,
+    /// Makes a held or stopped topic follow the source again, and sets aside what differs; deletes the copy of a deselected topic,
     /// and during a failover an offline topic
     Release {
         /// The topic, or __znodes for the tree
         topic: String,
+        /// Sets every partition aside and copies it again, even if it has not stopped
+        #[arg(long)]
+        recopy: bool,
         #[command(flatten)]
         confirmation: Confirmation,
     },
@@ -87,7 +94,7 @@ enum Action {
         /// Refuses if a direct client has written to the source within this time
         #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_ms)]
         quiet_period: i64,
-        /// Does not write new records back to the source, so that the link cannot be demoted
+        /// Does not write new records back to a foreign source, so that the link cannot be demoted
         #[arg(long)]
         no_write_back: bool,
         /// Does not change ACLs or topic settings at the source to stop its clients
@@ -146,18 +153,24 @@ struct Changes {
 }
 
 impl Changes {
-    fn request(&self) -> Result<Value, Failure> {
-        let path = self.source_config.as_ref().map(std::path::absolute).transpose()?;
-        let path = path.or_else(|| self.no_source_config.then(PathBuf::new));
-        Ok(json!({
-            "action": "update",
-            "source": self.from,
-            "command_config": path.as_ref().map(|path| path.to_string_lossy()),
-            "topic_filter": self.topics,
-            "local_groups": self.local_groups,
-            "delete_delay_ms": self.delete_delay,
-        }))
+    fn options(self) -> Result<UpdateOptions, Failure> {
+        Ok(UpdateOptions {
+            command_config: absolute(self.source_config.as_ref())?
+                .or_else(|| self.no_source_config.then(String::new)),
+            source: self.from,
+            topic_filter: self.topics,
+            local_groups: self.local_groups,
+            delete_delay_ms: self.delete_delay.map(unsigned).transpose()?,
+        })
     }
+}
+
+fn absolute(path: Option<&PathBuf>) -> Result<Option<String>, Failure> {
+    Ok(path.map(std::path::absolute).transpose()?.map(|path| path.to_string_lossy().into_owned()))
+}
+
+pub(crate) fn unsigned(ms: i64) -> Result<u64, Failure> {
+    u64::try_from(ms).map_err(|_| Failure::Usage("a duration must not be negative".to_owned()))
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -175,7 +188,7 @@ struct Source {
     /// Keeps records for this long after the source has deleted them [default: 1h]
     #[arg(long, value_name = "DURATION", value_parser = parse_ms)]
     delete_delay: Option<i64>,
-    /// Polls group offsets instead of copying the state of groups and transactions
+    /// Polls the group offsets of a foreign source instead of copying the state of groups and transactions
     #[arg(long)]
     poll_offsets: bool,
     /// Lets the groups whose whole ID matches consume in this cluster, independently of the source's groups
@@ -184,6 +197,9 @@ struct Source {
     /// Copies no znodes from a Zoolog source
     #[arg(long)]
     no_tree: bool,
+    /// Treats a Zoolog source as a foreign one, for tests
+    #[arg(long, hide = true)]
+    foreign: bool,
     /// Follows the cluster that replaced this one, and sets aside the records and znodes that only this one has
     #[arg(long, alias = "fail-back")]
     failback: bool,
@@ -206,20 +222,19 @@ pub(crate) fn parse_ms(text: &str) -> Result<i64, String> {
 }
 
 impl Source {
-    fn request(&self, action: &str, throttle: Option<u64>) -> Result<Value, Failure> {
-        let path = self.source_config.as_ref().map(std::path::absolute).transpose()?;
-        Ok(json!({
-            "action": action,
-            "source": self.from,
-            "command_config": path.as_ref().map(|path| path.to_string_lossy()),
-            "topic_filter": self.topics,
-            "throttle_bytes_per_second": throttle,
-            "delete_delay_ms": self.delete_delay,
-            "poll_offsets": self.poll_offsets,
-            "local_groups": self.local_groups,
-            "no_tree": self.no_tree,
-            "failback": self.failback,
-        }))
+    fn options(self) -> Result<StartOptions, Failure> {
+        Ok(StartOptions {
+            command_config: absolute(self.source_config.as_ref())?,
+            source: self.from,
+            topic_filter: self.topics,
+            delete_delay_ms: self.delete_delay.map(unsigned).transpose()?,
+            poll_offsets: self.poll_offsets,
+            local_groups: self.local_groups,
+            no_tree: self.no_tree,
+            foreign: self.foreign,
+            failback: self.failback,
+            ..StartOptions::default()
+        })
     }
 }
 
@@ -236,7 +251,7 @@ impl LinkArgs {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let kafka = &context.new_kafka(CHANGE_TIMEOUT)?;
         let (request, outcome) = match self.action {
-            Action::Check(source) => return check(kafka, &source, out).await,
+            Action::Check(source) => return check(kafka, source.options()?, out).await,
             Action::Verify(verify) => return verify.run(kafka, out).await,
             Action::Status { partitions, wait } => {
                 return show_status(&context.kafka()?, partitions, wait, out).await;
@@ -245,83 +260,100 @@ impl LinkArgs {
                 return fail_over(kafka, dry_run, confirmation, out).await;
             }
             Action::Start { source, throttle, accept_data_loss, confirmation } => {
-                if source.failback {
-                    confirmation
-                        .to("make this cluster read-only and set aside the data that the source lacks")?;
+                let options = StartOptions {
+                    throttle_bytes_per_second: throttle,
+                    accept_data_loss,
+                    ..source.options()?
+                };
+                if options.failback && !confirmation.yes {
+                    confirm_failback(kafka, &options, confirmation).await?;
                 }
-                let mut request = source.request("start", throttle)?;
-                request["accept_data_loss"] = accept_data_loss.into();
-                (request, "The link is started. `zoolog link status` shows the lag.")
+                (LinkRequest::Start(options), "The link is started. `zoolog link status` shows the lag.")
             }
-            Action::Update(changes) => (changes.request()?, "The link is updated."),
-            Action::Pause => (json!({"action": "pause"}), "The link is paused."),
-            Action::Resume => (json!({"action": "resume"}), "The link is resumed."),
+            Action::Update(changes) => (LinkRequest::Update(changes.options()?), "The link is updated."),
+            Action::Pause => (LinkRequest::Pause, "The link is paused."),
+            Action::Resume => (LinkRequest::Resume, "The link is resumed."),
             Action::Throttle { rate } => {
-                let rate = (rate != "none")
-                    .then(|| parse_byte_rate(&rate))
-                    .transpose()
-                    .map_err(|it| Failure::Usage(it.to_owned()))?;
-                (json!({"action": "throttle", "bytes_per_second": rate}), "The throttle is changed.")
+                let rate = (rate != "none").then(|| parse_byte_rate(&rate)).transpose();
+                let bytes_per_second = rate.map_err(|it| Failure::Usage(it.to_owned()))?;
+                (LinkRequest::Throttle { bytes_per_second }, "The throttle is changed.")
             }
-            Action::Release { topic, confirmation } => {
-                confirmation.to(&match status(kafka).await?["failover"].is_null() {
-                    true => format!(
+            Action::Release { topic, recopy, confirmation } => {
+                confirmation.to(&match status(kafka).await?.link.failover {
+                    Some(_) => format!("delete the topic {topic} with all its partitions"),
+                    None if recopy => format!("set all records of {topic} aside and copy them again"),
+                    None => format!(
                         "remove the records of {topic} that the link no longer copies from the source"
                     ),
-                    false => format!("delete the topic {topic} with all its partitions"),
                 })?;
-                (json!({"action": "release", "topic": topic}), "The topic is released.")
+                (LinkRequest::Release { topic, recopy }, "The topic is released.")
             }
-            Action::Forward => {
-                (json!({"action": "forward"}), "Writes to this cluster are forwarded to the source.")
-            }
-            Action::Follow => (json!({"action": "follow"}), "The linked topics are read-only."),
+            Action::Forward => (LinkRequest::Forward, "Writes to this cluster are forwarded to the source."),
+            Action::Follow => (LinkRequest::Follow, "The linked topics are read-only."),
             Action::Promote { quiet_period, no_write_back, no_fence, switch } => {
                 switch.confirmation.to("switch all writes from the source to this cluster")?;
-                let request = json!({
-                    "action": "promote",
-                    "quiet_ms": quiet_period,
-                    "pause_timeout_ms": switch.pause_timeout,
-                    "no_write_back": no_write_back,
-                    "no_fence": no_fence,
-                    "accept_data_loss": switch.accept_data_loss,
-                });
-                (request, "This cluster is promoted and accepts writes.")
+                let options = PromoteOptions {
+                    quiet_ms: unsigned(quiet_period)?,
+                    pause_timeout_ms: unsigned(switch.pause_timeout)?,
+                    no_write_back,
+                    no_fence,
+                    accept_data_loss: switch.accept_data_loss,
+                };
+                (LinkRequest::Promote(options), "This cluster is promoted and accepts writes.")
             }
             Action::Demote {
                 passwords_updated,
                 switch: Switch { pause_timeout, accept_data_loss, confirmation },
             } => {
                 confirmation.to("abort open transactions and switch all writes back to the source")?;
-                let outcome = "Writes are forwarded to the source again. Restart transactional producers.";
-                let request = json!({
-                    "action": "demote",
-                    "passwords_updated": passwords_updated,
-                    "pause_timeout_ms": pause_timeout,
-                    "accept_data_loss": accept_data_loss,
-                });
-                (request, outcome)
+                let pause_timeout_ms = unsigned(pause_timeout)?;
+                (
+                    LinkRequest::Demote { pause_timeout_ms, accept_data_loss, passwords_updated },
+                    "Writes are forwarded to the source again. Restart transactional producers.",
+                )
             }
             Action::Finalize { accept_data_loss, confirmation } => {
                 let status = status(kafka).await?;
-                if let Some(error) = status["errors"][0].as_str().filter(|_| status["state"] == "promoted") {
+                if let Some(error) =
+                    status.errors.first().filter(|_| status.link.state == LinkState::Promoted)
+                {
                     warn(format!("a source that is unreachable is not checked for stray writes: {error}"));
                 }
                 confirmation.to("end the link permanently")?;
-                (
-                    json!({"action": "finalize", "accept_data_loss": accept_data_loss}),
-                    "The link is finalized.",
-                )
+                (LinkRequest::Finalize { accept_data_loss }, "The link is finalized.")
             }
         };
-        let status = send(kafka, &request).await?;
-        print_notices(&status);
-        out.done(outcome, &status)
+        let status: Option<LinkStatus> = send(kafka, &request).await?;
+        if let Some(status) = &status {
+            print_notices(&status.errors, &status.warnings);
+        }
+        out.done(outcome, &to_json(&status))
     }
 }
 
+/// Says what a fail-back removes, and then asks.
+async fn confirm_failback(
+    kafka: &Kafka,
+    options: &StartOptions,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    // The start reports an existing link, and accepts a repetition.
+    if kafka
+        .link_status::<Option<LinkStatus>>()
+        .await?
+        .is_none_or(|it| it.link.state == LinkState::FailedOver)
+    {
+        let findings: Vec<Finding> = send(kafka, &LinkRequest::Check(options.clone())).await?;
+        if let Some(error) = findings.iter().find(|it| it.severity == Severity::Error) {
+            return Err(Failure::Failed(error.message.clone()));
+        }
+        findings.iter().filter(|it| it.severity == Severity::Warning).for_each(|it| warn(&it.message));
+    }
+    confirmation.to("make this cluster read-only and set aside the data that the source lacks")
+}
+
 /// Sends a request. The server's reason for a refusal is a complete message.
-pub(crate) async fn send(kafka: &Kafka, request: &Value) -> Result<Value, Failure> {
+pub(crate) async fn send<T: DeserializeOwned>(kafka: &Kafka, request: &LinkRequest) -> Result<T, Failure> {
     kafka.alter_link(request).await.map_err(|error| match error {
         client::Error::Kafka { message: Some(reason), .. } if !error.is_cluster_authorization_error() => {
             Failure::Failed(reason)
@@ -330,9 +362,9 @@ pub(crate) async fn send(kafka: &Kafka, request: &Value) -> Result<Value, Failur
     })
 }
 
-pub(crate) async fn status(kafka: &Kafka) -> Result<Value, Failure> {
+pub(crate) async fn status(kafka: &Kafka) -> Result<LinkStatus, Failure> {
     let missing = || Failure::Missing("this cluster has no link; `zoolog link start` creates one".to_owned());
-    Some(kafka.link_status().await?).filter(Value::is_object).ok_or_else(missing)
+    kafka.link_status::<Option<LinkStatus>>().await?.ok_or_else(missing)
 }
 
 async fn show_status(
@@ -370,19 +402,18 @@ const LACKS_METADATA: &str = ": it may lack topic configuration or group offsets
                               there are none, wait longer: a standby polls the configuration of 200 topics every 2 s";
 
 /// Why the copy cannot catch up by itself, as the end of a sentence.
-fn needs_operator(status: &Value) -> Option<&'static str> {
-    let is_held = |it: &Value| {
-        it["stopped"].is_string()
-            && it["topic"].as_str().is_some_and(|topic| !status["held_topics"][topic].is_null())
-    };
-    // Other failures to create a topic can end by themselves, for example when a broker returns.
-    let collides =
-        |topic: &Value| topic["error"].as_str().is_some_and(|it| it.contains("collides with existing topic"));
-    if status["is_paused"] == true {
+fn needs_operator(status: &LinkStatus) -> Option<&'static str> {
+    if status.link.is_paused {
         Some(", and cannot until you run `zoolog link resume`")
-    } else if items(status, "partitions").iter().any(is_held) {
+    } else if status
+        .partitions
+        .iter()
+        .any(|it| it.stopped.is_some() && status.held_topics.contains_key(&it.topic))
+    {
         Some(", and cannot until you run `zoolog link release` for the held topics")
-    } else if status["missing_topics"].as_object().is_some_and(|topics| topics.values().any(collides)) {
+    } else if status.partitions.iter().any(|it| it.doubt == Some(link_api::Doubt::MissedDeletions)) {
+        Some(", and cannot until you run `zoolog link release` for the stopped topics")
+    } else if status.link.missing_topics.values().any(|it| it.is_name_rejected) {
         Some(
             ", and cannot while a topic name collides with one in this cluster; delete the topic here, or deselect the \
              source's topic with `zoolog link update --topics`",
@@ -393,36 +424,37 @@ fn needs_operator(status: &Value) -> Option<&'static str> {
 }
 
 /// Whether the copy has everything that the source had when the wait began.
-fn has_caught_up(status: &Value, waited: Duration) -> bool {
-    is_within(status["exact_metadata_lag_ms"].as_u64(), waited) && has_records(status, waited)
+fn has_caught_up(status: &LinkStatus, waited: Duration) -> bool {
+    is_within(status.exact_metadata_lag_ms, waited) && has_records(status, waited)
 }
 
 /// Whether the copy has the topics, records and znodes that the source had when the wait began.
-fn has_records(status: &Value, waited: Duration) -> bool {
-    shows_no_older_lag(status, waited) && is_within(status["exact_lag_ms"].as_u64(), waited)
+fn has_records(status: &LinkStatus, waited: Duration) -> bool {
+    shows_no_older_lag(status, waited) && is_within(status.exact_lag_ms, waited)
 }
 
 /// Whether a lag is known and began after the wait, with a margin for changes that are still propagating within the source.
-fn is_within(lag_ms: Option<u64>, waited: Duration) -> bool {
-    lag_ms.is_some_and(|lag| Duration::from_millis(lag) + POLL_INTERVAL <= waited)
+fn is_within(lag_ms: Option<i64>, waited: Duration) -> bool {
+    lag_ms.is_some_and(|lag| Duration::from_millis(lag.unsigned_abs()) + POLL_INTERVAL <= waited)
 }
 
 /// Whether the status shows no lag from before the wait. The copy can still be incomplete, because a short lag is shown as 0.
-fn shows_no_older_lag(status: &Value, waited: Duration) -> bool {
-    let is_recent = |part: &Value| is_within(part["lag_ms"].as_u64(), waited);
-    let is_current =
-        |part: &Value| part["lag_records"].is_number() && part["stopped"].is_null() && is_recent(part);
-    status["state"] != "starting"
-        && is_recent(status)
-        && status["lag_records"].is_number()
-        && items(status, "partitions").iter().all(is_current)
-        && (status["tree"].is_null() || is_current(&status["tree"]))
+fn shows_no_older_lag(status: &LinkStatus, waited: Duration) -> bool {
+    let is_recent = |records: Option<i64>, ms: i64| records.is_some() && is_within(Some(ms), waited);
+    let is_current = |it: &PartitionStatus| it.stopped.is_none() && is_recent(it.lag_records, it.lag_ms);
+    status.link.state != LinkState::Starting
+        && is_recent(status.lag_records, status.lag_ms)
+        && status.partitions.iter().all(is_current)
+        && status.tree.as_ref().is_none_or(|it| it.stopped.is_none() && is_recent(it.lag_records, it.lag_ms))
 }
 
-async fn check(kafka: &Kafka, source: &Source, out: &mut Output) -> Result<(), Failure> {
-    let findings = send(kafka, &source.request("check", None)?).await?;
-    out.show(&findings)?;
-    match findings.as_array().into_iter().flatten().filter(|it| it["severity"] == "error").count() {
+async fn check(kafka: &Kafka, options: StartOptions, out: &mut Output) -> Result<(), Failure> {
+    let mut findings: Vec<Finding> = send(kafka, &LinkRequest::Check(options)).await?;
+    if !out.is_json {
+        findings.iter_mut().for_each(|it| it.set_aside.clear());
+    }
+    out.show(&to_json(&findings))?;
+    match findings.iter().filter(|it| it.severity == Severity::Error).count() {
         0 => Ok(()),
         errors => Err(Failure::Failed(format!("the link cannot start: {}", counted(errors, "error")))),
     }
@@ -435,46 +467,46 @@ async fn fail_over(
     out: &mut Output,
 ) -> Result<(), Failure> {
     if !dry_run && !confirmation.yes {
-        let status = status(kafka).await?;
-        let behind = items(&status, "partitions").iter().filter(|it| it["lag_records"] != 0).count();
+        let behind = status(kafka).await?.partitions.iter().filter(|it| it.lag_records != Some(0)).count();
         note(&format!(
             "{} may be behind the source; --dry-run shows the details",
             counted(behind, "partition")
         ));
         confirmation.to("stop copying permanently and make this cluster writable")?;
     }
-    print_failover(out, &send(kafka, &json!({"action": "failover", "dry_run": dry_run})).await?, dry_run)
+    let report: FailoverReport = send(kafka, &LinkRequest::Failover { dry_run }).await?;
+    print_failover(out, &report, dry_run)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn without_lag() -> LinkStatus {
+        let partitions = vec![PartitionStatus { lag_records: Some(0), ..PartitionStatus::default() }];
+        let mut status = LinkStatus { lag_records: Some(0), partitions, ..LinkStatus::default() };
+        status.link.state = LinkState::Following;
+        status
+    }
+
     #[test]
     fn a_lag_of_zero_does_not_prove_that_the_copy_has_caught_up() {
-        let partition = json!({"lag_records": 0, "lag_ms": 0});
-        let mut status =
-            json!({"state": "following", "lag_records": 0, "lag_ms": 0, "partitions": [partition]});
-        let after = |status: &Value, ms| has_caught_up(status, Duration::from_millis(ms));
+        let mut status = LinkStatus { exact_metadata_lag_ms: Some(0), ..without_lag() };
+        let after = |status: &LinkStatus, ms| has_caught_up(status, Duration::from_millis(ms));
         assert!(shows_no_older_lag(&status, POLL_INTERVAL), "a short limit is extended");
-        status["exact_metadata_lag_ms"] = 0.into();
-        status["exact_lag_ms"] = Value::Null;
         assert!(!after(&status, 60_000));
-        status["exact_lag_ms"] = 1_500.into();
+        status.exact_lag_ms = Some(1_500);
         assert_eq!([1_000, 1_750].map(|ms| after(&status, ms)), [false, true]);
-        status["partitions"][0]["stopped"] = "diverged".into();
+        status.partitions[0].stopped = Some("diverged".to_owned());
         assert!(!after(&status, 60_000));
     }
 
     #[test]
     fn complete_records_do_not_prove_that_the_metadata_has_caught_up() {
-        let has_caught_up_with = |key: &str, value: Value| {
-            let mut status = json!({"state": "promoted", "lag_records": 0, "lag_ms": 0, "exact_lag_ms": 0});
-            status[key] = value;
+        let has_caught_up_with = |exact_metadata_lag_ms| {
+            let status = LinkStatus { exact_lag_ms: Some(0), exact_metadata_lag_ms, ..without_lag() };
             has_caught_up(&status, Duration::from_secs(5))
         };
-        assert!(has_caught_up_with("exact_metadata_lag_ms", json!(4_000)));
-        assert!(!has_caught_up_with("exact_metadata_lag_ms", json!(6_000)));
-        assert!(!has_caught_up_with("exact_metadata_lag_ms", Value::Null));
+        assert_eq!([Some(4_000), Some(6_000), None].map(has_caught_up_with), [true, false, false]);
     }
 }

@@ -1,100 +1,120 @@
-//! Prints the status of a cluster link and the report of a failover. JSON output is the server's report, unchanged.
-use crate::balance::items;
+//! Prints the status of a cluster link and the report of a failover.
 use crate::failure::Failure;
 use crate::output::{Output, note, warn};
+use link_api::{
+    DirectClient, FailoverReport, GroupOffset, LinkState, LinkStatus, OffsetReason, PartitionStatus,
+};
 use serde_json::{Value, json};
 
 /// The status shows for how long direct clients have been watched only while that can delay a promotion.
-const QUIET_PERIOD_DEFAULT_MS: i64 = 60_000;
+const QUIET_PERIOD_DEFAULT_MS: u64 = 60_000;
 const COMPACTION_HEADING: &str = "Groups that may have skipped a key, because the source had compacted it and its latest record is missing. \
      If a group needs every key, run `zoolog group seek GROUP TO TOPIC --partition PARTITION` after the failover. If `zoolog group list` \
      lacks a share group, first start and stop one of its consumers:";
 
-/// Prints the errors and warnings of a report to stderr.
-pub(crate) fn print_notices(report: &Value) {
-    items(report, "errors").iter().filter_map(Value::as_str).for_each(|it| note(&format!("error: {it}")));
-    items(report, "warnings").iter().filter_map(Value::as_str).for_each(warn);
+pub(crate) fn to_json(report: &impl serde::Serialize) -> Value {
+    serde_json::to_value(report).expect("a report consists of numbers and strings")
 }
 
-pub(crate) fn print_status(out: &mut Output, status: &Value, lists_partitions: bool) -> Result<(), Failure> {
+/// Prints the errors and warnings of a report to stderr.
+pub(crate) fn print_notices(errors: &[String], warnings: &[String]) {
+    errors.iter().for_each(|it| note(&format!("error: {it}")));
+    warnings.iter().for_each(warn);
+}
+
+pub(crate) fn print_status(
+    out: &mut Output,
+    status: &LinkStatus,
+    lists_partitions: bool,
+) -> Result<(), Failure> {
     if out.is_json {
-        return out.json(status);
+        return out.json(&to_json(status));
     }
-    let partitions = items(status, "partitions");
+    let (link, partitions) = (&status.link, &status.partitions);
     let rows: Vec<Value> = match lists_partitions {
         true => partitions.iter().map(partition_row).collect(),
-        false => partitions.chunk_by(|one, other| one["topic"] == other["topic"]).map(topic_row).collect(),
+        false => partitions.chunk_by(|one, other| one.topic == other.topic).map(topic_row).collect(),
     };
     let mut shown = json!({
-        "state": status["state"],
-        "since": status["state_since_ms"].as_i64().map(crate::time::format),
-        "source": status["source"],
-        "paused": status["is_paused"],
-        "groups": if status["copies_coordinators"] == true { "copied" } else { "offsets polled" },
-        "lag_records": or_unknown(&status["lag_records"]),
-        "lag_seconds": seconds(status["lag_ms"].as_i64()),
+        "state": link.state,
+        "since": crate::time::format(link.state_since_ms),
+        "source": link.source,
+        "kind": link.kind(),
+        "paused": link.is_paused,
+        "groups": if link.copies_coordinators { "copied" } else { "offsets polled" },
+        "lag_records": or_unknown(status.lag_records),
+        "lag_seconds": status.lag_ms / 1000,
         "rows": rows,
         "problems": problems(status),
-        "direct_clients": items(status, "direct_clients").iter().map(client_row).collect::<Value>(),
+        "direct_clients": status.direct_clients.iter().map(client_row).collect::<Value>(),
     });
-    for field in ["topic_filter", "local_groups", "throttle_bytes_per_second"]
-        .into_iter()
-        .filter(|it| !status[it].is_null())
-    {
-        shown[field] = status[field].clone();
+    let optional = [
+        ("topic_filter", json!(link.topic_filter)),
+        ("local_groups", json!(link.local_groups)),
+        ("throttle_bytes_per_second", json!(link.throttle_bytes_per_second)),
+        (
+            "direct_clients_watched_seconds",
+            json!(status.watched_ms.filter(|ms| *ms < QUIET_PERIOD_DEFAULT_MS).map(|ms| ms / 1000)),
+        ),
+        ("tree_lag_seconds", json!(status.tree.as_ref().map(|it| it.lag_ms / 1000))),
+    ];
+    for (field, value) in optional.into_iter().filter(|(_, value)| !value.is_null()) {
+        shown[field] = value;
     }
-    if let Some(ms) = status["watched_ms"].as_i64().filter(|ms| *ms < QUIET_PERIOD_DEFAULT_MS) {
-        shown["direct_clients_watched_seconds"] = seconds(Some(ms));
-    }
-    if status["tree"].is_object() {
-        shown["tree_lag_seconds"] = seconds(status["tree"]["lag_ms"].as_i64());
-    }
-    if status["state"] == "promoted" {
-        shown["writes_back"] = status["writes_back"].clone();
-        shown["source_fence"] = status["fence"].clone();
+    if link.state == LinkState::Promoted {
+        shown["writes_back"] = link.writes_back.into();
+        shown["source_fence"] = json!(link.fence);
     }
     out.show(&shown)?;
     out.flush()?;
-    print_notices(status);
-    items(status, "next_steps").iter().filter_map(Value::as_str).for_each(|it| note(&format!("next: {it}")));
+    print_notices(&status.errors, &status.warnings);
+    status.next_steps.iter().for_each(|it| note(&format!("next: {it}")));
     Ok(())
 }
 
-pub(crate) fn print_failover(out: &mut Output, report: &Value, is_dry_run: bool) -> Result<(), Failure> {
+pub(crate) fn print_failover(
+    out: &mut Output,
+    report: &FailoverReport,
+    is_dry_run: bool,
+) -> Result<(), Failure> {
     if out.is_json {
-        return out.json(report);
+        return out.json(&to_json(report));
     }
-    let incomplete = items(report, "incomplete_partitions").iter().map(incomplete_row).collect();
     for (heading, rows) in [
-        ("Partitions that may lack records:", &incomplete),
-        ("The copy ends at these offsets, and new records get the next ones:", &end_rows(report)),
-        ("Open transactions and their outcomes:", &report["transactions"]),
-        ("Group offsets that are lowered to the end of the copy:", &report["lowered_offsets"]),
+        (
+            "Partitions that may lack records:",
+            report.incomplete_partitions.iter().map(incomplete_row).collect(),
+        ),
+        ("The copy ends at these offsets, and new records get the next ones:", end_rows(report)),
+        ("Open transactions and their outcomes:", to_json(&report.transactions)),
+        ("Group offsets that are lowered to the end of the copy:", to_json(&report.lowered_offsets)),
         (
             "Group offsets that are changed so that no record or output is lost:",
-            &group_offsets(report, |it| it["is_applied"] == true),
+            group_offsets(report, |it| it.is_applied),
         ),
         (
             "Groups that may lack output, or may have read another topic with this name. Check that, and if so reset each offset to the value in TO:",
-            &group_offsets(report, |it| it["is_applied"] == false && it["reason"] != "compaction"),
+            group_offsets(report, |it| !it.is_applied && it.reason != OffsetReason::Compaction),
         ),
-        (COMPACTION_HEADING, &group_offsets(report, |it| it["reason"] == "compaction")),
+        (COMPACTION_HEADING, group_offsets(report, |it| it.reason == OffsetReason::Compaction)),
     ] {
         if rows.get(0).is_some() {
             out.line(&[heading.as_bytes()])?;
-            out.show(rows)?;
+            out.show(&rows)?;
             out.line(&[])?;
         }
     }
-    for (what, lag_ms) in [("Records", &report["lag_ms"]), ("Znode changes", &report["tree"]["lag_ms"])] {
-        if let Some(lag) = lag_ms.as_u64().map(|ms| ms.div_ceil(1000).max(1)) {
+    for (what, lag_ms) in
+        [("Records", Some(report.lag_ms)), ("Znode changes", report.tree.as_ref().map(|it| it.lag_ms))]
+    {
+        if let Some(lag) = lag_ms.map(|ms| ms.unsigned_abs().div_ceil(1000).max(1)) {
             out.line(&[
                 format!("{what} that the source accepted in the last {lag} s may be missing.").as_bytes()
             ])?;
         }
     }
-    out.line(&[format!("Transactional IDs that are fenced: {}.", report["fenced_producers"]).as_bytes()])?;
-    print_notices(report);
+    out.line(&[format!("Transactional IDs that are fenced: {}.", report.fenced_producers).as_bytes()])?;
+    print_notices(&[], &report.warnings);
     let outcome = match is_dry_run {
         true => "This was a dry run; nothing was changed.",
         false => "This cluster accepts writes. Keep all clients away from the source.",
@@ -102,99 +122,101 @@ pub(crate) fn print_failover(out: &mut Output, report: &Value, is_dry_run: bool)
     out.line(&[outcome.as_bytes()])
 }
 
-fn group_offsets(report: &Value, is_listed: fn(&Value) -> bool) -> Value {
-    let row = |it: &Value| {
-        let fields = ["group", "topic", "partition", "from", "to", "reason", "missing_output"];
-        Value::Object(fields.into_iter().map(|field| (field.to_owned(), it[field].clone())).collect())
+fn group_offsets(report: &FailoverReport, is_listed: fn(&GroupOffset) -> bool) -> Value {
+    let row = |it: &GroupOffset| {
+        json!({
+            "group": it.group,
+            "topic": it.topic,
+            "partition": it.partition,
+            "from": it.from,
+            "to": it.to,
+            "reason": it.reason,
+            "missing_output": it.missing_output,
+        })
     };
-    items(report, "group_offsets").iter().filter(|it| is_listed(it)).map(row).collect()
+    report.group_offsets.iter().filter(|it| is_listed(it)).map(row).collect()
 }
 
-fn seconds(ms: Option<i64>) -> Value {
-    ms.map(|ms| ms / 1000).into()
-}
-
-fn partition_row(partition: &Value) -> Value {
+fn partition_row(partition: &PartitionStatus) -> Value {
     json!({
-        "topic": partition["topic"],
-        "partition": partition["partition"],
-        "end_offset": partition["end_offset"],
-        "source_end_offset": partition["source_end_offset"],
-        "lag_records": partition["lag_records"],
-        "lag_seconds": seconds(partition["lag_ms"].as_i64()),
+        "topic": partition.topic,
+        "partition": partition.partition,
+        "end_offset": partition.end_offset,
+        "source_end_offset": partition.source_end_offset,
+        "lag_records": partition.lag_records,
+        "lag_seconds": partition.lag_ms / 1000,
     })
 }
 
-fn or_unknown(value: &Value) -> Value {
-    if value.is_null() { "unknown".into() } else { value.clone() }
+fn or_unknown(value: Option<i64>) -> Value {
+    value.filter(|it| *it >= 0).map_or_else(|| "unknown".into(), Value::from)
 }
 
-fn incomplete_row(partition: &Value) -> Value {
+fn incomplete_row(partition: &PartitionStatus) -> Value {
     let mut row = partition_row(partition);
-    for field in ["end_offset", "source_end_offset", "lag_records"] {
-        row[field] = or_unknown(&row[field].as_u64().into());
-    }
+    row["end_offset"] = or_unknown(Some(partition.end_offset));
+    row["source_end_offset"] = or_unknown(partition.source_end_offset);
+    row["lag_records"] = or_unknown(partition.lag_records);
     row
 }
 
 /// Only the JSON has the coordinators' topics, because no application stores their offsets.
-fn end_rows(report: &Value) -> Value {
+fn end_rows(report: &FailoverReport) -> Value {
     let mut rows = Vec::new();
-    for (topic, ends) in report["end_offsets"].as_object().into_iter().flatten() {
+    for (topic, ends) in &report.end_offsets {
         if !["__consumer_offsets", "__transaction_state"].contains(&&**topic) {
-            let row = |(partition, end): (usize, &Value)| json!({"topic": topic, "partition": partition, "end_offset": or_unknown(end)});
-            rows.extend(ends.as_array().into_iter().flatten().enumerate().map(row));
+            let row = |(partition, end): (usize, &Option<i64>)| json!({"topic": topic, "partition": partition, "end_offset": or_unknown(*end)});
+            rows.extend(ends.iter().enumerate().map(row));
         }
     }
     rows.into()
 }
 
-fn topic_row(partitions: &[Value]) -> Value {
+fn topic_row(partitions: &[PartitionStatus]) -> Value {
     json!({
-        "topic": partitions[0]["topic"],
+        "topic": partitions[0].topic,
         "partitions": partitions.len(),
-        "lag_records": partitions.iter().try_fold(0, |sum, it| it["lag_records"].as_i64()?.checked_add(sum)),
-        "lag_seconds": seconds(partitions.iter().filter_map(|it| it["lag_ms"].as_i64()).max()),
+        "lag_records": partitions.iter().try_fold(0, |sum, it| it.lag_records?.checked_add(sum)),
+        "lag_seconds": partitions.iter().map(|it| it.lag_ms / 1000).max(),
     })
 }
 
-fn client_row(client: &Value) -> Value {
+fn client_row(client: &DirectClient) -> Value {
     json!({
-        "direct_client": client["client_id"],
-        "host": client["host"],
-        "group": client["group"],
-        "topic": client["topic"],
-        "producer_id": client["producer_id"],
-        "idle_seconds": seconds(client["idle_ms"].as_i64()),
+        "direct_client": client.client_id,
+        "host": client.host,
+        "group": client.group,
+        "topic": client.topic,
+        "producer_id": client.producer_id,
+        "idle_seconds": client.idle_ms / 1000,
     })
 }
 
 /// One row for each condition that an operator has to know about.
-fn problems(status: &Value) -> Vec<Value> {
+fn problems(status: &LinkStatus) -> Vec<Value> {
     let mut rows = Vec::new();
-    let mut add =
-        |topic: &str, partition: &Value, condition: &str, reason: Option<&str>| {
-            rows.extend(reason.map(
-                |it| json!({"topic": topic, "partition": partition, "condition": condition, "reason": it}),
-            ));
-        };
-    for (topic, reason) in status["held_topics"].as_object().into_iter().flatten() {
-        add(topic, &Value::Null, "held", reason.as_str());
+    let mut add = |topic: &str, partition: Option<i32>, condition: &str, reason: Option<&str>| {
+        let row = |reason| json!({"topic": topic, "partition": partition, "condition": condition, "reason": reason});
+        rows.extend(reason.map(row));
+    };
+    for (topic, reason) in &status.held_topics {
+        add(topic, None, "held", Some(reason));
     }
-    add("__znodes", &Value::Null, "stopped", status["tree"]["stopped"].as_str());
-    add("__znodes", &Value::Null, "set-aside", status["tree"]["set_aside"].as_str());
-    for it in items(status, "partitions") {
-        let (topic, partition) = (it["topic"].as_str().unwrap_or_default(), &it["partition"]);
+    if let Some(tree) = &status.tree {
+        add("__znodes", None, "stopped", tree.stopped.as_deref());
+        add("__znodes", None, "set-aside", tree.set_aside.as_deref());
+    }
+    for it in &status.partitions {
+        let (topic, partition) = (&*it.topic, Some(it.partition));
         add(
             topic,
             partition,
             "stopped",
-            it["stopped"].as_str().filter(|_| status["held_topics"][topic].is_null()),
+            it.stopped.as_deref().filter(|_| !status.held_topics.contains_key(topic)),
         );
-        add(topic, partition, "write-back-lost", it["write_back_lost"].as_str());
-        add(topic, partition, "set-aside", it["set_aside"].as_str());
-        let stray =
-            (it["has_stray_write"] == true).then_some("a client wrote to the source after the promotion");
+        add(topic, partition, "write-back-lost", it.write_back_lost.as_deref());
+        add(topic, partition, "set-aside", it.set_aside.as_deref());
+        let stray = it.has_stray_write.then_some("a client wrote to the source after the promotion");
         add(topic, partition, "stray-write", stray);
     }
     rows

@@ -73,18 +73,21 @@ impl ClusterView {
             && !self.link.as_ref().is_some_and(|link| link.mirrors(topic))
     }
 
-    /// Records in `cuts` that a leader epoch of a partition begins with this log, if its topic records cuts.
+    /// Records that a leader epoch of a partition begins with this log, if its topic records cuts.
     pub(crate) fn record_cut(
         &self,
         (topic, index): (&TopicView, i32),
-        cuts: &mut Cuts,
+        evidence: &mut crate::evidence::Evidence,
         leader_epoch: i32,
         log: &LogExtent,
     ) {
         if self.records_cuts(&topic.name) {
             base::mark!("controller.cut_recorded");
             let remote = self.remote.logs.get(&PartitionId { topic_id: topic.id, index });
-            cuts.record(leader_epoch, log, remote.map_or(0, |it| it.end_offset()));
+            // A shorter log continues at the recorded deletion.
+            let lowest_end =
+                remote.map_or(0, |it| it.end_offset()).max(evidence.deletion.map_or(0, |it| it.offset));
+            evidence.cuts.record(leader_epoch, log, lowest_end);
         }
     }
 }

@@ -201,15 +201,10 @@ impl ElectionContext<'_> {
     /// The state with the leader that the reports have led to.
     fn recovered(&self, topic: &TopicView, partition: &PartitionView, choice: Choice) -> PartitionState {
         base::mark!("controller.election_by_evidence");
-        let Choice { leader, isr, deletion } = choice;
+        let Choice { leader, isr } = choice;
         debug_assert!(isr.contains(&leader), "leader {leader} is not in the ISR {isr:?}");
         // The other candidates stay on record: the leader may lose its disk before they have rejoined the ISR.
-        let mut state =
-            self.successor(topic, partition, (leader, partition.leader_epoch.saturating_add(1)), isr);
-        // The recorded one wins among equal offsets.
-        state.evidence.deletion =
-            deletion.into_iter().chain(state.evidence.deletion).max_by_key(|it| it.offset);
-        state
+        self.successor(topic, partition, (leader, partition.leader_epoch.saturating_add(1)), isr)
     }
 
     /// Adds a cut to a partition's next state if that elects a log which may lack committed records. A leader that has not reported
@@ -224,7 +219,7 @@ impl ElectionContext<'_> {
         if let Some(partition) = topic.partition(index).filter(|it| it.evidence.awaits_reports())
             && let Some(log) = Recovery::new(self.view, partition).unproven_log(state.leader, is_fsynced)
         {
-            self.view.record_cut((topic, index), &mut state.evidence.cuts, state.leader_epoch, log);
+            self.view.record_cut((topic, index), &mut state.evidence, state.leader_epoch, log);
         }
         state
     }
@@ -235,10 +230,7 @@ impl ElectionContext<'_> {
         let reported = Recovery::new(self.view, partition).longest_reported();
         let leader = reported.or_else(|| self.any_replica(partition))?;
         base::mark!("controller.unclean_election");
-        let mut state = self.unproven(partition, leader, vec![leader], true);
-        // The new leader may have other records at the deleted offsets.
-        state.evidence.deletion = None;
-        Some(state)
+        Some(self.unproven(partition, leader, vec![leader], true))
     }
 
     /// What speaks against a replica as leader, the worst first: its disk is full, or its broker is draining or in maintenance.

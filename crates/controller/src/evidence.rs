@@ -24,8 +24,7 @@ pub struct Evidence {
     /// The reports so far, by broker. Present only while the partition has no leader because all ISR members have been away.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub log_reports: Option<BTreeMap<i32, LogReport>>,
-    /// The last DeleteRecords, or a later log start offset that a replica lacked when it entered the ISR. A new leader repeats the
-    /// deletion if it has missed it. An unclean election removes it.
+    /// The last DeleteRecords. Every leader applies it before it serves.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub deletion: Option<RecordedDeletion>,
     /// Where the log may have lost records that consumers had read.
@@ -33,7 +32,7 @@ pub struct Evidence {
     pub cuts: Cuts,
 }
 
-/// A deletion that a replica has executed, with what distinguishes its records from others at the same offsets.
+/// A deletion of records, with what distinguishes its records from others at the same offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedDeletion {
     /// The records below this offset are deleted.
@@ -62,9 +61,6 @@ pub struct LogReport {
     pub broker_epoch: i64,
     /// Where the log begins and ends.
     pub log: LogExtent,
-    /// Its log start offset, which the election records if a member of the new ISR has a lower one.
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    pub deletion: Option<RecordedDeletion>,
     /// The replica is in the ELR, and its broker has not crashed since the replica left the ISR.
     pub is_complete: bool,
     /// The replica was the leader and ran fsync after the earlier ISR members had left, so it has what they had.

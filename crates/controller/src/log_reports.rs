@@ -4,7 +4,7 @@
 //! Invariant: a report is added by compare-and-set, and only to a state of the topic and leader epoch in which the replica measured its log.
 //! Tested in `crates/controller/tests/brokers/recovery.rs`.
 use crate::controller::Controller;
-use crate::evidence::{LogExtent, LogReport, RecordedDeletion};
+use crate::evidence::{LogExtent, LogReport};
 use crate::fenced_writes::topic_exists;
 use crate::incarnation::Incarnation;
 use crate::isr::read_state;
@@ -26,8 +26,6 @@ pub struct ReplicaLog {
     pub leader_epoch: i32,
     /// Where the log begins and ends.
     pub log: LogExtent,
-    /// Its log start offset, if the state can record that as a deletion.
-    pub deletion: Option<RecordedDeletion>,
     /// Whether the replica is known to have lost records since it was last in the ISR.
     pub is_damaged: bool,
     /// Whether the log is known to be corrupt.
@@ -79,7 +77,7 @@ impl Controller {
                     continue;
                 }
                 let place = (&**topic, replica.partition);
-                view.record_cut(place, &mut state.evidence.cuts, replica.leader_epoch, &replica.log);
+                view.record_cut(place, &mut state.evidence, replica.leader_epoch, &replica.log);
                 writes.extend([
                     topic_check,
                     Write::Check { path: layout::BROKER_IDS.to_owned(), version: view.registrations },
@@ -96,7 +94,6 @@ impl Controller {
             let report = LogReport {
                 broker_epoch,
                 log: replica.log.clone(),
-                deletion: replica.deletion,
                 is_complete: state.evidence.elr.contains(&own)
                     && left_at.is_some_and(|zxid| intact_since < zxid),
                 is_flushed: left_at

@@ -5,7 +5,7 @@
 //!
 //! Invariant: pure. Without an unclean election, no replica is elected while one that may have more committed records has not reported.
 //! Tested in `crates/controller/src/reconcile/tests/recovery.rs`.
-use crate::evidence::{LogExtent, LogReport, RecordedDeletion};
+use crate::evidence::{LogExtent, LogReport};
 use crate::view::{ClusterView, PartitionView};
 
 /// A partition that waits for reports, with the reports that count.
@@ -22,8 +22,6 @@ pub(crate) struct Choice {
     pub(crate) leader: i32,
     /// The leader and the replicas that are known to have its committed records.
     pub(crate) isr: Vec<i32>,
-    /// A deletion that a member of `isr` has missed.
-    pub(crate) deletion: Option<RecordedDeletion>,
 }
 
 /// What keeps a partition from electing a leader.
@@ -49,10 +47,9 @@ impl<'a> Recovery<'a> {
     /// The leader that can be elected without losing a committed record that any replica on record still has.
     pub(crate) fn choose(&self) -> Result<Choice, Obstacle> {
         let complete = || self.eligible().filter(|(_, report)| report.is_complete);
-        if let Some((leader, report)) = longest(complete()) {
+        if let Some((leader, _)) = longest(complete()) {
             let isr: Vec<i32> = complete().map(|(id, _)| id).collect();
-            let deletion = self.missed_deletion(report, &isr);
-            return Ok(Choice { leader, isr, deletion });
+            return Ok(Choice { leader, isr });
         }
         let pending = self.pending_reports();
         if !pending.is_empty() {
@@ -73,10 +70,7 @@ impl<'a> Recovery<'a> {
         base::mark!("controller.election_compares_logs");
         let equals = self.reports.iter().filter(|(_, report)| report.log.position() == best.log.position());
         let isr: Vec<i32> = equals.map(|(id, _)| *id).collect();
-        // A replica outside the ISR and the ELR can lead or be among the equals, and may have missed a deletion that is not recorded.
-        let deletion =
-            self.longest_usable(self.eligible()).and_then(|(_, it)| self.missed_deletion(it, &isr));
-        Ok(Choice { leader, isr, deletion })
+        Ok(Choice { leader, isr })
     }
 
     /// The live replicas that have not reported yet.
@@ -92,14 +86,6 @@ impl<'a> Recovery<'a> {
         let covers = |other: &LogExtent| log.position() == other.position() || log.extends(other);
         let is_proven = self.eligible().any(|(_, it)| proves(it) && covers(&it.log));
         (!is_proven).then_some(log)
-    }
-
-    /// The log start offset of the best eligible log, if one of `isr` has a lower one. Higher offsets of other logs do not count,
-    /// because they can be the result of a lost segment or a wrong clock.
-    fn missed_deletion(&self, best: &LogReport, isr: &[i32]) -> Option<RecordedDeletion> {
-        let deletion = best.deletion.filter(|_| !best.is_corrupt)?;
-        let mut members = isr.iter().filter_map(|id| self.report(*id));
-        members.any(|report| report.log.start_offset < deletion.offset).then_some(deletion)
     }
 
     /// The replica with the longest log of those that have reported, for an unclean election.

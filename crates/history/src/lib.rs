@@ -31,3 +31,10 @@ pub use error::utc;
 pub use restore::{Restore, mode_of};
 pub use service::History;
 pub use znodes::Znodes;
+
+/// Whether a node's SQL worker creates this znode when it starts, so that it is no application's data.
+pub fn is_of_sql_worker(path: &str) -> bool {
+    path.strip_prefix("/streams").is_some_and(|rest| {
+        ["", "/jobs", "/status", "/tables", "/workers"].contains(&rest) || rest.starts_with("/workers/")
+    })
+}

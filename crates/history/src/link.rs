@@ -54,6 +54,12 @@ pub fn kafka_chroot(tree: &Tree) -> String {
 
 /// Serves a request of a standby. The caller has checked its Kafka ACLs.
 pub async fn serve(ensemble: &Ensemble, auth: &Identities, request: TreeRequest) -> Result<Chunk, Rejection> {
+    if let TreeRequest::Claim(promotion) | TreeRequest::Unfence(promotion) = &request {
+        let is_active = matches!(request, TreeRequest::Claim(_));
+        if set_claim(ensemble, promotion, is_active).await? {
+            return Ok(Chunk::default());
+        }
+    }
     ZnodeTopic::new(ensemble).check_access(auth).map_err(|reason| Rejection::Refused(reason.to_string()))?;
     let promotion = match &request {
         TreeRequest::Read(cursor) => {
@@ -62,7 +68,10 @@ pub async fn serve(ensemble: &Ensemble, auth: &Identities, request: TreeRequest)
             let chunk = ensemble.read_for_link(auth, *cursor, private.into()).await?;
             return Ok(Chunk { kafka_chroot: chroot.to_string(), ..chunk });
         }
-        TreeRequest::Fence(it) | TreeRequest::EndSessions(it) | TreeRequest::Unfence(it) => it.clone(),
+        TreeRequest::Fence(it)
+        | TreeRequest::Claim(it)
+        | TreeRequest::EndSessions(it)
+        | TreeRequest::Unfence(it) => it.clone(),
     };
     let stored = StoredState::latest(ensemble).await?;
     if let Err(rejection) = check_fencing(ensemble, auth, &stored, &promotion).await {
@@ -91,23 +100,48 @@ pub async fn serve(ensemble: &Ensemble, auth: &Identities, request: TreeRequest)
     Ok(Chunk { end: ZnodeTopic::new(ensemble).high_watermark(), ..Chunk::default() })
 }
 
+/// Makes or cancels the claim of a standby that does not copy the znodes. Returns false if there is no claim to cancel.
+async fn set_claim(ensemble: &Ensemble, promotion: &Promotion, is_active: bool) -> Result<bool, Rejection> {
+    let mut stored = StoredState::latest(ensemble).await?;
+    let is_own = |it: &&Fence| it.promotion.cluster_id == promotion.cluster_id;
+    let known = stored.state.claim.iter().chain(&stored.state.fence).filter(is_own);
+    let is_cancelled = known.clone().any(|it| {
+        it.promotion.generation > promotion.generation || (it.promotion == *promotion && !it.is_active)
+    });
+    if is_active {
+        require_no_successor(&stored, promotion)?;
+        if is_cancelled {
+            return Err(Rejection::Refused("this promotion was cancelled".to_owned()));
+        }
+    } else if is_cancelled || !stored.state.claim.iter().filter(is_own).any(|it| it.is_active) {
+        return Ok(false);
+    }
+    stored.state.claim = Some(Fence { promotion: promotion.clone(), is_active });
+    stored.commit(ensemble, Vec::new(), Zxid::NONE).await?;
+    Ok(true)
+}
+
+/// At most one standby takes over the writes of a source.
+fn require_no_successor(stored: &StoredState, promotion: &Promotion) -> Result<(), Rejection> {
+    if stored.state.following.is_some() {
+        return Err(Rejection::Refused("the source is itself a standby".to_owned()));
+    }
+    let active = stored.state.fence.iter().chain(&stored.state.claim).filter(|it| it.is_active);
+    match active.map(|it| &it.promotion.cluster_id).find(|id| **id != promotion.cluster_id) {
+        Some(other) => {
+            Err(Rejection::Refused(format!("cluster {other} was already promoted in place of the source")))
+        }
+        None => Ok(()),
+    }
+}
+
 async fn check_fencing(
     ensemble: &Ensemble,
     auth: &Identities,
     stored: &StoredState,
     promotion: &Promotion,
 ) -> Result<(), Rejection> {
-    if stored.state.following.is_some() {
-        return Err(Rejection::Refused("the source is itself a standby".to_owned()));
-    }
-    if let Some(Fence { promotion: other, is_active: true }) = &stored.state.fence
-        && other.cluster_id != promotion.cluster_id
-    {
-        return Err(Rejection::Refused(format!(
-            "cluster {} was already promoted in place of the source",
-            other.cluster_id
-        )));
-    }
+    require_no_successor(stored, promotion)?;
     if tree::is_super(auth) {
         return Ok(());
     }

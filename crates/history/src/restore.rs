@@ -88,7 +88,11 @@ impl Restore {
         }
         let is_reserved =
             |path: &str| reserved.iter().any(|root| is_within(path, root) || is_within(root, path));
-        let conflicts = left_out.iter().filter(|path| !is_reserved(path)).cloned().collect();
+        let conflicts = left_out
+            .iter()
+            .filter(|path| !is_reserved(path) && !crate::is_of_sql_worker(path))
+            .cloned()
+            .collect();
         let mut restore =
             Restore { live, wanted, to_delete, left_out, conflicts, counters: Counters::default() };
         restore.observe_both_trees();

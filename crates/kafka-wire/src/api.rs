@@ -121,6 +121,12 @@ macro_rules! apis {
                 }
             }
 
+            /// How long the client should wait before its next request; at most an hour, whatever the server claims.
+            pub fn throttle_time(&mut self) -> std::time::Duration {
+                let ms = self.throttle_time_ms().map_or(0, |ms| (*ms).clamp(0, 3_600_000));
+                std::time::Duration::from_millis(ms.unsigned_abs().into())
+            }
+
             /// The throttle time, if the response has that field (KIP-219).
             pub fn throttle_time_ms(&mut self) -> Option<&mut i32> {
                 match self {

@@ -70,8 +70,8 @@ pub(crate) fn next_steps(status: &LinkStatus) -> Vec<String> {
         ),
         (
             link.state.copies() && (!status.held_topics.is_empty() || any(|it| it.stopped.is_some())),
-            "a held topic or a stopped partition prevents a promotion. If records that only the copy has are the reason, \
-             `zoolog link release TOPIC` removes them, and `zoolog link failover` keeps them",
+            "a held topic or a stopped partition prevents a promotion. `zoolog link release TOPIC` makes the copy \
+             follow the source again, and `zoolog link failover` keeps it as it is",
         ),
         (
             is_promoted && any(|it| it.has_stray_write),

@@ -37,8 +37,6 @@ use std::time::Duration;
 use takeover::examples;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-pub(super) const NO_TREE_DEMOTION: &str = "a link that copies znodes writes nothing back and cannot be demoted. To go back after \
-                                           a promotion, finalize it and run `zoolog link start --failback` at the source";
 pub(super) const VERIFICATION_KEY: &str = "transaction.partition.verification.enable";
 const NOT_COPIED: &str =
     "not copied: passwords, delegation tokens, broker configuration and client metrics subscriptions";
@@ -118,7 +116,7 @@ pub async fn inspect(
     record: &mut LinkRecord,
     poll_offsets: bool,
 ) -> Result<Vec<Finding>, Error> {
-    let pattern = record.topic_pattern().map_err(Error::Settings)?;
+    let pattern = controller::link::topic_pattern(record).map_err(Error::Settings)?;
     let view = context.controller.view();
     let mut inspection =
         Inspection { source: pool.kafka().with_timeout(TIMEOUT), view: &view, findings: Vec::new() };
@@ -211,7 +209,7 @@ fn lacks(operations: i32, operation: AclOperation) -> bool {
 
 impl Inspection<'_> {
     fn add(&mut self, severity: Severity, message: impl Into<String>) {
-        let finding = Finding { severity, message: message.into() };
+        let finding = Finding::new(severity, message);
         if !self.findings.contains(&finding) {
             self.findings.push(finding);
         }

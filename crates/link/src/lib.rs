@@ -7,7 +7,7 @@
 //! - `groups` collects the evidence about offsets for a failover, and `local_groups` moves this cluster's own groups.
 //! - `follower` reads, compares and fetches from the source, also for imports. `verify` compares the two clusters.
 //! - `missing_topics` tracks the source's topics and partitions that this cluster lacks.
-//! - `key_removals` removes the keys whose tombstones a copy has missed from this node's replicas.
+
 //! - `mirror_compaction` keeps a copy from compacting records that the source's current settings keep.
 //! - `schemas` forwards changes of the schema registry, and `compaction` limits the followers' compaction during a write-back.
 mod advice;
@@ -20,7 +20,7 @@ mod driver;
 pub mod error_code;
 pub mod follower;
 mod groups;
-mod key_removals;
+
 mod local_groups;
 mod mirror_compaction;
 mod missing_topics;
@@ -35,4 +35,3 @@ mod verify;
 
 pub use context::LinkContext;
 pub use service::LinkRuntime;
-pub use verify::{LocalLog, MissingKeys, Pace, RecordCheck};

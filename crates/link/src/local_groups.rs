@@ -54,20 +54,23 @@ pub(crate) async fn settle(context: &LinkContext, link: &LinkView) -> Result<(),
     Ok(())
 }
 
-/// The groups that have offsets at the source and whose IDs match the expression, but which do not exist in this cluster. A switch
-/// leaves them those offsets. That is right for consumers that move here from the source, and wrong for those of a local group that
-/// was deleted or has been without offsets for too long. Nothing distinguishes the two cases.
-pub(crate) async fn only_at_source(context: &LinkContext, link: &LinkView) -> Result<Vec<String>, String> {
-    if !link.copies_coordinators || link.local_groups.is_none() {
-        return Ok(Vec::new());
+/// Creates the topic of the local groups before a switch, even if none has run. Its existence shows that their offsets have yet to replace
+/// the source's. The error is a warning.
+pub(crate) async fn prepare(context: &LinkContext, link: &LinkView) -> Result<(), String> {
+    let deadline = Instant::now() + MOVE_TIMEOUT;
+    while link.copies_coordinators
+        && link.local_groups.is_some()
+        && context.controller.view().topic(LOCAL_GROUPS_TOPIC).is_none()
+        && let Err(error) = coordinator(context, true).find("").await
+    {
+        if Instant::now() >= deadline {
+            return Err(format!(
+                "the local groups get the source's offsets, because {LOCAL_GROUPS_TOPIC} cannot be created: {error}"
+            ));
+        }
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
-    let mut copied = read_groups(context, link, true).await?;
-    copied.retain(|_, offsets| !offsets.is_empty());
-    if copied.is_empty() {
-        return Ok(Vec::new());
-    }
-    let local = read_groups(context, link, false).await?;
-    Ok(copied.into_keys().filter(|id| !local.contains_key(id)).collect())
+    Ok(())
 }
 
 /// The offsets that a switch would move back to `__consumer_offsets`.
@@ -120,6 +123,12 @@ async fn read_groups(context: &LinkContext, link: &LinkView, to_local: bool) -> 
 
 async fn move_offsets(context: &LinkContext, link: &LinkView, to_local: bool) -> Result<(), String> {
     let mut groups = read_groups(context, link, to_local).await?;
+    if !to_local {
+        // A matching ID is local whether or not the group exists, so it loses the offsets that were copied.
+        for id in read_groups(context, link, true).await?.into_keys() {
+            groups.entry(id).or_default();
+        }
+    }
     if let Some(report) = link.failover.as_ref().filter(|_| !to_local) {
         for LoweredOffset { group, topic, partition, from, to } in lower_to_copy(&mut groups, report) {
             base::mark!("link.local_offset_beyond_copy");

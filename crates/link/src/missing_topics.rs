@@ -41,7 +41,7 @@ pub(crate) fn failed(topics: &MissingTopics) -> impl Iterator<Item = (&String, &
 pub(crate) fn to_store(topics: &MissingTopics) -> MissingTopics {
     let stored = topics.iter().take(STORED_MAX).map(|(name, it)| {
         let error = it.error.as_ref().map(|error| error.chars().take(ERROR_CHARS_MAX).collect());
-        (name.clone(), MissingTopic { source_partitions: it.source_partitions, error })
+        (name.clone(), MissingTopic { error, ..it.clone() })
     });
     stored.collect()
 }
@@ -78,17 +78,17 @@ pub(crate) fn partitions(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use controller::link::{HOLD_RECREATED, LinkedTopic};
+    use controller::link::{Hold, LinkedTopic};
     use std::sync::Arc;
 
     #[test]
     fn a_released_topic_stays_stored_although_its_creation_has_not_failed() {
         let (view, mut link) = (ClusterView::default(), LinkView::default());
-        let released = MissingTopic { source_partitions: 2, error: None };
+        let released = MissingTopic { source_partitions: 2, ..Default::default() };
         let listed = MissingTopics::from([("t".to_owned(), released)]);
         assert_eq!(to_store(&remaining(&view, &link, listed.clone())), listed);
         // The release has deleted the copy, but not its entry.
-        let held = LinkedTopic { hold: Some(HOLD_RECREATED.to_owned()), ..Default::default() };
+        let held = LinkedTopic { hold: Some(Hold::Recreated), ..Default::default() };
         link.topics.insert("t".into(), Arc::new(held));
         assert_eq!(to_store(&remaining(&view, &link, listed.clone())), listed);
     }

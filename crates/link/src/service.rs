@@ -68,11 +68,7 @@ impl LinkRuntime {
 
     async fn maintain_compacted_copies(self: Arc<Self>) {
         let is_wanted = |link: &LinkView, _| link.state != LinkState::Finalizing;
-        let context = &self.context;
-        let both = |link| async move {
-            tokio::join!(super::key_removals::run(context), mirror_compaction::run(context, link));
-        };
-        self.run_while(is_wanted, both).await;
+        self.run_while(is_wanted, |link| mirror_compaction::run(&self.context, link)).await;
     }
 
     async fn report_problems(self: Arc<Self>) {

@@ -228,7 +228,6 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
     }
     if link.state == LinkState::Promoted {
         status.warnings.extend(link.write_back_warning.clone());
-        status.warnings.extend(link.follows_tree.then(|| super::check::NO_TREE_DEMOTION.to_owned()));
     }
     status.warnings.extend(fenced_topics(view, link));
     status.warnings.extend(delay_warning(link));
@@ -257,7 +256,7 @@ fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>,
         status.warnings.extend(report.warnings);
     }
     for (name, linked) in link.topics.iter() {
-        status.held_topics.extend(linked.hold.clone().map(|reason| (name.to_string(), reason)));
+        status.held_topics.extend(linked.hold.as_ref().map(|reason| (name.to_string(), reason.to_string())));
         for (index, partition) in (0..).zip(view.topic(name).iter().flat_map(|topic| &topic.partitions)) {
             let report = reported.remove(&(partition.leader, name.to_string(), index));
             if report.is_none() && link.state.copies() {

@@ -11,12 +11,11 @@
 //!
 //! Crash safety: results are written as `.cleaned` files, which a restart discards. They are fsynced and renamed to `.swap`,
 //! after which a restart completes the swap.
-mod deleted_keys;
+
 mod evidence;
 mod expired_end;
 mod transactions;
 
-pub use deleted_keys::DeletedKeys;
 pub(crate) use expired_end::parse_expired_end;
 
 use crate::aborted::Aborted;
@@ -178,7 +177,11 @@ impl Log {
             first_dirty: dirty.first_dirty,
             transactions,
             now_ms: self.world.clock.wall_ms(),
-            expiry_ms: if dirty.ignores_delete_horizons { i64::MIN } else { self.world.clock.expiry_ms() },
+            expiry_ms: if dirty.ignores_delete_horizons || self.is_expiry_held() {
+                i64::MIN
+            } else {
+                self.world.clock.expiry_ms()
+            },
             delete_retention_ms: config.delete_retention_ms,
             producers: self.active_producers(),
             removed: 0,
@@ -398,7 +401,10 @@ impl Log {
         let base = group[0].base_offset;
         let checksum = result.extended_offset_checksum();
         let mut writer = self.writer.lock();
-        if writer.truncations != truncations || !group.iter().all(|segment| self.is_current(segment)) {
+        if writer.truncations != truncations
+            || !group.iter().all(|segment| self.is_current(segment))
+            || (expired_end > self.expired_end() && self.is_expiry_held())
+        {
             base::mark!("log.compaction_is_outdated");
             self.remove_result(base)?;
             return Ok(false);

@@ -79,7 +79,7 @@ pub use batch::{Batch, BatchIter};
 pub use builder::{BatchBuilder, EncodedHeaders};
 pub use checked::{CheckedBatches, CorruptBatch};
 pub use checkpoint::TopicPartition;
-pub use cleaner::{Cleanable, Cleaned, DeletedKeys};
+pub use cleaner::{Cleanable, Cleaned};
 pub use comparison::{Conflict, SAMPLES_MAX, Sample, may_be_same_batch};
 pub use compression::{Codec, Compression};
 pub use config::{CleanupPolicy, LogConfig, Retention, TimestampType};

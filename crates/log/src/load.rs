@@ -239,6 +239,7 @@ impl Examined {
             writers: RwLock::new(writers),
             uploaded_end: RwLock::new(uploaded_end),
             expired_end: AtomicI64::new(expired_end),
+            expiry_held_until_ms: AtomicI64::new(0),
             contiguous_from: AtomicI64::new(i64::MAX),
             tail: Mutex::new(TailCache::new(options.tail.clone(), log_end)),
             log_start: AtomicI64::new(log_start),

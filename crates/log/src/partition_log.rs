@@ -124,6 +124,8 @@ pub struct Log {
     pub(crate) contiguous_from: AtomicI64,
     /// See [`Log::expired_end`]. It changes under the append lock.
     pub(crate) expired_end: AtomicI64,
+    /// The monotonic time until which [`Log::hold_expiry`] applies.
+    pub(crate) expiry_held_until_ms: AtomicI64,
     pub(crate) tail: Mutex<TailCache>,
     pub(crate) log_start: AtomicI64,
     pub(crate) log_end: AtomicI64,

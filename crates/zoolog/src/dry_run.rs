@@ -14,6 +14,9 @@ use std::time::Duration;
 use takeover::DryRun;
 use takeover::zookeeper::RequiredSettings;
 
+const NO_EPOCHS: &str = "dataDir lacks the files currentEpoch and acceptedEpoch of an ensemble member. ZooKeeper 3.4.11 writes them to \
+                         dataLogDir instead; exchange the two settings for Zoolog, or upgrade ZooKeeper first";
+
 /// A follower can serve a transaction shortly before it has logged it, so the files are read this often.
 const READS_MAX: u32 = 3;
 const READ_AGAIN_DELAY: Duration = Duration::from_millis(300);
@@ -57,6 +60,10 @@ impl Check<'_> {
         if let Some(settings) = &settings {
             if self.is_rolling {
                 node::RollingCheck { obstacles, warnings } = node::check_rolling(settings, server).await;
+                let directories = node::directories_of(settings);
+                if directories.has_apache_directory(&*world.disk) && !directories.is_of_member(&*world.disk) {
+                    obstacles.push(NO_EPOCHS.to_owned());
+                }
             } else {
                 obstacles
                     .extend(server.filter(OwnServer::is_member).and_then(|it| it.rolling_obstacle(settings)));

@@ -258,21 +258,6 @@ fn a_local_group_returns_to_the_beginning_of_a_compacted_partition_that_is_copie
     assert!(lowered.is_some_and(|line| line.ends_with(expected)), "{trace}");
 }
 
-#[test]
-fn a_switch_warns_of_a_matching_group_only_if_it_is_not_a_local_one() {
-    for (list, group) in [
-        ("failover-with-a-local-group-id-of-the-source", Some("local-west")),
-        ("promotion-with-a-local-group-id-of-the-source", Some("local-west")),
-        ("local-group-without-offsets-skips-no-records", None),
-    ] {
-        let trace = trace_of(list);
-        let mut responses = trace.lines().filter(|line| line.contains("operator: "));
-        let warned = responses.find_map(|line| line.split_once("exist only at the source"));
-        let named = warned.and_then(|(_, rest)| rest.split('"').next()?.rsplit(": ").next());
-        assert_eq!(named, group, "{list}: {trace}");
-    }
-}
-
 /// The judge allows a standby to have either history after a restore.
 #[test]
 fn a_release_does_not_cover_the_records_that_a_later_restore_loses() {

@@ -21,7 +21,7 @@ const ALLOWED: &[&str] = &[
     // The readers of old data, and their tests.
     "crates/backup/src/restore/segments.rs",
     "crates/broker/src/tiering/ownership.rs",
-    "crates/controller/src/link/record.rs",
+    "crates/link-api/src/record.rs",
     "crates/ensemble/src/level/stored.rs",
     "crates/ensemble/src/log/",
     "crates/ensemble/tests/suite/view.rs",

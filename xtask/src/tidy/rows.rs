@@ -9,6 +9,7 @@ const ROWS: &[(&str, u8)] = &[
     ("base", 0),
     ("jute", 0),
     ("kafka-wire", 0),
+    ("link-api", 0),
     ("log", 1),
     ("net", 1),
     ("quorum", 1),
@@ -47,8 +48,18 @@ const ROWS: &[(&str, u8)] = &[
 const FOR_TESTS: [&str; 2] = ["node", "testkit"];
 
 /// Crates that are pure functions of their input: no disk, network, clock, threads or randomness.
-const PURE: [&str; 9] =
-    ["health", "jute", "kafka-wire", "quorum", "schemas", "security", "settings", "traffic", "tree"];
+const PURE: [&str; 10] = [
+    "health",
+    "jute",
+    "kafka-wire",
+    "link-api",
+    "quorum",
+    "schemas",
+    "security",
+    "settings",
+    "traffic",
+    "tree",
+];
 
 /// Packages with side effects, which a pure crate must not use outside its tests.
 const SIDE_EFFECT_CRATES: [&str; 6] = ["base", "getrandom", "libc", "rand", "tokio", "tracing-subscriber"];

@@ -7,7 +7,8 @@ use std::cmp::Reverse;
 
 /// One page of the partitions, by default the failed and the slowest first. The field `link` has the rest, or is null.
 pub(super) async fn status(context: &RequestContext<'_>, paging: Paging) -> CallResult {
-    let mut link = context.brokers()?.local().link_status().await.map_err(about("Cluster link"))?;
+    let mut link: serde_json::Value =
+        context.brokers()?.local().link_status().await.map_err(about("Cluster link"))?;
     let mut take =
         |name: &str| link.get_mut(name).and_then(Value::as_array_mut).map(std::mem::take).unwrap_or_default();
     let (mut partitions, clients) = (take("partitions"), take("direct_clients"));

@@ -4,7 +4,8 @@
 //! that has records from elsewhere fetches the whole log again, because it could keep a deleted key or an open transaction.
 //!
 //! Invariants: a follower's expired end is beyond its log end only if all its records come from leaders whose expired end was at
-//! least as high. A leader's is never beyond its log end. Tested in `crates/broker/src/tests/compaction.rs`.
+//! least as high. Only a mirror's leader has one beyond its log end.
+//! Tested in `crates/broker/src/tests/compaction.rs`.
 use super::{Partition, PartitionRead, blocking};
 use crate::requests::FetchPartition;
 use log::LogError;

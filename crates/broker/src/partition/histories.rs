@@ -198,7 +198,7 @@ impl Partition {
     pub(super) fn set_aside(&self, to: i64, reason: &str) -> Result<i64, LogError> {
         let needs_all = self.log.truncation_invalidates_compaction(to);
         let to = if needs_all { to.min(self.log.log_start_offset()) } else { to };
-        if self.is_replaced_by_demotion() {
+        if self.has_nothing_to_set_aside(to) {
             return self.cut(|| self.log.truncate_to(to));
         }
         self.mark_damaged();

@@ -3,7 +3,7 @@ use super::{Leadership, LinkMode, Partition, error_code};
 use crate::ErrorCode;
 use crate::partition::FollowerFetch;
 use controller::{IsrChange, IsrError};
-use log::LogError;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -92,9 +92,6 @@ impl Partition {
         let registered = |id| self.peer_brokers.epoch_of(id);
         let expands =
             ids.into_iter().any(|id| leadership.propose_expansion(id, high_watermark, may_join, registered));
-        if expands {
-            self.record_start_for_new_member(&mut leadership);
-        }
         drop(leadership);
         if expands {
             self.propose();
@@ -125,9 +122,6 @@ impl Partition {
         let may_join = |id, follower: &_| self.peer_brokers.may_join(id, follower);
         let registered = |id| self.peer_brokers.epoch_of(id);
         let expands = leadership.propose_expansion(id, self.log.high_watermark(), may_join, registered);
-        if expands {
-            self.record_start_for_new_member(&mut leadership);
-        }
         let lost = leadership.role.isr.contains(&id) && fetch.offset < self.log.high_watermark();
         let must_wait = leadership.counts_on_withdrawn_records(id, self.log.high_watermark());
         drop(leadership);
@@ -247,6 +241,7 @@ impl Partition {
                 let accepted = leadership.accept(change.leader_epoch, &change.isr, partition_epoch);
                 if accepted {
                     leadership.role.deletion = change.deletion;
+                    self.follow_deletion(&mut leadership);
                 }
                 drop(leadership);
                 if accepted {
@@ -255,7 +250,7 @@ impl Partition {
                         tracing::info!(partition = %self, isr = ?change.isr, partition_epoch, "ISR changed");
                     }
                     self.advance();
-                    self.waiters.changed();
+                    self.wake_waiters();
                     self.reconsider();
                     self.propose_deletion();
                 }
@@ -313,6 +308,17 @@ impl Partition {
     /// # Errors
     /// `POLICY_VIOLATION` for a topic that is only compacted or is a mirror, and `OFFSET_OUT_OF_RANGE` for an uncommitted offset.
     pub fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
+        let offset = self.check_deletion(offset)?;
+        if !self.is_tiered() {
+            let deleted = self.log.delete_records_before(offset);
+            deleted.inspect_err(|error| self.note_failure(error)).map_err(|error| error_code(&error))?;
+            self.wake_waiters();
+        }
+        Ok(offset)
+    }
+
+    /// Validates a deletion, and returns its offset. -1 means the high watermark.
+    pub(crate) fn check_deletion(&self, offset: i64) -> Result<i64, ErrorCode> {
         self.check_leader(-1)?;
         let cleanup = self.log.config().cleanup;
         if (cleanup.compact && !cleanup.delete) || !self.link_mode().is_writable() {
@@ -327,13 +333,7 @@ impl Partition {
             // A cluster link has yet to write these records back, and the request has waited for its timeout.
             return Err(ErrorCode::REQUEST_TIMED_OUT);
         }
-        if self.is_tiered() {
-            return Ok(offset);
-        }
-        let deleted = self.log.delete_records_before(offset);
-        let note = |error: &LogError| self.note_failure(error);
-        deleted.inspect_err(note).map_err(|error| error_code(&error))?;
-        self.wake_waiters();
+
         Ok(offset)
     }
 

@@ -10,13 +10,15 @@ use crate::requests::FetchPartition;
 use base::reserve::Priority;
 use controller::link::{LinkState, LinkView};
 use controller::view::{ClusterView, OFFSETS_TOPIC, is_coordinator_topic};
-use log::{Batch, LogError};
+use log::{Batch, CheckedBatches, LogError, MarkerOutcome, ReadLimits};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The lag of a link above which the copies of the coordinators' topics are not compacted.
 const HISTORY_LAG_MS: i64 = 120_000;
+/// The most abort markers that a truncation recognizes as such, in bytes.
+const ABORT_MARKERS_BYTES_MAX: usize = 1 << 20;
 /// How often a DeleteRecords request checks the write-back for which it waits.
 const WRITE_BACK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -112,6 +114,9 @@ impl Partition {
             return;
         }
         change.changed = true;
+        if leads && mode.is_writable() && !before.is_writable() {
+            self.record_copied_start(leadership);
+        }
         self.written_back.store(0, Ordering::Release);
         self.compactable_end.store(0, Ordering::Release);
         self.matches_source.store(false, Ordering::Release);
@@ -119,7 +124,7 @@ impl Partition {
             self.log.truncate_to(self.log.log_end_offset()).map(drop)
         } else if before == LinkMode::Mirror && leads && !leadership.awaits_restart {
             leadership.epoch_start = self.log.log_end_offset();
-            self.start_epoch(leadership)
+            self.limit_expired_end().and_then(|()| self.start_epoch(leadership))
         } else {
             Ok(())
         };
@@ -181,7 +186,7 @@ impl Partition {
     /// that the log was truncated, so an epoch that may continue at the source has no end yet.
     pub(super) fn mirror_epoch_end(&self, epoch: i32, leader_epoch: i32) -> (i32, i64) {
         let has_ended =
-            self.last_record_epoch().is_some_and(|last| epoch < last) && !self.may_have_raised(epoch);
+            self.last_record_epoch().is_some_and(|last| epoch < last) && !self.may_have_raised_epochs();
         if epoch == leader_epoch {
             (epoch, self.log.log_end_offset())
         } else if has_ended || epoch < 0 {
@@ -209,18 +214,33 @@ impl Partition {
             && self.view().link.as_ref().is_some_and(|link| link.is_failing_back(&self.topic))
     }
 
-    /// See [`LinkView::may_have_raised_epoch`].
-    fn may_have_raised(&self, epoch: i32) -> bool {
-        self.view()
-            .link
-            .as_ref()
-            .is_some_and(|link| link.may_have_raised_epoch(&self.topic, self.index(), epoch))
+    /// Whether records can have higher leader epochs here than at the source, because they were written back.
+    fn may_have_raised_epochs(&self) -> bool {
+        self.view().link.as_ref().is_some_and(|link| link.demotions > 0)
     }
 
-    /// Whether a truncation is an expected step of a demotion, which has already given the group offsets to the source.
-    pub fn is_replaced_by_demotion(&self) -> bool {
-        is_coordinator_topic(&self.topic)
-            && self.view().link.as_ref().is_some_and(|link| link.demotions > 0 && link.mirrors(&self.topic))
+    /// Whether this is a mirror that loses no client's record if it is truncated at `offset`. A cluster that has handed the writes over
+    /// still expires group members and aborts the transactions that have continued in the other one.
+    pub fn has_nothing_to_set_aside(&self, offset: i64) -> bool {
+        let view = self.view();
+        let Some(link) = view.link.as_ref().filter(|link| link.mirrors(&self.topic)) else { return false };
+        if is_coordinator_topic(&self.topic) {
+            return link.demotions > 0 || link.is_failback;
+        }
+        let limits = ReadLimits { max_bytes: ABORT_MARKERS_BYTES_MAX, at_least_one: false, until: i64::MAX };
+        let Ok(read) = self.log.read(offset, limits) else { return false };
+        let batches =
+            read.chunks.iter().flat_map(|chunk| CheckedBatches::new(chunk.clone())).map_while(Result::ok);
+        let aborts =
+            batches.take_while(|batch| MarkerOutcome::of(batch).is_some_and(|marker| !marker.commits));
+        aborts.last().is_some_and(|last| last.header().next_offset() == self.log.log_end_offset())
+    }
+
+    /// Lets an empty mirror take the source's [expired end](log::Log::expired_end), as an empty follower takes its leader's.
+    /// Blocks on the disk.
+    pub fn adopt_expired_end(&self, at: MirrorPosition, expired_end: i64) -> Result<(), ImportError> {
+        self.check_mirror(&self.leadership.read(), at)?;
+        Ok(self.log.set_expired_end(expired_end)?)
     }
 
     fn check_mirror(&self, leadership: &Leadership, at: MirrorPosition) -> Result<(), ImportError> {

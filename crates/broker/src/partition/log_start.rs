@@ -2,7 +2,7 @@
 //!
 //! Invariant: a replica confirms a log start offset only after it has tried to store it, so that a crash does not undo an
 //! acknowledged deletion. A failure to store it delays nothing, because a deletion must work on a full disk;
-//! `deletion` covers that case.
+//! the partition state has the deletion anyway.
 //! Tested in `crates/broker/src/tests/replication.rs`.
 use super::Partition;
 use std::sync::atomic::Ordering;
@@ -31,8 +31,7 @@ impl Partition {
         (start != self.stored_start.load(Ordering::Acquire) && !self.is_tiered()).then_some(start)
     }
 
-    pub(crate) fn note_stored_start(&self, start: i64, has_failed: bool) {
-        self.start_write_failed.store(has_failed, Ordering::Release);
+    pub(crate) fn note_stored_start(&self, start: i64) {
         self.stored_start.store(start, Ordering::Release);
         self.waiters.changed();
     }

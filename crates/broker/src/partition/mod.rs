@@ -89,9 +89,8 @@ pub struct Partition {
     written_back: AtomicI64,
     /// The offset below which a cluster link permits the compaction of a mirror.
     compactable_end: AtomicI64,
-    /// The local log start offset that survives a crash, unless `start_write_failed` is set.
+    /// The local log start offset that survives a crash, unless it could not be written.
     stored_start: AtomicI64,
-    start_write_failed: AtomicBool,
     tier: OnceLock<Arc<Tier>>,
     /// Its traffic counters.
     traffic: Traffic,
@@ -135,7 +134,6 @@ impl Partition {
             index,
             topic_id,
             stored_start: AtomicI64::new(log.log_start_offset()),
-            start_write_failed: AtomicBool::new(false),
             log,
             peer_brokers,
             leadership,

@@ -75,7 +75,6 @@ fn replica_log(partition: &Partition, state: &PartitionView) -> ReplicaLog {
         partition: partition.index(),
         leader_epoch: state.leader_epoch,
         log: partition.extent(),
-        deletion: partition.start_as_deletion(),
         is_damaged: partition.is_damaged(),
         is_corrupt: partition.is_corrupt(),
         flushed_zxid: partition.flushed_zxid(),

@@ -204,7 +204,6 @@ impl Partitions {
         let replicas = self.replicas();
         let changed: Vec<_> =
             replicas.iter().filter_map(|it| Some((it, it.partition.unstored_start()?))).collect();
-        let mut failed = Vec::new();
         for (replica, _) in &changed {
             let partition = &replica.partition;
             // The checkpoint omits a log that starts with its first segment.
@@ -212,15 +211,13 @@ impl Partitions {
                 && let Err(error) = partition.log().flush_removals()
             {
                 partition.note_failure(&error);
-                failed.push(replica.dir.clone());
             }
         }
         if !changed.is_empty() {
-            failed.extend(self.try_checkpoint_log_starts());
+            self.try_checkpoint_log_starts();
         }
         for (replica, start) in &changed {
-            let has_failed = failed.iter().any(|dir| Arc::ptr_eq(dir, &replica.dir));
-            replica.partition.note_stored_start(*start, has_failed);
+            replica.partition.note_stored_start(*start);
         }
         changed.into_iter().map(|(replica, _)| replica.partition.clone()).collect()
     }

@@ -1,7 +1,7 @@
 //! The replication of a cluster link's partitions, whose batches have the source's leader epochs.
 use super::cluster::{TestCluster, consumer_fetch, record};
 use crate::{Acks, Cursor, ErrorCode, ImportError, Isolation, MirrorPosition, Partition, RequiredRole};
-use controller::link::{LinkState, LinkView, LinkedTopic};
+use controller::link::{Hold, LinkState, LinkView, LinkedTopic};
 use log::Batch;
 use std::sync::Arc;
 
@@ -88,7 +88,7 @@ async fn a_consumer_that_is_ahead_of_the_copy_is_not_reset_until_a_failover() {
 #[tokio::test(start_paused = true)]
 async fn consumers_wait_until_a_fail_back_has_compared_the_log() {
     let cluster = following(&[]).await;
-    let fetch_in = async |state: LinkState, hold: Option<String>| {
+    let fetch_in = async |state: LinkState, hold: Option<Hold>| {
         let mut link = LinkView::default();
         link.record.state = state;
         let topic = LinkedTopic { is_released: true, is_failback: true, hold, ..LinkedTopic::default() };
@@ -100,7 +100,7 @@ async fn consumers_wait_until_a_fail_back_has_compared_the_log() {
     // The second fail-back needs its own comparison.
     for _ in 0..2 {
         assert_eq!(fetch_in(LinkState::Following, None).await, ErrorCode::NOT_LEADER_OR_FOLLOWER);
-        assert_eq!(fetch_in(LinkState::Following, Some("deleted".to_owned())).await, ErrorCode::NONE);
+        assert_eq!(fetch_in(LinkState::Following, Some(Hold::Deleted)).await, ErrorCode::NONE);
         replica(&cluster, 1).set_matches_source();
         assert_eq!(fetch_in(LinkState::Following, None).await, ErrorCode::NONE);
         assert_eq!(fetch_in(LinkState::FailedOver, None).await, ErrorCode::NONE);

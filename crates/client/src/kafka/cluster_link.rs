@@ -4,24 +4,24 @@ use crate::Error;
 use kafka_wire::Bytes;
 use kafka_wire::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
 impl Kafka {
     /// The status of the link, or `null` if there is none.
-    pub async fn link_status(&self) -> Result<Value, Error> {
+    pub async fn link_status<T: DeserializeOwned>(&self) -> Result<T, Error> {
         self.with_retries(|| async { self.at(self.controller().await?).link_status().await }).await
     }
 
     /// Sends a link request to the controller, with retries. All link requests are idempotent.
-    pub async fn alter_link(&self, request: &Value) -> Result<Value, Error> {
-        let json = Bytes::from(request.to_string());
+    pub async fn alter_link<T: DeserializeOwned>(&self, request: &impl serde::Serialize) -> Result<T, Error> {
+        let json =
+            Bytes::from(serde_json::to_vec(request).map_err(|error| Error::Settings(error.to_string()))?);
         self.with_retries(|| async { self.at(self.controller().await?).alter_link(json.clone()).await }).await
     }
 }
 
 impl BrokerClient<'_> {
     /// The status of the link, or `null` if there is none. Any broker responds.
-    pub async fn link_status(&self) -> Result<Value, Error> {
+    pub async fn link_status<T: DeserializeOwned>(&self) -> Result<T, Error> {
         let request = ListPartitionReassignmentsRequest { include_link_status: true, ..Default::default() };
         let response = self.call(&request).await?;
         check(response.error_code, response.error_message.as_ref(), "the link")?;

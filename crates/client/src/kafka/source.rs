@@ -1,8 +1,8 @@
 //! A node's connections to the source cluster of a cluster link: a bounded pool on top of [`net::Transport`].
 //!
 //! Invariants: a broker gets a request only after it has reported its API versions and the expected cluster ID. A connection has
-//! one user at a time and returns to the pool only when no response is outstanding, so a delayed request never blocks another
-//! user. Errors never contain text from the command config file.
+//! one user at a time and returns to the pool only when no response is outstanding and its throttle time has passed, so one user
+//! never delays another. Errors never contain text from the command config file.
 //!
 //! If a broker restarts after a power loss or during a network partition, each idle connection to it fails only when it is used.
 //! A handshake or a request that [`is_repeatable`] is therefore retried once after an immediate failure. Other requests are never
@@ -489,8 +489,16 @@ struct InFlight {
 
 impl InFlight {
     async fn response(mut self) -> Result<Response, Error> {
-        let outcome = self.call.as_mut().expect("the call is only removed below and on drop").await;
+        let mut outcome = self.call.as_mut().expect("the call is only removed below and on drop").await;
         self.call = None;
+        let throttle = outcome.as_mut().map_or(Duration::ZERO, Response::throttle_time);
+        if !throttle.is_zero() {
+            let lease = self.lease.clone();
+            tokio::spawn(async move {
+                tokio::time::sleep(throttle).await;
+                drop(lease);
+            });
+        }
         outcome.map_err(|error| {
             // The broker may return with other versions, or another cluster may take its address.
             *self.lease.broker.handshake.lock() = None;
@@ -512,7 +520,9 @@ impl Drop for InFlight {
         if let (Some(call), Ok(runtime)) = (self.call.take(), Handle::try_current()) {
             let lease = self.lease.clone();
             runtime.spawn(async move {
-                let _discarded = call.await;
+                if let Ok(mut discarded) = call.await {
+                    tokio::time::sleep(discarded.throttle_time()).await;
+                }
                 drop(lease);
             });
         }

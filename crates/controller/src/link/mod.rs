@@ -1,26 +1,17 @@
 //! The metadata of a cluster link, through which this cluster copies another one, its source.
 //!
-//! - `record` has the states and the payloads of the znodes, `view` reads them and `writes` changes them.
-//! - `request`, `status`, `groups` and `verification` have the JSON messages between the CLI, the link's driver and the nodes.
+//! The crate `link-api` has the payloads of the znodes. `view` reads them, and `writes` and `copied` change them. The crate `link`
+//! runs the link, through the interfaces in `service`.
 //!
-//! The crate `link` runs the link. Invariant: in every state at most one of the two clusters orders the writes that this
-//! cluster acknowledges.
+//! Invariant: in every state at most one of the two clusters orders the writes that this cluster acknowledges.
 //! Tested in `crates/link/src/transition/model.rs`.
+
 mod copied;
-mod groups;
-mod key_removals;
-mod record;
-mod request;
-mod status;
-mod verification;
+mod service;
 mod view;
 mod writes;
 
-pub use groups::*;
-pub use key_removals::KeyRemoval;
-pub use record::*;
-pub use request::*;
-pub use status::*;
-pub use verification::*;
+pub use link_api::*;
+pub use service::*;
 pub(crate) use view::LinkItem;
-pub use view::LinkView;
+pub use view::{LinkView, group_pattern, topic_pattern};

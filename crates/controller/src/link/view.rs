@@ -3,7 +3,7 @@
 //! Invariants: a view that shows a topic or a state of the link also shows the linked topics that were written before it. An
 //! invalid znode never makes a copy writable.
 //! Tested in `crates/controller/tests/brokers/single.rs`.
-use super::{EqualPrefix, LinkRecord, LinkedTopic};
+use super::{Hold, LinkRecord, LinkedTopic};
 use crate::layout::{self, LINK, LINK_TOPICS};
 use crate::shared_map::SharedMap;
 use crate::view::ClusterView;
@@ -38,18 +38,16 @@ impl std::ops::Deref for LinkView {
     }
 }
 
-impl LinkRecord {
-    /// Compiles the topic filter, if there is one.
-    pub fn topic_pattern(&self) -> Result<Option<JavaPattern>, String> {
-        let compiled = self.topic_filter.as_deref().map(JavaPattern::new).transpose();
-        compiled.map_err(|reason| format!("--topics is not a valid regular expression: {reason}"))
-    }
+/// Compiles the topic filter, if there is one.
+pub fn topic_pattern(link: &LinkRecord) -> Result<Option<JavaPattern>, String> {
+    let compiled = link.topic_filter.as_deref().map(JavaPattern::new).transpose();
+    compiled.map_err(|reason| format!("--topics is not a valid regular expression: {reason}"))
+}
 
-    /// Compiles the expression for local groups, if there is one.
-    pub fn group_pattern(&self) -> Result<Option<JavaPattern>, String> {
-        let compiled = self.local_groups.as_deref().map(JavaPattern::new).transpose();
-        compiled.map_err(|reason| format!("--local-groups is not a valid regular expression: {reason}"))
-    }
+/// Compiles the expression for local groups, if there is one.
+pub fn group_pattern(link: &LinkRecord) -> Result<Option<JavaPattern>, String> {
+    let compiled = link.local_groups.as_deref().map(JavaPattern::new).transpose();
+    compiled.map_err(|reason| format!("--local-groups is not a valid regular expression: {reason}"))
 }
 
 impl LinkView {
@@ -87,16 +85,6 @@ impl LinkView {
     pub fn is_failing_back(&self, topic: &str) -> bool {
         let is_pending = self.topics.get(topic).is_some_and(|it| it.is_failback && it.hold.is_none());
         is_pending && self.state.is_mirror() && !crate::view::is_internal_topic(topic) && topic != "_schemas"
-    }
-
-    /// The records of a partition that its last release has kept although they have other leader epochs at the source.
-    pub fn equal_prefix(&self, topic: &str, partition: i32) -> Option<EqualPrefix> {
-        self.topics.get(topic)?.equal_prefixes.get(&partition).copied()
-    }
-
-    /// Whether records that have this leader epoch at the source can have a higher one in this cluster.
-    pub fn may_have_raised_epoch(&self, topic: &str, partition: i32, epoch: i32) -> bool {
-        self.demotions > 0 || self.equal_prefix(topic, partition).is_some_and(|it| it.raises(epoch))
     }
 
     /// Whether the topic's leaders fetch from the source now.
@@ -174,8 +162,8 @@ async fn read_link(
         Ok(record) => link.record = record,
         Err(error) => tracing::warn!(%error, "ignoring the data of the cluster link until it is corrected"),
     }
-    link.pattern = link.topic_pattern().unwrap_or_default();
-    link.local_group_pattern = link.group_pattern().unwrap_or_default();
+    link.pattern = topic_pattern(&link).unwrap_or_default();
+    link.local_group_pattern = group_pattern(&link).unwrap_or_default();
     Ok(Some(LinkView { id: stat.czxid.0, generation: stat.mzxid.0, znode_version: stat.version, ..link }))
 }
 
@@ -189,7 +177,7 @@ async fn read_topic(
         Some((data, _)) => {
             let topic =
                 layout::decode("linked topic", &path, &data.unwrap_or_default()).unwrap_or_else(|error| {
-                    LinkedTopic { hold: Some(error.to_string()), ..LinkedTopic::default() }
+                    LinkedTopic { hold: Some(Hold::Other(error.to_string())), ..LinkedTopic::default() }
                 });
             link.topics.insert(name.into(), Arc::new(topic));
         }

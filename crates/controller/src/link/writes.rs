@@ -10,6 +10,7 @@ use crate::fenced_writes::WRITES_MAX;
 use crate::layout::{self, CLUSTER_ID, ClusterId, LINK, LINK_TOPICS};
 use crate::reconcile::create_protected;
 use ensemble::Write;
+use log::id::parse_id;
 use std::sync::Arc;
 use tree::Zxid;
 
@@ -84,8 +85,25 @@ impl Controller {
 
     /// Deletes the link's znode and everything below it. The topics stay.
     pub async fn delete_link(&self, link: &LinkView) -> Result<(), AdminError> {
-        let coordinator = self.coordinator()?;
-        let (mut paths, mut visited) = (vec![LINK.to_owned()], 0);
+        self.delete_below_link(link, vec![LINK.to_owned()]).await?;
+        self.wait_until(VIEW_TIMEOUT_MS, |view| view.link.as_ref().is_none_or(|it| it.id != link.id)).await
+    }
+
+    /// The IDs of the topics from which the previous release had yet to remove deleted keys, and the znodes that list them.
+    pub async fn unfinished_key_repairs(&self) -> Result<(Vec<uuid::Uuid>, Vec<String>), AdminError> {
+        let (mut ids, mut paths) = (Vec::new(), Vec::new());
+        for path in ["copied-unchecked-gaps", "key-removals"].map(|name| format!("{LINK}/{name}")) {
+            let Some(names) = self.coordinator()?.children(&path).await? else { continue };
+            // Each name begins with a topic ID.
+            ids.extend(names.iter().filter_map(|name| parse_id(name.get(..22)?)));
+            paths.push(path);
+        }
+        Ok((ids, paths))
+    }
+
+    /// Deletes subtrees of the link's znode, or that znode.
+    pub async fn delete_below_link(&self, link: &LinkView, mut paths: Vec<String>) -> Result<(), AdminError> {
+        let (coordinator, mut visited) = (self.coordinator()?, 0);
         while let Some(parent) = paths.get(visited).cloned() {
             let children = coordinator.children(&parent).await?.unwrap_or_default();
             paths.extend(children.iter().map(|child| format!("{parent}/{child}")));
@@ -96,7 +114,7 @@ impl Controller {
             let writes = chunk.iter().rev().map(|path| Write::Delete { path: path.clone(), version: -1 });
             coordinator.multi(std::iter::once(link.check()).chain(writes).collect()).await?;
         }
-        self.wait_until(VIEW_TIMEOUT_MS, |view| view.link.as_ref().is_none_or(|it| it.id != link.id)).await
+        Ok(())
     }
 
     /// Raises the stored [failover epoch](crate::ClusterView::failover_epoch) to at least `epoch`, and waits until the view shows it.

@@ -17,7 +17,6 @@ impl Broker {
             partition: 0,
             leader_epoch: waiting.leader_epoch,
             log: LogExtent { start_offset: 0, end_offset, epochs: vec![(0, end_offset)] },
-            deletion: None,
             is_damaged: false,
             flushed_zxid: -1,
             is_cut: false,

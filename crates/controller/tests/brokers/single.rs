@@ -470,18 +470,3 @@ async fn the_failover_epoch_never_decreases_and_survives_a_restart() {
     assert_eq!((&view.cluster_id, view.failover_epoch()), (&id, 9));
     cluster.stop().await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn pending_key_removals_are_limited() {
-    let (cluster, broker) = start(&[]).await;
-    let (controller, id) = (&broker.controller, uuid::Uuid::from_u128(7));
-    let link = controller.create_link(&LinkRecord::default()).await.unwrap();
-    // The name of a removal has the number of its keys.
-    let parent = format!("{}/key-removals", layout::LINK);
-    cluster.write(&parent, None).await;
-    cluster.write(&format!("{parent}/{}.0.499998.0-0", log::id::format_id(id)), None).await;
-    let keys = [(1, 0), (2, 0), (3, 0)].into();
-    assert_eq!(controller.add_key_removals(&link, (id, 0), &keys, 1).await, Ok(2));
-    assert_eq!(controller.add_key_removals(&link, (id, 0), &keys, 2).await, Ok(0));
-    cluster.stop().await;
-}

@@ -29,8 +29,6 @@ pub(crate) struct Entry {
     /// Whether a member has joined or an offset was committed since the group was last deleted. The group then exists until it
     /// expires, even without offsets.
     pub(super) is_created: bool,
-    /// Whether the last applied record is that of a classic group without members.
-    pub(super) is_recorded_as_empty: bool,
 }
 
 impl Machine for Entry {
@@ -61,13 +59,7 @@ impl Machine for Entry {
     }
 
     fn new(id: Arc<str>, now: Now) -> Entry {
-        Entry {
-            kind: Kind::new(id.clone(), now),
-            id,
-            offsets: Offsets::default(),
-            is_created: false,
-            is_recorded_as_empty: false,
-        }
+        Entry { kind: Kind::new(id.clone(), now), id, offsets: Offsets::default(), is_created: false }
     }
 
     fn handle(&mut self, event: Event<AfterCommit>, context: &Context<'_>, effects: &mut Effects<Entry>) {
@@ -75,8 +67,6 @@ impl Machine for Entry {
     }
 
     fn apply(&mut self, record: GroupRecord, origin: RecordPosition) {
-        self.is_recorded_as_empty =
-            matches!(&record, GroupRecord::Group { value: Some(value), .. } if value.members.is_empty());
         match record {
             GroupRecord::Group { group_id, value: Some(value) } => {
                 let mut group = Group::from_value(group_id, value, origin.now);
@@ -84,7 +74,7 @@ impl Machine for Entry {
                 self.kind = Kind::Classic(Classic::new(group));
                 self.is_created = true;
             }
-            GroupRecord::Group { value: None, .. } | GroupRecord::Expired(_) => {
+            GroupRecord::Group { value: None, .. } => {
                 if matches!(self.kind, Kind::Classic(_)) {
                     self.end(origin.now);
                 }
@@ -153,11 +143,7 @@ impl Entry {
             true if request.knows_group_id_not_found => return Err(ErrorCode::GROUP_ID_NOT_FOUND),
             true => return Err(ErrorCode::ILLEGAL_GENERATION),
         }
-        let results = self.record_offsets(request, context, effects);
-        if self.is_vacant() && !effects.records.is_empty() && self.is_local(context.view) {
-            self.record_existence(context.now, effects);
-        }
-        Ok(results)
+        Ok(self.record_offsets(request, context, effects))
     }
 
     /// Emits the records of a validated commit. Returns a result for each offset, in order.
@@ -277,10 +263,7 @@ impl Entry {
         let (records, all) = self.offsets.expired(&self.id, &self.kind, context.now.wall, retention_ms);
         effects.records.extend(records);
         if all && self.kind.is_vacant() {
-            match self.is_created && self.is_local(context.view) {
-                true => self.expire_local(context.now, retention_ms, effects),
-                false => self.record_expiration(effects),
-            }
+            self.record_end(effects);
         }
     }
 

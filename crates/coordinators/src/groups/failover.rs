@@ -5,7 +5,7 @@ use super::history::{Conclusion, History, Pipelines, SafeOffset};
 use super::kind::Kind;
 use super::records::{GroupRecord, OffsetValue};
 use super::share::ShareHistory;
-use super::topic_identity::{TopicIdentity, divergence_below};
+use super::topic_identity::TopicIdentity;
 use crate::effects::Effects;
 use crate::epoch_ends::epoch_ends;
 use crate::failover::{Copies, FailoverOptions, append_record, check_failing_over};
@@ -121,7 +121,10 @@ impl Groups {
             .world
             .workers
             .blocking(move || read_history(&read, evidence.pipelines(options), options.complete_until_ms));
-        let (conclusions, shares) = history.await.map_err(|error| error.to_string())??;
+        let (mut conclusions, shares) = history.await.map_err(|error| error.to_string())??;
+        // The offsets of local groups replace these.
+        conclusions
+            .retain(|it| is_polled || view.link.as_ref().is_none_or(|link| !link.is_local_group(&it.key.0)));
         let names = conclusions.iter().map(|Conclusion { key, .. }| (key.1.clone(), key.2)).collect();
         let ends = self.copied_ends(&view, names, options).await?;
         for Conclusion { key: (group_id, topic, index), current, applied, doubted, before_lag, .. } in
@@ -159,22 +162,16 @@ impl Groups {
             if !options.is_dry_run {
                 base::mark!("coordinators.failover_changed_offset");
                 let now_ms = self.world.clock.wall_ms();
-                let may_be_replaced =
-                    !is_polled && view.link.as_ref().is_some_and(|link| link.is_local_group(&group_id));
-                let condition = if may_be_replaced { ", unless a local group has this ID" } else { "" };
                 tracing::warn!(
                     group = &*group_id,
                     topic = &*topic,
                     partition = index,
                     from,
                     to,
-                    "the failover changes a committed offset{condition}"
+                    "the failover changes a committed offset"
                 );
                 let mut value = moved(current, to, now_ms);
-                // The loading coordinator lowers it further only if it still has the source's identity.
-                if divergence_below(&view, &topic, index, &value).is_none() {
-                    value.identity = TopicIdentity::current(&view, &topic, index);
-                }
+                value.identity = TopicIdentity::current(&view, &topic, index);
                 let value = Some(value);
                 append_record(
                     partition,
@@ -335,11 +332,12 @@ impl Entry {
     /// Removes the leader epochs of offsets that were committed at the source of a link, if the same records can have higher
     /// epochs here. A consumer would detect a truncation and read them again.
     pub(super) fn forget_source_epochs(&mut self, context: &Context<'_>, effects: &mut Effects<Entry>) {
-        let Some(link) = &context.view.link else { return };
+        if context.view.link.as_ref().is_none_or(|link| link.demotions == 0) {
+            return;
+        }
         for (topic, partition, value) in self.offsets.iter() {
             // A new record would take precedence over the offset of an open transaction.
             if (0..context.view.leader_epoch_floor(topic)).contains(&value.leader_epoch)
-                && link.may_have_raised_epoch(topic, partition, value.leader_epoch)
                 && !self.offsets.is_undecided(topic, partition)
             {
                 let value = Some(OffsetValue { leader_epoch: -1, ..value.clone() });

@@ -6,7 +6,7 @@
 //! Invariant: once the results are appended to the log, the same evidence yields no further change.
 use super::records::{GroupRecord, OffsetValue};
 use crate::transactions::outputs::{OffsetsMarker, Outputs, Sequence, Verdict};
-use controller::link::{HOLD_CONFLICT, HOLD_RECREATED, LinkView, LinkedTopic, OffsetReason, TopicCheck};
+use controller::link::{Hold, LinkView, LinkedTopic, OffsetReason, TopicCheck};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -99,9 +99,9 @@ impl<'a> History<'a> {
     /// The link's last check of a topic, and the generation in which the topic was linked.
     fn check(&self, topic: &str) -> Option<(&'a TopicCheck, i64)> {
         let linked = self.link.topics.get(topic).filter(|_| self.link.copies_coordinators)?;
-        let check = match linked.hold.as_deref() {
+        let check = match &linked.hold {
             None => &self.link.topic_check,
-            Some(HOLD_CONFLICT) => return None,
+            Some(Hold::Conflict) => return None,
             Some(_) => &linked.topic_check,
         };
         Some((check.as_ref()?, linked.linked_generation))
@@ -313,13 +313,13 @@ impl Commits {
 
     /// The offset in a held topic, unless it is the current one. Where several may be the right one, it is the lowest.
     fn restored(&self, topic: &LinkedTopic) -> Option<SafeOffset> {
-        let (hold, current) = (topic.hold.as_deref(), self.current.as_ref().map(|(value, _)| value.offset));
+        let (hold, current) = (topic.hold.as_ref(), self.current.as_ref().map(|(value, _)| value.offset));
         let offset = match (self.deleted_with_topic, self.deleted_earlier, current) {
             (None, None, None) => return None,
-            _ if hold == Some(HOLD_CONFLICT) => current.and(None),
+            _ if hold == Some(&Hold::Conflict) => current.and(None),
             (Some(offset), ..) => Some(offset),
             (None, Some(offset), _) => Some(offset.min(current.unwrap_or(offset))),
-            (None, None, Some(_)) if hold == Some(HOLD_RECREATED) => None,
+            (None, None, Some(_)) if hold == Some(&Hold::Recreated) => None,
             (None, None, Some(_)) => return None,
         };
         (offset != current).then(|| SafeOffset {
@@ -336,12 +336,11 @@ mod tests {
     use crate::transactions::outputs::tests::{marker, outputs};
 
     const HELD_MS: i64 = 1_000_000;
-    const DELETED: &str = "deleted";
 
-    fn link(hold: Option<&str>, held_ms: Option<i64>) -> LinkView {
+    fn link(hold: Option<&Hold>, held_ms: Option<i64>) -> LinkView {
         let mut link = LinkView::default();
         link.record.copies_coordinators = true;
-        let topic = LinkedTopic { hold: hold.map(Into::into), held_ms, ..LinkedTopic::default() };
+        let topic = LinkedTopic { hold: hold.cloned(), held_ms, ..LinkedTopic::default() };
         link.topics.insert("in".into(), Arc::new(topic));
         link
     }
@@ -372,11 +371,11 @@ mod tests {
     #[test]
     fn a_held_topic_keeps_the_offsets_that_it_had() {
         let (early, then, late) = (0, HELD_MS - 1_000, 2 * HELD_MS);
-        let recreated = Some(HOLD_RECREATED);
+        let recreated = Some(&Hold::Recreated);
         for (hold, records, expected) in [
             (None, &[(Some(10), early), (None, then)][..], None),
-            (Some(DELETED), &[(Some(10), early), (None, then)], Some(10)),
-            (Some(DELETED), &[(Some(10), early)], None),
+            (Some(&Hold::Deleted), &[(Some(10), early), (None, then)], Some(10)),
+            (Some(&Hold::Deleted), &[(Some(10), early)], None),
             (recreated, &[(Some(10), early), (None, then), (Some(60), then)], Some(10)),
             (recreated, &[(Some(10), early), (None, then), (Some(5), then)], Some(10)),
             (recreated, &[(Some(3), early), (None, early), (Some(10), early), (None, then)], Some(10)),
@@ -384,9 +383,9 @@ mod tests {
             (recreated, &[(Some(90), early), (None, early), (Some(10), early)], None),
             (recreated, &[(Some(60), then)], Some(-1)),
             (recreated, &[(Some(60), late), (None, late)], None),
-            (Some(HOLD_CONFLICT), &[(Some(10), early), (None, then), (Some(60), then)], Some(-1)),
+            (Some(&Hold::Conflict), &[(Some(10), early), (None, then), (Some(60), then)], Some(-1)),
             // The failover is repeated.
-            (Some(DELETED), &[(Some(10), early), (None, then), (Some(10), late)], None),
+            (Some(&Hold::Deleted), &[(Some(10), early), (None, then), (Some(10), late)], None),
         ] {
             let link = link(hold, hold.map(|_| HELD_MS));
             let mut history = History::new(&link, 0, 0, Pipelines::Ignored);
@@ -419,14 +418,13 @@ mod tests {
     }
 
     /// In `log`, a number is a commit, `x` a tombstone, `|` the position of the check and `~` a gap.
-    fn checked_outcome(hold: Option<&str>, linked_generation: i64, log: &str) -> [Option<i64>; 2] {
+    fn checked_outcome(hold: Option<&Hold>, linked_generation: i64, log: &str) -> [Option<i64>; 2] {
         let words: Vec<&str> = log.split(' ').collect();
         let end = words.iter().position(|it| *it == "|").unwrap_or(99) as i64;
         let check =
             Some(TopicCheck { end_offsets: vec![end], generation: Some(2), copied_generation: Some(1) });
         let mut link = link(None, None);
-        let mut topic =
-            LinkedTopic { hold: hold.map(Into::into), linked_generation, ..LinkedTopic::default() };
+        let mut topic = LinkedTopic { hold: hold.cloned(), linked_generation, ..LinkedTopic::default() };
         *(if hold.is_some() { &mut topic.topic_check } else { &mut link.record.topic_check }) = check;
         link.topics.insert("in".into(), Arc::new(topic));
         let mut history = History::new(&link, 0, words.len() as i64, Pipelines::Ignored);
@@ -459,7 +457,7 @@ mod tests {
             // The failover is repeated.
             ("10 | x 60 10", None),
         ] {
-            assert_eq!(checked_outcome(Some(DELETED), 0, log), [expected, None], "{log}");
+            assert_eq!(checked_outcome(Some(&Hold::Deleted), 0, log), [expected, None], "{log}");
         }
     }
 
@@ -488,7 +486,7 @@ mod tests {
 
     #[test]
     fn a_hold_of_unknown_age_gets_the_lowest_candidate() {
-        let link = link(Some(HOLD_RECREATED), None);
+        let link = link(Some(&Hold::Recreated), None);
         let mut history = History::new(&link, 0, 0, Pipelines::Ignored);
         for (position, offset) in (0..).zip([Some(10), None, Some(60)]) {
             history.record(record(offset, 0), position, 0, None);
@@ -498,7 +496,7 @@ mod tests {
 
     #[test]
     fn an_offset_in_a_topic_that_was_held_before_the_first_check_is_reported() {
-        let mut link = link(Some(HOLD_RECREATED), Some(HELD_MS));
+        let mut link = link(Some(&Hold::Recreated), Some(HELD_MS));
         link.record.topic_check = Some(TopicCheck::default());
         let mut history = History::new(&link, 0, 0, Pipelines::Ignored);
         for (position, offset) in (0..).zip([Some(10), None]) {

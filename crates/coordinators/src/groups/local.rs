@@ -12,7 +12,7 @@ use super::records::{GroupRecord, OffsetValue};
 use super::topic_identity::{TopicIdentity, fit_batch};
 use crate::machine::Machine;
 use crate::shard::read_entities;
-use controller::link::{ExportedGroups, LinkState, LinkView, MovedOffset};
+use controller::link::{ExportedGroups, LinkView, MovedOffset};
 use controller::view::ClusterView;
 use kafka_wire::ErrorCode;
 use log::id::{format_id, parse_id};
@@ -37,7 +37,7 @@ fn is_of_current_topic(view: &ClusterView, offset: &MovedOffset) -> bool {
 impl Groups {
     /// The offsets of the local groups in the partitions that this node leads, whether or not they are loaded. Those of deleted topics
     /// are omitted, because their tombstones may not be written yet. A group without offsets has an empty list, so that the import
-    /// removes those of the source's group with the same ID. When a link starts, so has a group that has recently expired.
+    /// removes those of the source's group with the same ID.
     pub async fn export_local(&self, link: &LinkView) -> Result<ExportedGroups, String> {
         let (topic, mut exported) = (self.shards.topic(), ExportedGroups::default());
         let count = self.partitions.view().topic(topic).map_or(0, |topic| topic.partitions.len());
@@ -64,11 +64,6 @@ impl Groups {
                         leader_epoch: value.leader_epoch,
                         metadata: value.metadata.to_string(),
                     });
-                }
-            }
-            if link.state == LinkState::Starting {
-                for id in self.recently_expired(&partition, link).await? {
-                    exported.groups.entry(id.to_string()).or_default();
                 }
             }
             exported.partitions.push(index);
@@ -162,7 +157,6 @@ impl Groups {
                     }),
                 }));
                 fit_batch(&mut effects.records, view);
-                entry.record_existence(context.now, effects);
             });
             started.push((id, step?));
         }

@@ -18,7 +18,7 @@ mod heartbeats;
 mod history;
 mod kind;
 mod local;
-mod local_retention;
+
 mod members;
 mod modern;
 mod offsets;

@@ -13,9 +13,6 @@ use kafka_wire::{EncodeError, OffsetsTopicKey, Str, decode_prefixed};
 use log::{RecordHeader, RecordView};
 use std::sync::Arc;
 
-/// The header that distinguishes the tombstone of an expired group from that of a deleted one. It has no value.
-const EXPIRED_HEADER_KEY: &[u8] = b"zoolog.expired";
-
 /// A group as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupValue {
@@ -62,8 +59,6 @@ pub(crate) struct OffsetValue {
 pub(crate) enum GroupRecord {
     /// A group's state, or its end.
     Group { group_id: Arc<str>, value: Option<GroupValue> },
-    /// The end of a group that the expiration has removed. It is stored as the tombstone of a classic group, with a header.
-    Expired(Arc<str>),
     /// A part of a share group.
     Share(Arc<str>, ShareRecord),
     /// A committed offset, or its removal.
@@ -77,7 +72,7 @@ pub(crate) enum GroupRecord {
 impl Record for GroupRecord {
     fn entity(&self) -> Arc<str> {
         match self {
-            GroupRecord::Share(group_id, _) | GroupRecord::Expired(group_id) => group_id.clone(),
+            GroupRecord::Share(group_id, _) => group_id.clone(),
             GroupRecord::Group { group_id, .. } | GroupRecord::Offset { group_id, .. } => group_id.clone(),
             GroupRecord::Consumer(group_id, _) | GroupRecord::Streams(group_id, _) => group_id.clone(),
         }
@@ -88,9 +83,6 @@ impl Record for GroupRecord {
             GroupRecord::Share(group_id, record) => record.encode(group_id),
             GroupRecord::Consumer(group_id, record) => record.encode(group_id),
             GroupRecord::Streams(group_id, record) => record.encode(group_id),
-            GroupRecord::Expired(group_id) => {
-                GroupRecord::Group { group_id: group_id.clone(), value: None }.encode()
-            }
             GroupRecord::Group { group_id, value } => {
                 let key = GroupMetadataKey { group: text(group_id) };
                 let value = value.as_ref().map(|value| value.to_wire().to_record_value());
@@ -140,12 +132,8 @@ impl Record for GroupRecord {
     }
 
     fn add_headers<'a>(&'a self, headers: &mut Vec<RecordHeader<'a>>) {
-        match self {
-            GroupRecord::Offset { value: Some(value), .. } => {
-                headers.extend(value.identity.iter().flat_map(TopicIdentity::headers));
-            }
-            GroupRecord::Expired(_) => headers.push(RecordHeader { key: EXPIRED_HEADER_KEY, value: None }),
-            _ => {}
+        if let GroupRecord::Offset { value: Some(value), .. } = self {
+            headers.extend(value.identity.iter().flat_map(TopicIdentity::headers));
         }
     }
 
@@ -153,12 +141,7 @@ impl Record for GroupRecord {
         if let GroupRecord::Offset { value: Some(value), .. } = &mut self {
             value.identity = TopicIdentity::from_record(stored);
         }
-        match self {
-            GroupRecord::Group { group_id, value: None } if stored.header(EXPIRED_HEADER_KEY).is_some() => {
-                GroupRecord::Expired(group_id)
-            }
-            record => record,
-        }
+        self
     }
 }
 

@@ -8,7 +8,6 @@
 //! Tested in `crates/coordinators/src/tests/recreated_topics.rs` and `crates/coordinators/src/groups/tests/topic_identity.rs`.
 use super::coordinator::OFFSETS_TOPIC;
 use super::entry::Entry;
-use super::failover::moved;
 use super::offsets::tombstone;
 use super::records::{GroupRecord, OffsetValue};
 use crate::effects::Effects;
@@ -108,18 +107,6 @@ fn is_of_uncopied_partition(
     }
 }
 
-/// The offset from which this cluster's topic differs from the source's, if a link has copied a later one without the topic.
-pub(super) fn divergence_below(
-    view: &ClusterView,
-    topic: &str,
-    partition: i32,
-    value: &OffsetValue,
-) -> Option<i64> {
-    let link = view.link.as_ref().filter(|link| !link.links(topic))?;
-    let end = *link.common_ends.get(topic)?.get(usize::try_from(partition).ok()?)?;
-    (value.offset > end && value.identity.as_ref()?.foreign_id(view).is_some()).then_some(end)
-}
-
 /// Removes the identities from the offsets of one batch if it could otherwise exceed `max.message.bytes`.
 pub(super) fn fit_batch(records: &mut [GroupRecord], view: &ClusterView) {
     let Some(state_topic) = view.topic(OFFSETS_TOPIC) else { return };
@@ -159,7 +146,7 @@ impl Entry {
         }
         // A fail-back can return this cluster's commits together with their topic, which then has the source's ID. Those of
         // local groups never left this cluster.
-        if self.is_local(view) {
+        if view.link.as_ref().is_some_and(|link| link.is_local_group(&self.id)) {
             return true;
         }
         // The link can be removed before they are written again, so the topic records the fail-back too.
@@ -197,7 +184,7 @@ impl Entry {
     }
 
     /// Removes the offsets of replaced topics and of partitions that a link has not copied. The other offsets that it has copied get
-    /// the identity of this cluster's topic, and are lowered if they refer to records that only the source has.
+    /// the identity of this cluster's topic.
     pub(super) fn check_topic_identities(&mut self, context: &Context<'_>, effects: &mut Effects<Entry>) {
         let view = context.view;
         for (topic, partition, value) in self.offsets.iter() {
@@ -217,24 +204,11 @@ impl Entry {
                 && let identity @ Some(_) = TopicIdentity::new(view, current.id, partition)
             {
                 base::mark!("coordinators.copied_offset_identified");
-                let mut value = value.clone();
-                if let Some(end) = divergence_below(view, topic, partition, &value) {
-                    base::mark!("coordinators.offset_in_outdated_copy_lowered");
-                    tracing::warn!(
-                        group = &*self.id,
-                        topic = &**topic,
-                        partition,
-                        from = value.offset,
-                        to = end,
-                        "lowering a copied offset, because the link does not copy the topic and its records differ from there on"
-                    );
-                    value = moved(Some(value), end, context.now.wall);
-                }
                 effects.records.push(GroupRecord::Offset {
                     group_id: self.id.clone(),
                     topic: topic.clone(),
                     partition,
-                    value: Some(OffsetValue { identity, ..value }),
+                    value: Some(OffsetValue { identity, ..value.clone() }),
                 });
             }
         }

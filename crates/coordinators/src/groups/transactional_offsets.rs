@@ -24,10 +24,6 @@ impl Groups {
         within: OpenTransaction,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
         let group_id = request.group_id.clone();
-        // A commit with a generation cannot create the group.
-        if request.generation < 0 {
-            self.create_if_local(&group_id)?;
-        }
         let staged = self.shards.execute(&group_id, |entry, context, effects| {
             effects.within = Some(within);
             entry.stage(request, context, effects)

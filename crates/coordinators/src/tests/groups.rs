@@ -1,6 +1,5 @@
 //! Tests of the group coordinator on a real `__consumer_offsets`: responses after commits, restarts, expiry.
 use super::{Node, Setup, loaded, node_with_groups};
-use crate::effects::OpenTransaction;
 use crate::groups::OFFSETS_TOPIC;
 use crate::groups::Protocol;
 use crate::groups::api::{
@@ -8,7 +7,6 @@ use crate::groups::api::{
     OffsetFetchRequest, OffsetToCommit, SyncReply, SyncRequest,
 };
 use bytes::Bytes;
-use controller::link::{LinkState, LinkView};
 use controller::view::PartitionView;
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
@@ -557,27 +555,4 @@ async fn parked_members_get_a_response_at_shutdown() {
     }
     node.broker.shutdown().await;
     assert_eq!(parked.await.expect("it ends").error, ErrorCode::NOT_COORDINATOR);
-}
-
-#[tokio::test(start_paused = true)]
-async fn only_the_first_transactional_commit_of_a_local_group_writes_a_membership_record() {
-    for (local_groups, membership_records) in [("g", 1), ("other", 0)] {
-        let node = node_with_groups(&[]).await;
-        let mut link = LinkView::default();
-        (link.record.state, link.record.local_groups) =
-            (LinkState::FailedOver, Some(local_groups.to_owned()));
-        link.local_group_pattern = link.record.group_pattern().expect("it is valid");
-        node.cluster.change(|view| view.link = Some(Arc::new(link)));
-        node.cluster.put("t", 1, &[]);
-        node.settle().await;
-        loaded(&node).await;
-        let partition = node.groups().partition("g").expect("this node leads it");
-        for commits in 1..=2 {
-            let guard = partition.verification(7, 0, 0, true).expect("the producer is not fenced");
-            let within = OpenTransaction { producer_id: 7, producer_epoch: 0, guard };
-            let staged = node.groups().stage(commit_request("", -1, &[("t", 0, 5)]), within).await;
-            assert_eq!(staged, Ok(vec![ErrorCode::NONE]));
-            assert_eq!(partition.log().log_end_offset(), membership_records + commits);
-        }
-    }
 }

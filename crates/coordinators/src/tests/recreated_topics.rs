@@ -1,11 +1,10 @@
 //! Tests that a committed offset applies only to the topic in which it was committed.
 use super::groups::{commit_request, offset_fetch};
 use super::{Node, Setup, loaded};
-use controller::link::{LinkState, LinkView, MovedOffset};
+use controller::link::{LinkView, MovedOffset};
 use controller::view::PartitionView;
 use kafka_wire::ErrorCode;
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use uuid::Uuid;
 
 async fn start(setup: &Setup) -> Node {
@@ -107,53 +106,15 @@ async fn a_move_includes_local_groups_without_offsets_until_they_are_deleted() {
     let setup = setup(&["t"]);
     let node = start(&setup).await;
     let mut link = LinkView::default();
-    link.record.local_groups = Some("g|new".to_owned());
-    link.local_group_pattern = link.record.group_pattern().expect("it is valid");
+    link.record.local_groups = Some("g".to_owned());
+    link.local_group_pattern = controller::link::group_pattern(&link.record).expect("it is valid");
     commit(&node, "t", id_of(&node, "t")).await;
-    let empty = BTreeMap::from([("g".to_owned(), Vec::new()), ("new".to_owned(), Vec::new())]);
-    assert_eq!(node.groups().import_local(empty.clone()).await.expect("loaded"), ["g", "new"]);
+    let empty = BTreeMap::from([("g".to_owned(), Vec::new())]);
+    assert_eq!(node.groups().import_local(empty.clone()).await.expect("loaded"), ["g"]);
     assert!(topics_with_offsets(&node).await.is_empty());
     assert_eq!(node.groups().export_local(&link).await.expect("readable").groups, empty);
-    assert_eq!(node.groups().delete(&["g".into(), "new".into()]).await, [ErrorCode::NONE; 2]);
-    assert!(node.groups().export_local(&link).await.expect("readable").groups.is_empty());
-}
-
-/// The groups that a link in this state moves, if `--local-groups` is `pattern`.
-async fn moved_groups(node: &Node, state: LinkState, pattern: &str) -> Vec<String> {
-    let mut link = LinkView::default();
-    (link.record.state, link.record.local_groups) = (state, Some(pattern.to_owned()));
-    link.local_group_pattern = link.record.group_pattern().expect("it is valid");
-    node.groups().export_local(&link).await.expect("readable").groups.into_keys().collect()
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_starting_link_moves_a_group_for_one_retention_period_after_its_expiration() {
-    const WEEK_MS: i64 = 7 * 24 * 3_600_000;
-    let setup = setup(&["t"]);
-    let node = start(&setup).await;
-    commit(&node, "t", id_of(&node, "t")).await;
-    let deleted = node.groups().delete_offsets("g".into(), vec![("t".into(), 0)]).await;
-    assert_eq!(deleted, Ok(vec![ErrorCode::NONE]));
-    node.groups().expire_now();
-    assert!(node.groups().list(&[], &[]).expect("loaded").is_empty());
-    assert_eq!(moved_groups(&node, LinkState::Starting, "g").await, ["g"]);
-    assert!(moved_groups(&node, LinkState::Starting, "other").await.is_empty());
-    assert!(moved_groups(&node, LinkState::Demoting, "g").await.is_empty());
-    node.clock.skipped_ms.store(WEEK_MS, Ordering::Relaxed);
-    assert!(moved_groups(&node, LinkState::Starting, "g").await.is_empty());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_starting_link_does_not_move_a_group_that_was_deleted_after_its_expiration() {
-    let setup = setup(&["t"]);
-    let node = start(&setup).await;
-    commit(&node, "t", id_of(&node, "t")).await;
-    let deleted = node.groups().delete_offsets("g".into(), vec![("t".into(), 0)]).await;
-    assert_eq!(deleted, Ok(vec![ErrorCode::NONE]));
-    node.groups().expire_now();
-    commit(&node, "t", id_of(&node, "t")).await;
     assert_eq!(node.groups().delete(&["g".into()]).await, [ErrorCode::NONE]);
-    assert!(moved_groups(&node, LinkState::Starting, "g").await.is_empty());
+    assert!(node.groups().export_local(&link).await.expect("readable").groups.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

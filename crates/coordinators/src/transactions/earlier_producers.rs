@@ -5,7 +5,7 @@
 //! partitions reject. It is loaded, so it writes the records that fence them.
 //!
 //! Invariant: a coordinator that is unavailable delays the switch only briefly, and a warning says so.
-//! Tested in `testing/sim/regressions/own-producer-after-a-second-failover.steps`.
+//! Tested in `testing/sim/regressions/own-producer-after-a-demotion.steps`.
 use super::api::Status;
 use super::coordinator::{TRANSACTIONS_TOPIC, Transactions};
 use controller::link::{FailoverReport, LinkRecord};

@@ -52,6 +52,8 @@ pub enum TreeRequest {
     Fence(Promotion),
     /// Ends the sessions that own ephemeral znodes in the fenced tree.
     EndSessions(Promotion),
+    /// Records the promotion of a standby that does not copy the znodes, and leaves them writable.
+    Claim(Promotion),
     /// Cancels this and all earlier attempts.
     Unfence(Promotion),
 }

@@ -18,6 +18,9 @@ pub struct TreeState {
     pub following: Option<Following>,
     /// The last promotion of a standby of this cluster.
     pub fence: Option<Fence>,
+    /// The same for a standby that does not copy the znodes. Only the source can keep a second standby from being promoted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub claim: Option<Fence>,
     /// What the tree had copied when it last became writable.
     pub origin: Option<Origin>,
     /// The jump of the zxids that was furthest ahead of the clock, in this cluster or in one that it has copied.

@@ -1,6 +1,6 @@
 //! The copy of one partition: the log in a directory that `link::follower` compares with the source's and extends.
 //!
-//! Invariant: a file marks the copy before it passes a gap that may have had a tombstone, and until it has no deleted key.
+//! Invariant: a copy that may have missed a tombstone or a marker starts again from the beginning.
 //! Tested in `compat/moving/test_import_compacted.py`.
 use crate::error::{Result, refused};
 use base::{Mutex, World};
@@ -8,10 +8,9 @@ use client::kafka::Kafka;
 use kafka_wire::ErrorCode;
 use link::error_code::check;
 use link::follower::{
-    Action, Connection, CopyLog, Evidence, Fetched, OpenTransactions, PartitionCopy, Release, Target,
-    compaction_settings, may_miss_tombstones,
+    Action, Baseline, CopyEvent, CopyLog, CopyState, Evidence, Expiry, Fetched, PartitionCopy, Release,
+    Target, compaction_settings,
 };
-use link::{LocalLog, Pace, RecordCheck};
 use log::checkpoint::Offsets;
 use log::id::random_id;
 use log::{BatchHeader, Log, LogDir, ReadLimits, TopicPartition};
@@ -22,8 +21,10 @@ use takeover::kafka::open_log;
 use uuid::Uuid;
 
 const RESTART_ADVICE: &str = "Delete this topic's local directories and run the import again.";
-/// The file in the directory of a copy that may have keys which the source has deleted.
+/// The previous release leaves this file in an unfinished copy that may have keys which the source has deleted.
 const UNCHECKED_MARK: &str = ".zoolog_unchecked_gap";
+/// Kafka's default of `delete.retention.ms`, for a topic whose configuration the import may not read.
+const DELETE_RETENTION_DEFAULT_MS: i64 = 86_400_000;
 
 /// A partition's log here, with what is known of the source's.
 pub(super) struct Copy {
@@ -34,7 +35,6 @@ pub(super) struct Copy {
     /// The highest of those epochs.
     leader_epoch: i32,
     state: Mutex<State>,
-    open_transactions: OpenTransactions,
 }
 
 #[derive(Default)]
@@ -43,10 +43,7 @@ struct State {
     is_compared: bool,
     /// What the leader has last returned since that comparison.
     ends: Option<SourceEnds>,
-    /// When the copy was last known to be complete or empty. This is unknown for the records of an earlier run.
-    current_ms: Option<i64>,
-    /// Whether the directory has the [`UNCHECKED_MARK`].
-    is_unchecked: bool,
+    copy: CopyState,
 }
 
 #[derive(Clone, Copy)]
@@ -58,13 +55,11 @@ struct SourceEnds {
     sent_ms: i64,
 }
 
-struct Unthrottled;
-
-impl Pace for Unthrottled {
-    fn record(&self, _: i64, _: usize) {}
-
-    fn wait_ms(&self) -> u64 {
-        0
+impl State {
+    fn apply(&mut self, event: CopyEvent<'_>) -> Action {
+        let action;
+        (self.copy, action) = self.copy.next(event);
+        action
     }
 }
 
@@ -134,16 +129,12 @@ impl Copy {
         }
         let topic_id = own.or(id).unwrap_or_else(|| random_id(&*world.random));
         let log = Arc::new(open_log(world, dir, partition, topic_id, known)?);
-        let state =
-            State { is_unchecked: world.disk.exists(&directory.join(UNCHECKED_MARK)), ..State::default() };
-        Ok(Copy {
-            log,
-            topic_id,
-            leader: None,
-            leader_epoch: 0,
-            state: Mutex::new(state),
-            open_transactions: OpenTransactions::default(),
-        })
+        let mark = directory.join(UNCHECKED_MARK);
+        if world.disk.exists(&mark) {
+            log.truncate_fully_and_start_at(log.log_start_offset())?;
+            world.disk.remove_file(&mark).map_err(failed("removing", &mark))?;
+        }
+        Ok(Copy { log, topic_id, leader: None, leader_epoch: 0, state: Mutex::default() })
     }
 
     pub(super) fn follow(&mut self, leader: Option<Address>, leader_epoch: i32) {
@@ -190,28 +181,41 @@ impl Copy {
             last_epoch: self.last_epoch(),
             last_batch: last.and_then(|it| BatchHeader::parse(it.chunks.first()?).ok()),
             is_written_back: false,
-            source_epoch: None,
             matched_epoch: None,
             offsets,
         })
     }
 
     /// Executes the result of a comparison. An import has no clients, so it follows the source without waiting for a release.
-    pub(super) fn reconcile(&self, evidence: std::result::Result<Evidence, ErrorCode>) -> Result<()> {
+    pub(super) fn reconcile(
+        &self,
+        world: &World,
+        evidence: std::result::Result<Evidence, ErrorCode>,
+    ) -> Result<()> {
         let evidence = match evidence {
             Ok(evidence) => evidence,
             Err(code) => return self.fail(code),
         };
-        match evidence.decide(Release::Operator) {
+        let (evidence, now) = (&evidence, self.baseline(world));
+        let release = Release::Operator;
+        let event =
+            CopyEvent::Compared { evidence, prefix: evidence, release, now, stored_complete_ms: None };
+        let action = self.state.lock().apply(event);
+        match action {
             Action::Fetch { .. } => self.state.lock().is_compared = true,
             Action::Stop { from } | Action::SetAside { from } => {
                 self.log.set_aside_diverging(from, "the source of the import no longer has these records")?;
             }
-            Action::AwaitDeletion | Action::Restart => {
+            Action::StopAtGap | Action::AwaitDeletion | Action::Delete | Action::Restart => {
                 self.log.truncate_fully_and_start_at(evidence.source.start)?
             }
         }
         Ok(())
+    }
+
+    fn baseline(&self, world: &World) -> Baseline {
+        let time_ms = world.clock.monotonic_ms().cast_signed();
+        Baseline { time_ms, leader_epoch: self.source_epoch(), expired_end: 0 }
     }
 
     /// After a retriable error, the logs are compared again.
@@ -233,24 +237,14 @@ impl Copy {
         self.state.lock().ends.take_if(|ends| ends.sent_ms < sent_ms);
     }
 
-    /// Appends fetched batches, and follows the source's log start offset. If an open transaction may have missed its marker, the log
-    /// is truncated instead, and continues where that transaction began.
+    /// Appends fetched batches, and follows the source's log start offset. A copy that may not pass a gap is emptied instead.
     pub(super) async fn append(&self, world: &World, source: &Kafka, fetched: &Fetched) -> Result<()> {
         let Fetched { offset, high_watermark, log_start_offset, sent_ms, .. } = *fetched;
-        if self.is_empty() {
-            self.state.lock().current_ms = Some(sent_ms);
-        } else if fetched.has_gap {
-            if let Some(first_offset) = Box::pin(self.unresolved_offset(world, source, fetched)).await? {
-                let reason = "the source of the import may have compacted the marker of a transaction, so these offsets are copied again";
-                self.log.set_aside_diverging(first_offset.max(self.log.log_start_offset()), reason)?;
-                // The truncation can remove tombstones and markers that the source no longer has.
-                self.state.lock().current_ms = None;
-                self.forget_comparison();
-                return Ok(());
-            }
-            self.note_gap(world, source).await?;
+        if fetched.has_gap && !Box::pin(self.may_pass_gap(world, source, offset)).await? {
+            self.log.truncate_fully_and_start_at(self.log.log_start_offset())?;
+            self.forget_comparison();
+            return Ok(());
         }
-        self.open_transactions.note(fetched);
         if let Some(first) = fetched.batches.first().map(|batch| batch.header().base_offset) {
             // The source may begin in the middle of a batch.
             if first < offset && self.is_empty() {
@@ -268,7 +262,7 @@ impl Copy {
         let last_stable_offset = fetched.last_stable_offset.max(known);
         state.ends = Some(SourceEnds { high_watermark, last_stable_offset, sent_ms });
         if end >= high_watermark {
-            state.current_ms = Some(sent_ms);
+            state.apply(CopyEvent::Complete(sent_ms));
         }
         Ok(())
     }
@@ -278,94 +272,28 @@ impl Copy {
         // The current policy does not matter, because the source may have turned compaction off again.
         match compaction_settings(source, &self.log.partition().topic).await {
             // This user may not read the configuration.
-            Err(error) if !error.is_retriable() => Ok(Some(0)),
+            Err(error) if !error.is_retriable() => Ok(Some(DELETE_RETENTION_DEFAULT_MS)),
             settings => Ok(settings?.map(|it| it.tombstone_retention_ms)),
         }
     }
 
-    /// The first offset of an open transaction whose marker may be in a gap of the response.
-    async fn unresolved_offset(
-        &self,
-        world: &World,
-        source: &Kafka,
-        fetched: &Fetched,
-    ) -> Result<Option<i64>> {
-        let Some(leader) = self.leader().filter(|_| self.log.first_unstable_offset().is_some()) else {
-            return Ok(None);
-        };
-        let Some(retention_ms) = self.delete_retention_ms(source).await? else { return Ok(None) };
-        let (current_ms, now_ms) = (self.state.lock().current_ms, world.clock.monotonic_ms().cast_signed());
-        if !may_miss_tombstones(current_ms, now_ms, retention_ms) {
-            return Ok(None);
+    /// Fails if starting again would not help, because one attempt takes longer than the source keeps tombstones.
+    async fn may_pass_gap(&self, world: &World, source: &Kafka, end: i64) -> Result<bool> {
+        let Some(retention_ms) = self.delete_retention_ms(source).await? else { return Ok(true) };
+        let (now, mut state) = (self.baseline(world), self.state.lock());
+        let is_one_attempt =
+            matches!(state.copy, CopyState::Filling(began) if began.leader_epoch == now.leader_epoch);
+        let event =
+            CopyEvent::Gap { end, is_empty: self.is_empty(), expiry: Expiry::After(retention_ms), now };
+        match state.apply(event) {
+            Action::StopAtGap if is_one_attempt => Err(refused(
+                self.log.dir(),
+                format!(
+                    "the copy takes longer than the topic's delete.retention.ms of {retention_ms}, so it could keep deleted keys"
+                ),
+                "Raise that setting at the source, and run the import again.",
+            )),
+            action => Ok(action != Action::StopAtGap),
         }
-        let (connection, target) = (Connection::of(source, leader.clone()), self.target());
-        let retained_since_ms = now_ms.saturating_sub(retention_ms);
-        let found = self
-            .open_transactions
-            .find_unresolved(&connection, &target, &self.log, fetched, retained_since_ms)
-            .await?;
-        Ok(found.map(|it| it.first_offset))
-    }
-
-    /// Marks the copy if the gap that it is about to pass can have had a tombstone.
-    async fn note_gap(&self, world: &World, source: &Kafka) -> Result<()> {
-        if self.state.lock().is_unchecked {
-            return Ok(());
-        }
-        let retention_ms = self.delete_retention_ms(source).await?;
-        let (mut state, now_ms) = (self.state.lock(), world.clock.monotonic_ms().cast_signed());
-        if retention_ms
-            .is_some_and(|retention_ms| may_miss_tombstones(state.current_ms, now_ms, retention_ms))
-        {
-            let mark = self.log.dir().join(UNCHECKED_MARK);
-            world.disk.write_file_atomic(&mark, &[]).map_err(failed("writing", &mark))?;
-            state.is_unchecked = true;
-        }
-        Ok(())
-    }
-
-    /// Removes the keys that the source has deleted from a marked copy that has caught up.
-    pub(super) async fn remove_deleted_keys(&self, world: &World, source: &Kafka) -> Result<()> {
-        let (is_unchecked, ends) = {
-            let state = self.state.lock();
-            (state.is_unchecked, state.ends)
-        };
-        let Some(ends) = ends.filter(|_| is_unchecked && self.behind() == Some(0)) else { return Ok(()) };
-        if self.log.last_stable_offset() < ends.last_stable_offset {
-            let what = "the source no longer has the end of a transaction that is open in the copy";
-            return Err(refused(self.log.dir(), what, RESTART_ADVICE));
-        }
-        let is_known_compacted = match compaction_settings(source, &self.log.partition().topic).await {
-            // This user may not read the configuration.
-            Err(error) if !error.is_retriable() => true,
-            settings => settings?.is_some_and(|it| it.is_enabled),
-        };
-        let check = RecordCheck {
-            local: LocalLog::Directory(&self.log),
-            source,
-            workers: world.workers,
-            target: &self.target(),
-            was_written_back: false,
-            pace: &Unthrottled,
-        };
-        // There may be more keys than one check returns.
-        loop {
-            let offsets = self.log.log_start_offset()..self.log.log_end_offset();
-            let keys = Box::pin(check.missing_keys(offsets, is_known_compacted)).await?.ok_or_else(|| {
-                refused(self.log.dir(), "the source has other records at the same offsets", RESTART_ADVICE)
-            })?;
-            if keys.deleted.is_empty() && keys.has_unexplained {
-                let what = "the copy has keys that the source has either deleted while it compacted the topic, or lost";
-                return Err(refused(self.log.dir(), what, RESTART_ADVICE));
-            }
-            if keys.deleted.is_empty() {
-                break;
-            }
-            self.log.remove_keys(&keys.deleted)?;
-        }
-        let mark = self.log.dir().join(UNCHECKED_MARK);
-        world.disk.remove_file(&mark).map_err(failed("removing", &mark))?;
-        self.state.lock().is_unchecked = false;
-        Ok(())
     }
 }

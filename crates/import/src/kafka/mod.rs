@@ -158,9 +158,6 @@ impl Mirror {
             fetches.push(sink.follow(leader, fetcher, copies, max_wait_ms));
         }
         join_all(fetches).await.into_iter().collect::<Result<()>>()?;
-        for copy in self.copies.values() {
-            copy.remove_deleted_keys(&self.world, &self.kafka).await?;
-        }
         self.is_interrupted = false;
         let lags = || self.copies.values().map(Copy::behind);
         let unknown = self.unclear + lags().filter(Option::is_none).count();

@@ -40,7 +40,7 @@ impl DirectorySink<'_> {
             fetcher.restart();
             let logs = due.iter().map(|copy| copy.describe()).collect::<Result<Vec<_>>>()?;
             let evidence = connection.examine(&logs).await?;
-            due.iter().zip(evidence).try_for_each(|(copy, evidence)| copy.reconcile(evidence))?;
+            due.iter().zip(evidence).try_for_each(|(copy, evidence)| copy.reconcile(self.world, evidence))?;
         }
         let copies = Copies::of(all.iter().copied());
         fetcher.update(&copies);

@@ -9,6 +9,8 @@ messages! {
         isolation_level: i8 [2+];
         topics: Vec<ListOffsetsTopic> [0+];
         timeout_ms: i32 [10+], ignorable;
+        // Zoolog only: the client copies these partitions. It gets their expired ends, and they expire nothing for a few seconds.
+        holds_expiry: bool [6+] tag 10000 [6+], ignorable;
     }
 
     ListOffsetsTopic {
@@ -38,5 +40,7 @@ messages! {
         timestamp: i64 [1+] = -1;
         offset: i64 [1+] = -1;
         leader_epoch: i32 [4+] = -1;
+        // Zoolog only: the offset after the last tombstone or marker that compaction has removed.
+        expired_end: i64 [6+] tag 10000 [6+] = -1, ignorable;
     }
 }

@@ -35,8 +35,13 @@ fn check<M: Message + PartialEq + Debug>(message: M, version: i16, hex: &str) {
 fn list_offsets_request_v11() {
     let partition = ListOffsetsPartition { partition_index: 3, current_leader_epoch: 7, timestamp: -6 };
     let topic = ListOffsetsTopic { name: "t".into(), partitions: vec![partition] };
-    let request =
-        ListOffsetsRequest { replica_id: -1, isolation_level: 1, topics: vec![topic], timeout_ms: 30_000 };
+    let request = ListOffsetsRequest {
+        replica_id: -1,
+        isolation_level: 1,
+        topics: vec![topic],
+        timeout_ms: 30_000,
+        holds_expiry: false,
+    };
     check(request, 11, "ffffffff01020274020000000300000007fffffffffffffffa00000000753000");
 }
 

@@ -56,7 +56,11 @@ pub(super) async fn status(call: &Call<'_>) -> Result<Bytes, Failure> {
         status.partitions.retain(|it| is_visible(&it.topic));
         status.held_topics.retain(|topic, _| is_visible(topic));
         status.link.missing_topics.retain(|topic, _| is_visible(topic));
-        status.link.missing_topics.values_mut().for_each(|it| it.error = None);
+        status
+            .link
+            .missing_topics
+            .values_mut()
+            .for_each(|it| (it.error, it.is_name_rejected) = (None, false));
         status.direct_clients.retain(|it| {
             it.topic.as_deref().is_none_or(is_visible)
                 && it.group.as_deref().is_none_or(|group| permissions.on_group(AclOperation::Describe, group))

@@ -64,6 +64,9 @@ pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> HandlerFuture<'a> {
         if admission.relay.as_ref().is_some_and(|relay| relay.has_version_mismatch()) {
             return HandlerResult::Close(VERSION_MISMATCH);
         }
+        if let Some(relay) = &admission.relay {
+            relay.add_throttle_time(&mut result);
+        }
         drop(admission);
         if is_member {
             ask_to_rejoin(&mut result);

@@ -21,13 +21,18 @@ async fn serve(call: &Call<'_>, request: &[u8]) -> Result<Chunk, Rejection> {
     let request = TreeRequest::decode(&request[..request.len().min(REQUEST_BYTES_MAX)])?;
     let permissions = call.permissions();
     let needs = |what: &str| Err(Rejection::Refused(format!("at the source, the link's user needs {what}")));
-    if !permissions.on_topic(AclOperation::Read, ZNODES_TOPIC) {
+    // These reveal no znode. A standby without the znodes needs no permission on them.
+    let is_claim = matches!(request, TreeRequest::Claim(_) | TreeRequest::Unfence(_));
+    if is_claim && !permissions.on_cluster(AclOperation::Alter) {
+        return needs("Alter on the cluster");
+    }
+    if !is_claim && !permissions.on_topic(AclOperation::Read, ZNODES_TOPIC) {
         return needs("Read on the topic __znodes");
     }
     let may_fence = || {
         permissions.on_topic(AclOperation::Write, ZNODES_TOPIC) && permissions.on_cluster(AclOperation::Alter)
     };
-    if !matches!(request, TreeRequest::Read(_)) && !may_fence() {
+    if !is_claim && !matches!(request, TreeRequest::Read(_)) && !may_fence() {
         return needs("Write on the topic __znodes and Alter on the cluster");
     }
     history::link::serve(&call.frontend.ensemble, &call.peer.identities, request).await

@@ -70,7 +70,22 @@ pub(super) async fn handle(call: &Call<'_>, mut request: ListOffsetsRequest) -> 
             name: topic.name,
         }
     });
-    ListOffsetsResponse { topics: topics.chain(closed).collect(), ..Default::default() }
+    let mut topics: Vec<_> = topics.chain(closed).collect();
+    if request.holds_expiry {
+        hold_expiry(call, &mut topics);
+    }
+    ListOffsetsResponse { topics, ..Default::default() }
+}
+
+/// Adds the expired ends for a client that copies these partitions, and may read them.
+#[cold]
+fn hold_expiry(call: &Call<'_>, topics: &mut [ListOffsetsTopicResponse]) {
+    for topic in topics.iter_mut().filter(|it| call.permissions().on_topic(AclOperation::Read, &it.name)) {
+        for listed in topic.partitions.iter_mut().filter(|it| !it.error_code.is_error()) {
+            let partition = call.frontend.node.broker.partitions().get(&topic.name, listed.partition_index);
+            listed.expired_end = partition.map_or(-1, |it| it.log().hold_expiry());
+        }
+    }
 }
 
 fn partition_response(
@@ -94,6 +109,7 @@ fn partition_response(
         timestamp: listed.timestamp,
         offset: listed.offset,
         leader_epoch: if version >= LEADER_EPOCH_SINCE { listed.leader_epoch } else { -1 },
+        ..Default::default()
     }
 }
 

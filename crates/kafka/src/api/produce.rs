@@ -142,7 +142,9 @@ impl Relayed {
             return HandlerResult::Close(super::linked::VERSION_MISMATCH);
         }
         let results = self.results.into_iter().filter_map(|result| result.or_else(|| forwarded.next()));
-        self.admitted.respond(call, results.collect())
+        let mut result = self.admitted.respond(call, results.collect());
+        relay.add_throttle_time(&mut result);
+        result
     }
 }
 

@@ -255,7 +255,7 @@ impl Relay<'_> {
             let partition = OffsetCommitRequestPartition {
                 partition_index: it.partition,
                 committed_offset: it.offset,
-                committed_leader_epoch: self.source_epoch(&it.topic, it.partition, it.leader_epoch),
+                committed_leader_epoch: self.source_epoch(it.leader_epoch),
                 committed_metadata: it.metadata.as_deref().map(Str::from),
             };
             (Str::from(&*it.topic), partition)
@@ -292,7 +292,7 @@ impl Relay<'_> {
             let partition = TxnOffsetCommitRequestPartition {
                 partition_index: it.partition,
                 committed_offset: it.offset,
-                committed_leader_epoch: self.source_epoch(&it.topic, it.partition, it.leader_epoch),
+                committed_leader_epoch: self.source_epoch(it.leader_epoch),
                 committed_metadata: it.metadata.as_deref().map(Str::from),
             };
             (Str::from(&*it.topic), partition)
@@ -347,9 +347,8 @@ impl Relay<'_> {
 
     /// Removes a leader epoch that may be this cluster's. A consumer that moves back would wait for the source to reach it, or
     /// detect a truncation if the source has the same records under a higher one.
-    fn source_epoch(&self, topic: &str, partition: i32, epoch: i32) -> i32 {
-        let may_differ = self.link.demotions > 0 || self.link.equal_prefix(topic, partition).is_some();
-        if may_differ || epoch >= self.link.leader_epoch_floor { -1 } else { epoch }
+    fn source_epoch(&self, epoch: i32) -> i32 {
+        if self.link.demotions > 0 || epoch >= self.link.leader_epoch_floor { -1 } else { epoch }
     }
 
     /// A group's offsets at the source. `member` is the ID and epoch of a member of a consumer or streams group.
@@ -396,7 +395,7 @@ impl Relay<'_> {
                         topic: name.clone(),
                         partition: it.partition_index,
                         offset: it.committed_offset,
-                        leader_epoch: self.source_epoch(&name, it.partition_index, it.committed_leader_epoch),
+                        leader_epoch: self.source_epoch(it.committed_leader_epoch),
                         metadata: it.metadata.as_deref().unwrap_or_default().into(),
                         error: it.error_code,
                         unchanged_since_ms: None,

@@ -4,6 +4,7 @@
 //! the request was admitted. Otherwise a promotion may have chosen its cut without waiting for this node.
 use super::upstream::{Sent, Upstream, unavailable};
 use super::{Forwarder, Mode, versions};
+use crate::api::HandlerResult;
 use crate::errors::Failure;
 use client::kafka::{Call, SourceConnection};
 use controller::ClusterView;
@@ -12,7 +13,7 @@ use controller::view::is_internal_topic;
 use kafka_wire::{ErrorCode, Request, Response, Str};
 use net::Address;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -32,6 +33,8 @@ pub(crate) struct Relay<'a> {
     broker_epoch: Option<i64>,
     admitted_at: Instant,
     has_version_mismatch: AtomicBool,
+    /// The highest throttle time in the source's responses.
+    throttle_ms: Arc<AtomicI32>,
 }
 
 impl<'a> Relay<'a> {
@@ -50,6 +53,7 @@ impl<'a> Relay<'a> {
             broker_epoch: view.brokers.get(&forwarder.node_id).map(|broker| broker.epoch),
             admitted_at: Instant::now(),
             has_version_mismatch: AtomicBool::new(false),
+            throttle_ms: Arc::default(),
         }
     }
 
@@ -122,7 +126,26 @@ impl<'a> Relay<'a> {
             self.has_version_mismatch.store(true, Relaxed);
             return Err(client::Error::Missing(format!("version {version_max} of {api} at the source")));
         }
-        Ok(connection.forward(self.client_id.clone(), version?, request, timeout))
+        let sent = connection.forward(self.client_id.clone(), version?, request, timeout);
+        let throttle_ms = self.throttle_ms.clone();
+        Ok(Box::pin(async move {
+            let mut response = sent.await?;
+            throttle_ms.fetch_max(response.throttle_time_ms().map_or(0, |ms| *ms), Relaxed);
+            Ok(response)
+        }))
+    }
+
+    /// Passes the source's throttle time on, so that the client waits as it would at the source.
+    pub(crate) fn add_throttle_time(&self, result: &mut HandlerResult) {
+        let throttle_ms = self.throttle_ms.swap(0, Relaxed);
+        let field = match result {
+            HandlerResult::Response(response) => response.throttle_time_ms(),
+            HandlerResult::NoResponse(wait_ms) => Some(wait_ms),
+            HandlerResult::Close(_) => None,
+        };
+        if let Some(ms) = field {
+            *ms = throttle_ms.max(*ms);
+        }
     }
 
     /// Sends a request to one broker and waits for the response.

@@ -34,7 +34,12 @@ pub(crate) async fn alter(node: &Node, request: LinkRequest) -> Result<String, S
 }
 
 pub(crate) fn options(source: &Node) -> StartOptions {
-    StartOptions { source: source.address.to_string(), no_tree: true, ..Default::default() }
+    StartOptions { source: source.address.to_string(), foreign: true, ..Default::default() }
+}
+
+/// The options of a link that treats the source as the Zoolog cluster that it is.
+pub(crate) fn zoolog_options(source: &Node) -> StartOptions {
+    StartOptions { foreign: false, no_tree: true, ..options(source) }
 }
 
 pub(crate) async fn errors(node: &Node, api: ApiKey, version: i16) -> Vec<ErrorCode> {

@@ -1,5 +1,5 @@
 //! A fail-back of a cluster that has lost a segment in the middle of a log.
-use crate::forwarding::{alter, end_offset, options};
+use crate::forwarding::{alter, end_offset, zoolog_options};
 use crate::groups::{commit, coordinate};
 use crate::linked_offsets::fail_over;
 use crate::tiering::{Bucket, TIERED, offload, partition, remote, segments, take_over};
@@ -10,7 +10,7 @@ use kafka_wire::messages::OffsetFetchRequest;
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestTopic;
 use kafka_wire::{ErrorCode, Uuid};
 use std::fs;
-use testkit::kafka::{Node, call, keyed_batch};
+use testkit::kafka::{Node, call};
 use testkit::{until, wait_until};
 
 const SETTINGS: &[(&str, &str)] =
@@ -40,7 +40,7 @@ async fn wait_for_no_lag(node: &Node) {
 
 async fn new_standby(settings: &[(&str, &str)], source: &Node) -> Node {
     let node = Node::with(settings).await;
-    alter(&node, LinkRequest::Start(options(source))).await.unwrap();
+    alter(&node, LinkRequest::Start(zoolog_options(source))).await.unwrap();
     wait_for_no_lag(&node).await;
     node
 }
@@ -87,13 +87,12 @@ async fn lose_object(node: &Node, bucket: &Bucket, index: usize) {
 }
 
 /// Returns the offsets that the old cluster has when its status first shows no lag.
-async fn fail_back(old: &Node, new: &Node, throttle_bytes_per_second: Option<u64>) -> Vec<i64> {
+async fn fail_back(old: &Node, new: &Node) -> Vec<i64> {
     let start = StartOptions {
-        throttle_bytes_per_second,
         failback: true,
         accept_data_loss: true,
         local_groups: Some("local".to_owned()),
-        ..options(new)
+        ..zoolog_options(new)
     };
     alter(old, LinkRequest::Start(start)).await.unwrap();
     wait_for_no_lag(old).await;
@@ -106,10 +105,11 @@ async fn fail_back(old: &Node, new: &Node, throttle_bytes_per_second: Option<u64
     offsets
 }
 
-/// The first offset of each file that was set aside.
+/// The first offset of each batch that was set aside.
 fn set_aside_offsets(node: &Node) -> Vec<i64> {
     let files = partition(node).log().set_aside_files().unwrap();
-    files.iter().map(|it| it.path.file_name().unwrap().to_str().unwrap()[..20].parse().unwrap()).collect()
+    let batches = files.iter().flat_map(|it| log::CheckedBatches::new(fs::read(&it.path).unwrap().into()));
+    batches.map(|it| it.unwrap().header().base_offset).collect()
 }
 
 async fn commit_end(node: &Node) {
@@ -136,7 +136,7 @@ async fn a_log_without_a_segment_is_copied_again_and_its_local_groups_are_rewoun
         let (old, new) = failed_over([SETTINGS; 2], NOT_TIERED).await;
         let old = lose_segment(old, SETTINGS, is_given_up).await;
         commit_end(&old).await;
-        assert_eq!(fail_back(&old, &new, None).await, Vec::from_iter(0..END));
+        assert_eq!(fail_back(&old, &new).await, Vec::from_iter(0..END));
         assert!(set_aside_offsets(&old).contains(&4));
         wait_for_local_offset(&old, 0).await;
         tokio::join!(old.stop(), new.stop());
@@ -144,46 +144,27 @@ async fn a_log_without_a_segment_is_copied_again_and_its_local_groups_are_rewoun
 }
 
 #[tokio::test]
-async fn a_log_is_kept_if_the_source_has_the_same_gap() {
+async fn a_log_is_copied_again_only_once_if_the_source_has_the_same_gap() {
     let old = new_source(SETTINGS, NOT_TIERED).await;
     segments(&old, 4).await;
     let old = lose_segment(old, SETTINGS, true).await;
     let new = new_standby(SETTINGS, &old).await;
     fail_over(&new).await;
     commit_end(&old).await;
-    assert_eq!(fail_back(&old, &new, None).await, [0, 1, 4, 5, 6, 7]);
-    assert!(set_aside_offsets(&old).is_empty());
-    wait_for_local_offset(&old, END).await;
+    assert_eq!(fail_back(&old, &new).await, [0, 1, 4, 5, 6, 7]);
+    wait_for_local_offset(&old, 0).await;
     tokio::join!(old.stop(), new.stop());
 }
 
 #[tokio::test]
-async fn a_tiered_log_is_copied_again_after_the_uploaded_records_that_the_source_lacks_are_set_aside() {
+async fn a_tiered_log_is_copied_again_after_its_uploaded_records_are_set_aside() {
     let buckets = [Bucket::new(), Bucket::new()];
     let settings =
         buckets.each_ref().map(|it| [it.settings(), vec![("offsets.topic.num.partitions", "1")]].concat());
     let (old, new) = failed_over([settings[0].as_slice(), settings[1].as_slice()], TIERED).await;
     lose_object(&old, &buckets[0], 1).await;
     lose_object(&new, &buckets[1], 2).await;
-    assert_eq!(fail_back(&old, &new, None).await, [0, 1, 2, 3, 6, 7]);
-    assert_eq!(set_aside_offsets(&old), [4]);
-    tokio::join!(old.stop(), new.stop());
-}
-
-#[tokio::test]
-async fn a_throttled_search_ends_while_another_topic_has_a_backlog() {
-    let buckets = [Bucket::new(), Bucket::new()];
-    let settings =
-        buckets.each_ref().map(|it| [it.settings(), vec![("offsets.topic.num.partitions", "1")]].concat());
-    let (old, new) = failed_over([settings[0].as_slice(), settings[1].as_slice()], TIERED).await;
-    lose_object(&old, &buckets[0], 1).await;
-    let (mut client, value) = (new.client().await, "x".repeat(200));
-    client.create_topic_with("backlog", 1, NOT_TIERED).await;
-    // These take four minutes to copy.
-    for _ in 0..800 {
-        let response = client.produce("backlog", 0, keyed_batch(&[(None, Some(value.as_str()))])).await;
-        assert_eq!(response.error_code, ErrorCode::NONE);
-    }
-    assert_eq!(fail_back(&old, &new, Some(900)).await, Vec::from_iter(0..END));
+    assert_eq!(fail_back(&old, &new).await, [0, 1, 2, 3, 6, 7]);
+    assert!(set_aside_offsets(&old).contains(&4));
     tokio::join!(old.stop(), new.stop());
 }

@@ -167,7 +167,7 @@ async fn a_new_controller_names_the_topics_with_a_delayed_retention_without_the_
     let path = layout::linked_topic_path(TOPIC);
     let (_, before) = target.tree.get(&path).await.unwrap().unwrap();
 
-    alter(&target, LinkRequest::Release { topic: "released".to_owned() }).await.unwrap();
+    alter(&target, LinkRequest::Release { topic: "released".to_owned(), recopy: false }).await.unwrap();
     set_retention(&source, "reverted", YEAR_MS).await;
     until(|| async { delayed_topics(&link_status(&target).await.warnings) == [TOPIC] }).await;
     assert_eq!(retention_ms(&target, "released"), Some(86_400_000));
@@ -193,7 +193,7 @@ async fn a_new_controller_names_a_released_topic_without_the_source() {
         let id = topic_id(&source, TOPIC);
         wait_until(|| source.broker.applied().borrow().topic(TOPIC).map(|it| it.id) == id).await;
         wait_until(|| target.controller.view().link.as_ref().unwrap().holds(TOPIC)).await;
-        alter(&target, LinkRequest::Release { topic: TOPIC.to_owned() }).await.unwrap();
+        alter(&target, LinkRequest::Release { topic: TOPIC.to_owned(), recopy: false }).await.unwrap();
         alter(&target, LinkRequest::Pause).await.unwrap();
     }
     // The task that removes the copy's directory holds the lock of the data directory, which the restart in this process needs.
@@ -260,28 +260,15 @@ async fn a_topic_with_an_invalid_znode_does_not_count_as_deleted_after_a_promoti
 }
 
 #[tokio::test]
-async fn a_copy_with_an_invalid_znode_stays_linked_and_keeps_its_key_removals() {
+async fn a_copy_with_an_invalid_znode_stays_linked() {
     let (source, target) = following(&[], None).await;
-    let id = topic_id(&target, TOPIC).unwrap();
-    let (target, valid) = restart_with_invalid_znode(target).await;
+    let (target, _) = restart_with_invalid_znode(target).await;
     let controller = &target.controller;
     source.controller.delete_topic(TOPIC, None, 30_000).await.unwrap();
     source.client().await.create_topic("later", 1).await;
     wait_until(|| topic_id(&target, "later").is_some()).await;
     assert!(controller.view().link.as_ref().unwrap().holds(TOPIC));
 
-    // The second removal is deleted in a round that has seen the first one.
-    for topic in [id, topic_id(&target, "later").unwrap()] {
-        until(|| async {
-            let (link, keys) = (controller.view().link.clone().unwrap(), [(1, -1)].into());
-            controller.add_key_removals(&link, (topic, 0), &keys, 1).await.is_ok()
-        })
-        .await;
-    }
-    until(|| async { controller.key_removals().await.unwrap().iter().all(|it| it.topic_id == id) }).await;
-    assert_eq!(controller.key_removals().await.unwrap().len(), 1);
-    replace_znode(&target, valid).await;
-    until(|| async { controller.key_removals().await.unwrap().is_empty() }).await;
     tokio::join!(target.stop(), source.stop());
 }
 
@@ -322,7 +309,8 @@ async fn only_a_topic_that_a_failback_creates_records_its_start() {
     assert_eq!(failback_ms(&target, TOPIC), None);
     alter(&target, LinkRequest::Failover { dry_run: false }).await.unwrap();
     target.client().await.create_topic("later", 1).await;
-    let start = StartOptions { failback: true, accept_data_loss: true, ..options(&target) };
+    let start =
+        StartOptions { failback: true, accept_data_loss: true, ..crate::forwarding::zoolog_options(&target) };
     alter(&source, LinkRequest::Start(start)).await.unwrap();
     wait_until(|| topic_id(&source, "later").is_some()).await;
     let started_ms = source.controller.view().link.as_ref().unwrap().started_ms;

@@ -148,26 +148,3 @@ async fn with_polled_offsets_the_report_names_the_offset_from_which_no_output_is
         (6, vec![entry(0, OffsetReason::UnknownOutput, vec![])])
     );
 }
-
-#[tokio::test]
-async fn a_fail_back_with_polled_offsets_deletes_an_offset_whose_output_is_set_aside() {
-    let (old, new) = (Node::with(SMALL).await, Node::with(SMALL).await);
-    let mut client = old.client().await;
-    client.create_topic("out", 1).await;
-    client.create_topic("t", 1).await;
-    client.produce("t", 0, batch(&["x"; 6])).await;
-    aborted_below(&mut client, 6).await;
-    find(&mut client, 0, GROUP).await;
-    let mut writer = Writer::new(old.client().await, "copier", true, 60_000).await;
-    alter(&new, LinkRequest::Start(StartOptions { poll_offsets: true, ..options(&old) })).await.unwrap();
-    wait_until(|| end_offset(&new, "t") == end_offset(&old, "t")).await;
-    fail_over(&new).await;
-    writer.write(&mut client, "out").await;
-    assert_eq!(writer.stage_offset(&mut client, 1).await, ErrorCode::NONE);
-    assert_eq!(writer.end(true).await, ErrorCode::NONE);
-    assert_eq!(stable_offset(&mut client).await, 1);
-    let back = StartOptions { poll_offsets: true, failback: true, ..options(&new) };
-    alter(&old, LinkRequest::Start(back)).await.unwrap();
-    until(|| async { stable_offset(&mut old.client().await).await == -1 }).await;
-    tokio::join!(old.stop(), new.stop());
-}

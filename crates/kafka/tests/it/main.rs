@@ -17,7 +17,7 @@ mod groups;
 mod hostile;
 mod isolation;
 mod link_coordinators;
-mod link_deleted_keys;
+
 mod link_gaps;
 mod link_metadata;
 mod linked_offsets;

@@ -202,7 +202,10 @@ fn locate(
         let mut progress = replica.progress.lock();
         (progress.source_end, progress.stray_write) = (None, None);
         return transient(
-            linked.hold.as_deref().unwrap_or("the topic was deleted and created again in this cluster"),
+            linked
+                .hold
+                .as_ref()
+                .map_or("the topic was deleted and created again in this cluster", |it| it.as_str()),
         );
     }
     if topic.error_code.is_error() {
@@ -226,6 +229,7 @@ fn locate(
         source_epoch: state.leader_epoch,
         source_id: topic.topic_id,
         is_released: linked.is_released,
+        is_recopied: linked.is_recopied,
     };
     Some(Ok((address, conditions)))
 }

@@ -1,13 +1,12 @@
 //! Compares each local log with the source's, after every leader change on either side and every failed request, and executes the
-//! decision of [`Evidence::decide`].
+//! decision of [`crate::follower::CopyState::next`].
 //!
 //! Invariants: diverging records are removed only from a released topic, and are set aside. A release does not cover what the
 //! source does later, however long it takes to apply.
 use super::DataLink;
-use super::equal_prefix::{Divergence, source_epoch_at};
-use super::lost_segments::GapSearch;
+use super::gaps::{hold_expiry, stop_at_gap};
 use super::replica::{Assigned, Problem};
-use crate::follower::{Action, Connection, CopyLog, Evidence, Release};
+use crate::follower::{Action, Connection, CopyEvent, CopyLog, Evidence, Release};
 use broker::{Cursor, MirrorPosition, RequiredRole};
 use client::Error;
 use controller::link::{LinkState, LinkView};
@@ -16,7 +15,7 @@ use ensemble::{Timeline, epoch_after_revert};
 use kafka_wire::messages::MetadataRequest;
 use kafka_wire::messages::metadata::MetadataRequestTopic;
 use log::BatchHeader;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use uuid::Uuid;
 
@@ -38,26 +37,19 @@ impl DataLink {
         link: &LinkView,
         all: &[Assigned],
     ) -> Result<(), Error> {
-        if let Err(problem) = self.load_unchecked_gaps(link, all).await {
-            all.iter().for_each(|assigned| self.back_off(assigned, problem.clone()));
-            return Ok(());
-        }
         for assigned in all {
             drop(assigned.truncation.lock().await);
         }
         let whole: Vec<_> = all.iter().map(|it| (it, it.position().end_offset)).collect();
         let results = self.examine(connection, link, &whole).await?;
         let prefixes = self.examine_prefixes(connection, link, all, results.clone()).await?;
-        let mut divergences = Vec::new();
-        for ((assigned, evidence), prefix) in all.iter().zip(&results).zip(&prefixes) {
-            if let (Ok(evidence), Ok(prefix)) = (evidence, prefix)
-                && let (Action::SetAside { from }, _) = decide(assigned, link, evidence, prefix)
-                && self.may_have_equal_records(assigned, link)
-            {
-                divergences.push(Divergence { assigned, evidence, from });
-            }
-        }
-        let postponed = self.extend_equal_prefixes(connection, link, &divergences).await;
+        // The expired end precedes the first fetch of an empty copy.
+        let begins =
+            |evidence: &Evidence| evidence.copy.is_empty() && evidence.copy.end < evidence.high_watermark;
+        let empty = all.iter().zip(&results).filter(|(_, it)| it.as_ref().is_ok_and(begins));
+        let empty: Vec<&Assigned> = empty.map(|(assigned, _)| assigned).collect();
+        let expired_ends = hold_expiry(connection, link, &empty).await?;
+        let mut expired_ends: BTreeMap<_, _> = empty.iter().map(|it| it.key()).zip(expired_ends).collect();
         let mut names = BTreeSet::new();
         for (assigned, evidence) in all.iter().zip(&results) {
             if evidence.as_ref().is_ok_and(|it| needs_topic_id(assigned, it)) {
@@ -74,10 +66,8 @@ impl DataLink {
                 self.back_off(assigned, Problem::Transient(reason.to_owned()));
                 continue;
             }
-            if postponed.contains(&assigned.key()) {
-                continue;
-            }
-            let outcome = async { self.execute(connection, assigned, link, &evidence?, &prefix?).await };
+            let expired_end = expired_ends.remove(&assigned.key()).unwrap_or(Ok(None));
+            let outcome = async { self.execute(assigned, link, evidence?, &prefix?, expired_end?).await };
             outcome.await.unwrap_or_else(|problem| self.back_off(assigned, problem));
         }
         Ok(())
@@ -97,14 +87,7 @@ impl DataLink {
         }
         let results = if copies.is_empty() { Vec::new() } else { connection.examine(&copies).await? };
         let mut results = results.into_iter().map(|result| result.map_err(Problem::from));
-        let mut results: Vec<Examined> =
-            problems.into_iter().filter_map(|problem| problem.map(Err).or_else(|| results.next())).collect();
-        for ((assigned, _), result) in all.iter().zip(&mut results) {
-            if let Ok(evidence) = result {
-                evidence.may_be_replaced |= assigned.progress.lock().has_diverged;
-            }
-        }
-        Ok(results)
+        Ok(problems.into_iter().filter_map(|problem| problem.map(Err).or_else(|| results.next())).collect())
     }
 
     /// Repeats each comparison that would set records aside for the records that it would keep, until these match the source's or
@@ -120,7 +103,7 @@ impl DataLink {
             let (mut indexes, mut prefixes) = (Vec::new(), Vec::new());
             for (index, (assigned, result)) in all.iter().zip(&results).enumerate() {
                 if let Ok(evidence) = result
-                    && let Some(end) = next_prefix_end(assigned, link, evidence)
+                    && let Some(end) = evidence.unconfirmed_end(release(assigned, link, evidence.source.end))
                 {
                     indexes.push(index);
                     prefixes.push((assigned, end));
@@ -159,7 +142,6 @@ impl DataLink {
             last_epoch,
             last_batch,
             is_written_back: is_written_back(assigned, link, last_epoch),
-            source_epoch: source_epoch_at(assigned, link, end, last_epoch),
             matched_epoch: matched_epoch(assigned, link),
         })
     }
@@ -175,36 +157,24 @@ impl DataLink {
     /// `evidence` is about the whole copy, and `prefix` is the result of [`DataLink::examine_prefixes`].
     async fn execute(
         &self,
-        connection: &Connection,
         assigned: &Assigned,
         link: &LinkView,
-        evidence: &Evidence,
+        mut evidence: Evidence,
         prefix: &Evidence,
+        expired_end: Option<i64>,
     ) -> Result<(), Problem> {
-        let (partition, Evidence { copy, source, .. }) = (&assigned.partition, evidence);
+        let release = release(assigned, link, evidence.source.end.min(prefix.source.end));
+        let is_first_match = assigned.progress.lock().released_match != Some(assigned.conditions);
+        evidence.is_suspect = is_first_match
+            && !evidence.copy.is_empty()
+            && (assigned.conditions.is_recopied
+                || (release == Release::FailBack && Box::pin(self.has_holes(assigned)).await?));
+        let (partition, evidence @ Evidence { copy, source, .. }) = (&assigned.partition, &evidence);
         let at = MirrorPosition { end_offset: copy.end, ..assigned.position() };
-        let (action, release) = decide(assigned, link, evidence, prefix);
-        let is_kept = matches!(action, Action::Fetch { .. }) && !copy.is_empty();
-        if !is_kept || !is_failback_release(assigned, link) || assigned.may_be_compacted {
-            assigned.progress.lock().gap_search = GapSearch::default();
-        } else if !Box::pin(self.check_gaps(connection, assigned, link, evidence)).await? {
-            // The partition is not compared yet, so the worker's next scan continues with it.
-            assigned.progress.lock().clear_problem();
-            return Ok(());
-        }
-        let lacks_records = assigned.progress.lock().gap_search.lacks_records;
-        let restart_reason = match lacks_records {
-            true => Some("the source has records in a gap of the copy, so the partition is copied again"),
-            false => assigned.progress.lock().restart_reason().filter(|_| release != Release::None),
-        };
-        let action = match action {
-            Action::Fetch { .. } if restart_reason.is_some() => Action::Restart,
-            action => action,
-        };
-        // This precedes `note_source`, after which the status could show no lag.
-        if matches!(action, Action::Fetch { .. }) && !copy.is_empty() {
-            Box::pin(self.note_kept_log(assigned, link, copy.start)).await?;
-        }
+        let (now, stored_complete_ms) =
+            (self.baseline(assigned, expired_end), self.stored_complete_ms(assigned, link));
+        let event = CopyEvent::Compared { evidence, prefix, release, now, stored_complete_ms };
+        let action = assigned.progress.lock().apply(event);
         self.note_source(assigned, link, evidence, &action)?;
         if !matches!(action, Action::SetAside { .. }) {
             assigned.progress.lock().downloaded = 0..0;
@@ -212,7 +182,6 @@ impl DataLink {
         match action {
             Action::Stop { from } => {
                 base::mark!("link.partition_diverged");
-                assigned.progress.lock().has_diverged = true;
                 Err(Problem::Stopped(format!(
                     "the source has truncated or replaced records between offsets {from} and {}; the copy keeps them until \
                      `zoolog link release {}` sets them aside",
@@ -220,10 +189,17 @@ impl DataLink {
                     partition.topic()
                 )))
             }
+            Action::StopAtGap => {
+                self.follow_start(assigned, link).await?;
+                Err(stop_at_gap(assigned))
+            }
+            Action::Delete => {
+                base::mark!("link.first_copy_overtaken");
+                Ok(self.broker.partitions().raise_mirror_start(partition, at.leader_epoch, copy.end).await?)
+            }
             Action::SetAside { from } => {
                 base::mark!("link.records_set_aside");
                 debug_assert!(assigned.conditions.is_released);
-                self.cancel_key_removals(assigned, link).await?;
                 if let Action::Fetch { save } = prefix.decide(release) {
                     // The truncation can discard the remote log.
                     let only_uploaded = save.start..save.end.min(partition.log().log_start_offset());
@@ -265,9 +241,7 @@ impl DataLink {
                 debug_assert!(copy.is_empty() || assigned.conditions.is_released);
                 // An empty log does not show whether groups have read records that the source lacks.
                 let may_differ = copy.is_empty() && source.start < copy.start;
-                // Groups have passed the offsets of the records that only the source has.
-                let lacks_keys = assigned.progress.lock().absent_keys.is_some();
-                if assigned.conditions.is_released && (may_differ || lacks_keys || lacks_records) {
+                if assigned.conditions.is_released && may_differ {
                     let (topic, index) = (partition.topic(), partition.index());
                     let lowered = crate::local_groups::lower(&self.context, link, topic, index, source.start);
                     lowered.await.map_err(Problem::Transient)?;
@@ -276,34 +250,43 @@ impl DataLink {
                     base::mark!("link.copied_again_from_start");
                 }
                 tracing::info!(%partition, ?copy, source.start, "the copy continues at the source's log start offset");
-                let reason = restart_reason.unwrap_or(
-                    "the source of the cluster link has earlier records, so the partition is copied again",
-                );
+                let reason =
+                    "the source of the cluster link has earlier records, so the partition is copied again";
                 self.restart(assigned, at, source.start, reason).await?;
-                let mut progress = assigned.progress.lock();
-                (progress.lacks_marker, progress.unexplained_keys_ms, progress.absent_keys) =
-                    (false, None, None);
-                (progress.gap_search, progress.saved_end) = (GapSearch::default(), 0);
+                assigned.progress.lock().saved_end = 0;
                 Ok(())
             }
             Action::Fetch { save } => {
                 self.save(assigned, at, save).await?;
                 self.follow_start(assigned, link).await?;
+                if let Some(expired_end) = expired_end.filter(|end| *end != partition.log().expired_end()) {
+                    let partition = partition.clone();
+                    let adopted = self
+                        .broker
+                        .world()
+                        .workers
+                        .blocking(move || partition.adopt_expired_end(at, expired_end));
+                    adopted.await.map_err(|error| Problem::Transient(error.to_string()))??;
+                }
                 partition.set_matches_source();
                 let mut progress = assigned.progress.lock();
                 (progress.compared, progress.is_truncated) = (Some(assigned.conditions), false);
                 progress.released_match = Some(assigned.conditions).filter(|it| it.is_released);
-                (progress.matched_epoch, progress.has_diverged) =
-                    (Some(assigned.conditions.source_epoch), false);
-                if progress.equal_prefix.is_some_and(|it| it.end_offset == copy.end) {
-                    base::mark!("link.equal_records_kept");
-                }
+                progress.matched_epoch = Some(assigned.conditions.source_epoch);
                 if evidence.high_watermark <= copy.end {
                     progress.clear_problem();
                 }
                 Ok(())
             }
         }
+    }
+
+    /// When the link has stored that the copy was complete, in monotonic milliseconds.
+    fn stored_complete_ms(&self, assigned: &Assigned, link: &LinkView) -> Option<i64> {
+        let topic = link.topics.get(assigned.partition.topic())?;
+        let time_ms = link.complete_copy.filter(|it| it.covers(topic))?.time_ms;
+        let age_ms = self.broker.world().clock.wall_ms().saturating_sub(time_ms);
+        (age_ms >= 0).then(|| self.now_ms() - age_ms)
     }
 
     /// Records the source's offsets, unless they refer to other records. Fails while the log must not change yet.
@@ -322,7 +305,7 @@ impl DataLink {
                 return Ok(());
             }
             let (mut seen_ms, delay_ms) = (self.now_ms(), delete_delay_ms(assigned, link));
-            if *action == Action::Restart {
+            if matches!(action, Action::Restart | Action::Delete) {
                 // The first batch can start earlier, with records that the source deleted before the copy had them.
                 progress.cancel_deletions();
                 seen_ms = seen_ms.saturating_sub(delay_ms);
@@ -340,7 +323,7 @@ impl DataLink {
     }
 
     /// Copies records that only this cluster has to `.set-aside` files, unless all of them have expired.
-    pub(super) async fn save(
+    async fn save(
         &self,
         assigned: &Assigned,
         at: MirrorPosition,
@@ -389,10 +372,11 @@ impl DataLink {
         {
             let mut progress = assigned.progress.lock();
             (progress.compared, progress.is_truncated, progress.has_reached_end) = (None, true, false);
-            progress.equal_prefix = None;
         }
         self.broker.partitions().restart_mirror(&assigned.partition, at, offset, reason).await?;
-        note_set_aside(assigned, start..at.end_offset, reason);
+        if !is_coordinator_topic(assigned.partition.topic()) {
+            note_set_aside(assigned, start..at.end_offset, reason);
+        }
         Ok(())
     }
 
@@ -414,26 +398,6 @@ impl DataLink {
         }
         Ok(())
     }
-}
-
-/// The next step for a copy, and the release that permits it. `prefix` is the result of [`DataLink::examine_prefixes`].
-fn decide(assigned: &Assigned, link: &LinkView, evidence: &Evidence, prefix: &Evidence) -> (Action, Release) {
-    let release = release(assigned, link, evidence.source.end.min(prefix.source.end));
-    let action = match (evidence.decide(release), prefix.decide(release)) {
-        (Action::SetAside { .. }, earlier @ Action::SetAside { .. }) => earlier,
-        (Action::SetAside { .. }, _) => Action::SetAside { from: prefix.copy.end },
-        (action, _) => action,
-    };
-    (action, release)
-}
-
-/// The end of the records that are compared next, if this evidence would set records aside. It is below the end of the evidence.
-fn next_prefix_end(assigned: &Assigned, link: &LinkView, evidence: &Evidence) -> Option<i64> {
-    let release = release(assigned, link, evidence.source.end);
-    let Action::SetAside { from } = evidence.decide(release) else { return None };
-    let equal_end = assigned.progress.lock().equal_prefix.map(|it| it.end_offset);
-    let equal_end = equal_end.filter(|end| from.max(evidence.copy.start) < *end && *end < evidence.copy.end);
-    equal_end.or(evidence.unconfirmed_end(release))
 }
 
 /// Whether the evidence can remove records although no batch shows that it is about the copied topic. The requests of a comparison
@@ -475,11 +439,6 @@ fn release(assigned: &Assigned, link: &LinkView, source_end: i64) -> Release {
     }
 }
 
-/// Whether the release is part of a fail-back. An operator's release can replace that of the fail-back. A demotion releases topics too.
-pub(super) fn is_failback_release(assigned: &Assigned, link: &LinkView) -> bool {
-    assigned.conditions.is_released && link.is_failback && link.demotions == 0
-}
-
 /// How long the copy keeps records that the source has deleted. Only a standby does, and not for the repartition topics that
 /// Kafka Streams purges within seconds.
 pub(super) fn delete_delay_ms(assigned: &Assigned, link: &LinkView) -> i64 {
@@ -513,7 +472,7 @@ fn is_written_back(assigned: &Assigned, link: &LinkView, last_epoch: Option<i32>
 }
 
 pub(super) fn note_set_aside(assigned: &Assigned, offsets: Range<i64>, reason: &str) {
-    if offsets.is_empty() || assigned.partition.is_replaced_by_demotion() {
+    if offsets.is_empty() {
         return;
     }
     let mut progress = assigned.progress.lock();

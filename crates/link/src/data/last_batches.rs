@@ -4,10 +4,11 @@
 //! can write other records with the same sequence numbers and offsets, or end the same transaction differently.
 //! Tested in `testing/sim/regressions/restored-write-back-ends-with-an-equal-marker.steps`.
 use super::DataLink;
-use super::equal_prefix::is_equal;
+
 use super::pipeline::REQUESTS_MAX;
 use super::replica::{Assigned, Problem};
-use crate::follower::Connection;
+use crate::follower::{Connection, may_be_written_back};
+use crate::verify::have_equal_records;
 use kafka_wire::ErrorCode;
 use log::Batch;
 
@@ -69,4 +70,15 @@ fn first_difference(ours: &[Batch], theirs: &[Batch]) -> Option<i64> {
             .find(|it| (it.header().base_offset..it.header().next_offset()).contains(&offset))?;
         (is_equal(local, source) == Some(false)).then_some(offset)
     })
+}
+
+/// Whether two batches with overlapping offsets have the same records. `None` if compaction has left no offset that both have.
+fn is_equal(local: &Batch, source: &Batch) -> Option<bool> {
+    if !may_be_written_back(local.header(), source.header()) {
+        Some(false)
+    } else if local.header().crc == source.header().crc {
+        Some(true)
+    } else {
+        have_equal_records(local, source).unwrap_or(Some(false))
+    }
 }

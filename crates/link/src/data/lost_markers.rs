@@ -3,57 +3,16 @@
 //! A source that has lost an object keeps the outcomes of earlier records in the indexes of their segments. A copy derives an outcome
 //! from the producer's next marker, which is that of a later transaction if the right one was in the lost object.
 //!
-//! Compaction removes a marker only after all batches of its transaction, so the source no longer shows the outcome. A copy that may
-//! have missed such a marker stops whatever the outcome was.
-//!
 //! Invariant: a copy stops at a lost object only if the source still has a record of the transaction, and so knows its outcome. Nothing
 //! is stored, because the copy ends at the gap and each attempt finds the same transactions.
-//! Tested in `compat/links/test_lost_markers.py` and `testing/sim/regressions/compacted-marker-in-a-paused-link-v1.steps`.
-use super::DataLink;
+//! Tested in `compat/links/test_lost_markers.py` .
+
 use super::replica::{Assigned, Problem};
-use crate::follower::{Connection, Fetched, Target, UnresolvedTransaction};
+use crate::follower::{Connection, Fetched, Target};
 use client::Error;
-use controller::link::LinkView;
+
 use kafka_wire::ErrorCode;
 use log::{Batch, MarkerOutcome};
-
-impl DataLink {
-    /// Fails if the source may have compacted the marker of an open transaction in a gap of the response. The copy is not known to
-    /// have been complete within `delete.retention.ms`.
-    pub(super) async fn check_compacted_markers(
-        &self,
-        connection: &Connection,
-        assigned: &Assigned,
-        link: &LinkView,
-        fetched: &Fetched,
-    ) -> Result<(), Problem> {
-        let (partition, target) = (&assigned.partition, assigned.target());
-        let retention_ms = partition.log().config().delete_retention_ms;
-        // A new leader has only the stored time at which the copy was complete.
-        if let Some((complete, topic)) = link.complete_copy.zip(link.topics.get(partition.topic()))
-            && complete.covers(topic)
-            && (0..=retention_ms)
-                .contains(&self.broker.world().clock.wall_ms().saturating_sub(complete.time_ms))
-        {
-            return Ok(());
-        }
-        let retained_since_ms = self.now_ms().saturating_sub(retention_ms);
-        let found = assigned
-            .open_transactions
-            .find_unresolved(connection, &target, partition.log(), fetched, retained_since_ms)
-            .await
-            .map_err(|it| transient(&it))?;
-        let Some(UnresolvedTransaction { producer_id, first_offset }) = found else { return Ok(()) };
-        base::mark!("link.marker_may_be_compacted");
-        assigned.progress.lock().lacks_marker = true;
-        Err(Problem::Stopped(format!(
-            "the source has removed the records of the transaction that producer {producer_id} began at offset {first_offset}, and may \
-             have compacted its marker, so the copy cannot tell whether it was committed; `zoolog link release {}` copies the \
-             partition again",
-            target.topic
-        )))
-    }
-}
 
 /// Fails if the fetched batches must not be appended. Only a gap before the first batch is checked, because a read from the bucket
 /// ends with its segment.

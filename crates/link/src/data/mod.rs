@@ -2,38 +2,36 @@
 //!
 //! `assignment` runs one worker per source broker. While the source orders the writes, that is `worker`: it uses `comparison` to check
 //! that each log is a prefix of the source's, and `follower::Fetcher` to extend it. After a promotion it is `write_back`, and
-//! `producer_epochs` prepares the source's coordinators for a demotion. `pipeline` orders its requests. `deleted_keys`
-//! finds the keys whose tombstones a copy has missed, and `lost_markers` the transactions whose markers the source has lost or compacted.
-//! `replica` has each partition's progress, and `leader` a worker's broker. `truncation` sets diverging records aside, except
-//! those that `equal_prefix` finds at the source under other leader epochs. `lost_segments` finds the records that a fail-back
-//! must copy again because its log has a gap. `throttle` shares the link's rate limit between these reads.
+//! `producer_epochs` prepares the source's coordinators for a demotion. `pipeline` orders its requests.
+//! `gaps` decides whether a copy may pass a gap, and `holes` whether a fail-back may keep a log. `truncation` sets records aside.
+//! `replica` has each partition's progress, `leader` a worker's broker, and `throttle` the link's rate limit.
 //!
 //! Invariant: no fetch offset is stored. A new leader derives its progress from the two logs.
 //! Tested in `compat/links/test_following.py` and `compat/links/test_moving_clients.py`.
 mod assignment;
 mod comparison;
-mod deleted_keys;
-mod equal_prefix;
+
+mod gaps;
+mod holes;
 mod last_batches;
 mod leader;
 mod lost_markers;
-mod lost_segments;
+
 mod pipeline;
 mod producer_epochs;
 mod replica;
 mod throttle;
 mod truncation;
-mod waiting_keys;
+
 mod worker;
 mod write_back;
 
-pub(super) use deleted_keys::{UNCHECKED_WARNING, failover_warnings, unchecked_partitions};
 pub(super) use replica::CONFIRMED_MS;
 
 use crate::LinkContext;
 use base::{Counter, Mutex};
 use broker::{Broker, Throttle};
-use client::kafka::{Kafka, SourceCluster};
+use client::kafka::SourceCluster;
 use controller::link::{FailoverReport, GroupOffset, LinkView, NodeStatus, ResolvedTransaction};
 use controller::{ClusterView, Controller};
 use coordinators::{Coordinators, FailoverOptions};
@@ -52,7 +50,6 @@ pub struct DataLink {
     broker: Arc<Broker>,
     coordinators: Arc<Coordinators>,
     controller: Controller,
-    local: Kafka,
     source: SourceCluster,
     replicas: Mutex<Replicas>,
     /// Signals that the source's leaders may have changed.
@@ -66,8 +63,6 @@ pub struct DataLink {
     failover: tokio::sync::Mutex<FailoverReport>,
     /// Held while producer epochs are raised at the source.
     producer_epochs: tokio::sync::Mutex<producer_epochs::RaisedEpochs>,
-    /// Held while the list of the partitions with unchecked gaps changes, or key removals are added.
-    unchecked_list: tokio::sync::Mutex<()>,
 }
 
 impl DataLink {
@@ -78,7 +73,6 @@ impl DataLink {
             broker: context.broker.clone(),
             coordinators: context.coordinators.clone(),
             controller: context.controller.clone(),
-            local: context.local.clone(),
             source,
             replicas: Mutex::default(),
             stale_metadata: Notify::new(),
@@ -88,22 +82,19 @@ impl DataLink {
             copied_bytes: Counter::default(),
             failover: Default::default(),
             producer_epochs: Default::default(),
-            unchecked_list: Default::default(),
         })
     }
 
     /// Follows the link's state until the future is dropped.
     pub async fn run(self: Arc<Self>) {
-        futures_util::future::join3(self.run_workers(), self.run_producer_epochs(), self.run_key_checks())
-            .await;
+        futures_util::future::join(self.run_workers(), self.run_producer_epochs()).await;
     }
 
     /// The status of the linked partitions that this node leads. It performs no I/O.
     pub fn status(&self) -> NodeStatus {
         let (view, replicas) = self.led_replicas();
         let Some(link) = &view.link else { return NodeStatus::default() };
-        let (now_ms, mut warnings) = (self.now_ms(), deleted_keys::warnings(link, &replicas));
-        warnings.extend(throttle::warning(link, &replicas));
+        let now_ms = self.now_ms();
         NodeStatus {
             partitions: replicas.iter().map(|replica| replica.status(link, now_ms)).collect(),
             errors: self
@@ -112,7 +103,6 @@ impl DataLink {
                 .iter()
                 .map(|(activity, error)| format!("{activity}: {error}"))
                 .collect(),
-            warnings,
             copied_records: self.copied_records.count(),
             copied_bytes: self.copied_bytes.count(),
             ..NodeStatus::default()

@@ -1,13 +1,13 @@
 //! The progress and the status of the linked partitions that this node leads.
 use super::DataLink;
-use super::lost_segments::GapSearch;
+
 use super::pipeline::Accepted;
-use super::throttle::ReadPermit;
-use crate::follower::{OpenTransactions, Target};
+
+use crate::follower::{Action, CopyEvent, CopyState, Target};
 use base::Mutex;
 use broker::{Cursor, CursorError, MirrorPosition, Partition, RequiredRole};
 use controller::ClusterView;
-use controller::link::{EqualPrefix, LinkState, LinkView, PartitionStatus};
+use controller::link::{LinkState, LinkView, PartitionStatus};
 use controller::view::is_coordinator_topic;
 use kafka_wire::ErrorCode;
 use log::{Batch, BatchHeader};
@@ -56,7 +56,6 @@ pub(super) struct Replicas {
 pub(super) struct Replica {
     pub(super) partition: Arc<Partition>,
     pub(super) progress: Mutex<Progress>,
-    pub(super) open_transactions: OpenTransactions,
     /// Held by the task that lowers group offsets and then truncates the log.
     pub(super) truncation: Arc<tokio::sync::Mutex<()>>,
 }
@@ -70,6 +69,8 @@ pub(super) struct Conditions {
     /// Nil if the source has no topic IDs.
     pub(super) source_id: Uuid,
     pub(super) is_released: bool,
+    /// See [`controller::link::LinkedTopic::is_recopied`].
+    pub(super) is_recopied: bool,
 }
 
 /// A replica that is assigned to a worker.
@@ -149,32 +150,29 @@ impl From<broker::ImportError> for Problem {
     }
 }
 
+impl From<client::Error> for Problem {
+    fn from(error: client::Error) -> Problem {
+        Problem::Transient(error.to_string())
+    }
+}
+
 impl From<CursorError> for Problem {
     fn from(error: CursorError) -> Problem {
         Problem::Transient(format!("cannot read the local log: {error}"))
     }
 }
 
-/// A check's finding that the copy lacks the latest values of keys that the source has. Times are those of [`DataLink::now_ms`].
-#[derive(Clone, Copy, Debug)]
-pub(super) struct AbsentKeys {
-    /// Every check since this time has had that result.
-    pub(super) since_ms: i64,
-    /// When the check is repeated.
-    pub(super) retry_ms: i64,
-}
-
 /// What a leader knows about one partition. Times are those of [`DataLink::now_ms`].
 #[derive(Default)]
 pub(super) struct Progress {
+    /// Only [`Progress::apply`] changes it.
+    state: CopyState,
     /// Set while the shorter log is known to be a prefix of the longer one.
     pub(super) compared: Option<Conditions>,
     /// The source's leader epoch when `compared` was last set.
     pub(super) matched_epoch: Option<i32>,
     /// The last value of `compared` while the topic is released. A failed fetch does not clear it.
     pub(super) released_match: Option<Conditions>,
-    /// Whether a comparison since then has stopped the partition. The source can delete the records that showed the difference.
-    pub(super) has_diverged: bool,
     /// The source's high watermark.
     pub(super) source_end: Option<i64>,
     /// When this node began to lead.
@@ -188,27 +186,8 @@ pub(super) struct Progress {
     /// The current problem, and since when there has been one.
     problem: Option<(Problem, i64)>,
     pub(super) retry_ms: i64,
-    pub(super) read_permit: ReadPermit,
     /// Rising log start offsets of the source, and since when they are known.
     deletions: VecDeque<(i64, i64)>,
-    /// When this leader last saw the copy complete or empty. Unlike `complete_ms`, it is never estimated from a record's timestamp.
-    pub(super) current_ms: Option<i64>,
-    /// When the copy last ended where the original did. Reaching an earlier end offset does not count, because compaction may have
-    /// replaced records below that offset with later ones.
-    pub(super) caught_up_ms: Option<i64>,
-    /// When the copy last passed a gap that may have had a tombstone, or a fail-back last kept its compacted log, until its keys are
-    /// checked.
-    pub(super) unchecked_gap_ms: Option<i64>,
-    /// Whether that check, or the one before a gap, has found an open transaction whose marker the source may have compacted.
-    pub(super) lacks_marker: bool,
-    /// When that check last ended with keys that the source may have either deleted or lost, unless a later one has found none.
-    pub(super) unexplained_keys_ms: Option<i64>,
-    /// Set if that check last ended with values that only the source has.
-    pub(super) absent_keys: Option<AbsentKeys>,
-    /// The records that a release has found equal so far, although the leader epochs diverge.
-    pub(super) equal_prefix: Option<EqualPrefix>,
-    /// A fail-back's search for records that the source has in a gap of the copy.
-    pub(super) gap_search: GapSearch,
     /// A fail-back has saved the records below this offset that the source lacks.
     pub(super) saved_end: i64,
     /// The uploaded offsets that are already in `.set-aside` files, while their truncation is retried.
@@ -226,17 +205,27 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    pub(super) fn state(&self) -> CopyState {
+        self.state
+    }
+
+    /// Advances the state machine, and returns what must happen to the copy.
+    pub(super) fn apply(&mut self, event: CopyEvent<'_>) -> Action {
+        let action;
+        (self.state, action) = self.state.next(event);
+        action
+    }
+
     /// Updates the lag: the original ended at `end` at the time `at_ms`, and the copy now ends at `copied_end`.
     pub(super) fn note_ends(&mut self, end: i64, at_ms: i64, copied_end: i64) {
         if let Some((_, reached_ms)) = self.next_end.take_if(|(next, _)| *next <= copied_end) {
             self.complete_ms = self.complete_ms.max(Some(reached_ms));
-            self.current_ms = self.current_ms.max(Some(reached_ms));
+            self.apply(CopyEvent::Complete(reached_ms));
             self.has_reached_end = true;
         }
         if copied_end >= end {
             (self.complete_ms, self.next_end) = (Some(at_ms), None);
-            self.current_ms = self.current_ms.max(Some(at_ms));
-            self.caught_up_ms = self.caught_up_ms.max(Some(at_ms));
+            self.apply(CopyEvent::Complete(at_ms));
             self.has_reached_end = true;
         } else {
             self.next_end.get_or_insert((end, at_ms));
@@ -277,20 +266,6 @@ impl Progress {
         self.deletions.clear();
     }
 
-    /// Why a release must copy the partition again although the logs do not diverge.
-    pub(super) fn restart_reason(&self) -> Option<&'static str> {
-        if self.lacks_marker {
-            return Some(
-                "the copy may have missed the marker of a transaction, so the partition is copied again",
-            );
-        }
-        if self.absent_keys.is_some() {
-            return Some("the copy lacked keys that the source has, so the partition is copied again");
-        }
-        self.unexplained_keys_ms
-            .map(|_| "the copy had keys that the source lacks, so the partition is copied again")
-    }
-
     pub(super) fn clear_problem(&mut self) {
         self.problem = None;
     }
@@ -321,7 +296,6 @@ impl Replica {
 
     pub(super) fn status(&self, link: &LinkView, now_ms: i64) -> PartitionStatus {
         let (topic, log) = (self.partition.topic(), self.partition.log());
-        let is_released = link.topics.get(topic).is_some_and(|it| it.is_released);
         // The offsets are read under the lock, so that those of a replaced log are not combined with the progress of the new one.
         let progress = self.progress.lock();
         let (high_watermark, end_offset) = (log.high_watermark(), log.log_end_offset());
@@ -340,8 +314,10 @@ impl Replica {
             has_open_transaction: log.first_unstable_offset().is_some_and(|first| first < high_watermark),
             has_stray_write: progress.stray_write.is_some(),
             set_aside: progress.set_aside.clone(),
-            is_release_done: progress.compared.is_some_and(|it| it.is_released),
-            equal_prefix: progress.equal_prefix.filter(|_| is_released),
+            is_release_done: progress
+                .compared
+                .zip(link.topics.get(topic))
+                .is_some_and(|(it, topic)| it.is_released && it.is_recopied == topic.is_recopied),
             ..PartitionStatus::default()
         };
         match link.state {
@@ -356,10 +332,11 @@ impl Replica {
                 status.earlier_source_start_offset =
                     source_start.filter(|it| Some(*it) < status.start_offset);
                 status.is_lag_estimated = !progress.has_reached_end;
-                // A copy is not complete if its keys may differ from the source's, or if it lacks records in a gap.
-                let is_incomplete = progress.unchecked_gap_ms.is_some() || progress.gap_search.lacks_records;
-                status.lag_records.take_if(|lag| *lag == 0 && is_incomplete);
-                status.stopped = link.topics.get(topic).and_then(|it| it.hold.clone()).or(problem);
+                let hold = link.topics.get(topic).and_then(|it| it.hold.as_ref());
+                if let (CopyState::Stopped(doubt), None, Some(_)) = (progress.state, hold, &problem) {
+                    status.doubt = Some(doubt);
+                }
+                status.stopped = hold.map(ToString::to_string).or(problem);
             }
             _ => return status,
         }
@@ -391,12 +368,7 @@ impl DataLink {
                     _ => {
                         let progress =
                             Mutex::new(Progress { since_ms: self.now_ms(), ..Progress::default() });
-                        Arc::new(Replica {
-                            partition,
-                            progress,
-                            open_transactions: OpenTransactions::default(),
-                            truncation: Arc::default(),
-                        })
+                        Arc::new(Replica { partition, progress, truncation: Arc::default() })
                     }
                 });
             }
@@ -484,26 +456,5 @@ mod tests {
         assert_eq!((progress.complete_ms, progress.has_reached_end), (Some(1), true));
         progress.note_ends(300, 4, 300);
         assert_eq!(progress.complete_ms, Some(4));
-    }
-
-    #[test]
-    fn reaching_an_earlier_end_offset_is_not_catching_up() {
-        let mut progress = Progress::default();
-        progress.note_ends(100, 1, 50);
-        progress.note_ends(200, 2, 150);
-        assert_eq!((progress.complete_ms, progress.caught_up_ms), (Some(1), None));
-        progress.note_ends(200, 3, 200);
-        assert_eq!(progress.caught_up_ms, Some(3));
-    }
-
-    #[test]
-    fn an_estimated_age_does_not_make_a_copy_current() {
-        let mut progress = Progress { complete_ms: Some(5), ..Progress::default() };
-        progress.note_ends(100, 1, 50);
-        assert_eq!(progress.current_ms, None);
-        progress.note_ends(200, 6, 100);
-        assert_eq!(progress.current_ms, Some(1));
-        progress.note_ends(200, 7, 200);
-        assert_eq!(progress.current_ms, Some(7));
     }
 }

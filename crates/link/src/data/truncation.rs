@@ -12,7 +12,7 @@ use broker::MirrorPosition;
 use std::ops::Range;
 use std::time::Duration;
 
-const REASON: &str = "the source of the cluster link does not have these records";
+const REASON: &str = "the source of the cluster link may not have these records";
 /// How long a failover waits for the truncations that have begun.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -104,13 +104,18 @@ async fn lower_and_truncate(
         (progress.is_truncated, progress.has_reached_end) = (true, false);
     }
     let removed = from.max(partition.log_start_offset())..at.end_offset;
+    let (replica, first) = (partition.clone(), removed.start);
+    let is_kept = context
+        .world
+        .workers
+        .blocking(move || !replica.has_nothing_to_set_aside(first))
+        .await
+        .unwrap_or(true);
     partitions.truncate_mirror(partition, at, from, REASON).await?;
-    {
-        let (end, mut progress) = (partition.log().log_end_offset(), assigned.progress.lock());
-        progress.downloaded = 0..0;
-        progress.equal_prefix.take_if(|it| it.end_offset > end);
+    assigned.progress.lock().downloaded = 0..0;
+    if is_kept {
+        note_set_aside(assigned, removed, REASON);
     }
-    note_set_aside(assigned, removed, REASON);
     Ok(())
 }
 

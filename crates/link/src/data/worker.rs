@@ -6,10 +6,11 @@
 use super::DataLink;
 use super::assignment::Assignment;
 use super::comparison::delete_delay_ms;
+use super::gaps::{HOLD_INTERVAL_MS, hold_expiry, needs_hold};
 use super::leader::SourceLeader;
-use super::lost_markers::check_gap;
+
 use super::replica::{Assigned, Key, Problem};
-use super::throttle::{CONCURRENT_READS, ReadPermit, burst_bytes};
+use super::throttle::burst_bytes;
 use crate::follower::{
     Connection, Copies, FETCH_WAIT_MS, FetchFault, Fetched, Fetcher, PartitionCopy, Sink, Target,
 };
@@ -56,7 +57,6 @@ impl CopyWorker {
                 progress.compared.take_if(|_| !is_continuous);
                 // A release or a new leader ends the backoff.
                 progress.retry_ms = 0;
-                progress.read_permit = ReadPermit::NotRequested;
             }
             self.fetcher.restart();
             let outcome = tokio::select! {
@@ -74,15 +74,16 @@ impl CopyWorker {
         let (connection, copies) = (self.leader.connect().await?, Copies::of(assignment));
         let sink = ReplicaSink(self.link.clone(), &connection);
         let (mut next_scan_ms, mut confirmed_ms, mut has_all) = (0, None, false);
-        let mut needs_permits = false;
+        let mut next_hold_ms = self.link.now_ms() + HOLD_INTERVAL_MS;
         while let Some(link) = self.link.link() {
-            // If the throttle permits a read now, both the waiting comparisons and the fetch make one.
+            if self.link.now_ms() >= next_hold_ms {
+                let filling: Vec<&Assigned> = assignment.iter().filter(|it| needs_hold(it)).collect();
+                hold_expiry(&connection, &link, &filling).await?;
+                next_hold_ms = self.link.now_ms() + HOLD_INTERVAL_MS;
+            }
             let wait = Duration::from_millis(self.link.throttle_wait_ms(&link));
-            let permits = if wait.is_zero() { CONCURRENT_READS } else { 0 };
-            let can_grant = needs_permits && wait.is_zero();
-            if can_grant || self.fetcher.is_empty() || self.link.now_ms() >= next_scan_ms {
-                needs_permits =
-                    self.scan(&connection, &link, assignment, confirmed_ms.take(), permits).await?;
+            if self.fetcher.is_empty() || self.link.now_ms() >= next_scan_ms {
+                self.scan(&connection, &link, assignment, confirmed_ms.take()).await?;
                 has_all = self.fetcher.update(&copies);
                 next_scan_ms = self.link.now_ms() + SCAN_INTERVAL_MS;
             }
@@ -100,27 +101,20 @@ impl CopyWorker {
         Ok(())
     }
 
-    /// Updates the lag of idle partitions, applies due deletions, and compares the partitions whose backoff has ended. It grants
-    /// up to `permits` throttled reads, and returns whether a comparison still waits for one.
+    /// Updates the lag of idle partitions, applies due deletions, and compares the partitions whose backoff has ended.
     async fn scan(
         &mut self,
         connection: &Connection,
         link: &LinkView,
         assignment: &[Assigned],
         confirmed_ms: Option<i64>,
-        mut permits: usize,
-    ) -> Result<bool, Error> {
-        let (now_ms, mut due, mut needs_permits) = (self.link.now_ms(), Vec::new(), false);
+    ) -> Result<(), Error> {
+        let (now_ms, mut due) = (self.link.now_ms(), Vec::new());
         for assigned in assignment {
             {
                 let mut progress = assigned.progress.lock();
                 if progress.compared != Some(assigned.conditions) {
-                    if progress.read_permit == ReadPermit::Requested && permits > 0 {
-                        (progress.read_permit, permits) = (ReadPermit::Granted, permits - 1);
-                    }
-                    if progress.read_permit == ReadPermit::Requested {
-                        needs_permits = true;
-                    } else if progress.retry_ms <= now_ms {
+                    if progress.retry_ms <= now_ms {
                         due.push(assigned.clone());
                     }
                     continue;
@@ -138,7 +132,7 @@ impl CopyWorker {
             Box::pin(self.link.compare(connection, link, &due)).await?;
             self.leader.note_success();
         }
-        Ok(needs_permits || due.iter().any(|it| it.progress.lock().read_permit == ReadPermit::Requested))
+        Ok(())
     }
 }
 
@@ -213,22 +207,11 @@ impl DataLink {
         link: &LinkView,
         fetched: Fetched,
     ) -> Result<usize, Problem> {
-        // The gaps of a compacted topic are checked below.
-        if fetched.has_gap && !self.view().may_be_compacted(assigned.partition.topic()) {
-            Box::pin(check_gap(connection, assigned, &fetched)).await?;
+        if fetched.has_gap {
+            Box::pin(self.pass_gap(connection, assigned, link, &fetched)).await?;
         }
-        let Fetched { offset, has_gap, high_watermark, log_start_offset, sent_ms, .. } = fetched;
+        let Fetched { offset, high_watermark, log_start_offset, sent_ms, .. } = fetched;
         let at = MirrorPosition { end_offset: offset, ..assigned.position() };
-        let was_empty = assigned.partition.log_start_offset() >= offset;
-        if was_empty {
-            assigned.progress.lock().current_ms = Some(sent_ms);
-        } else if has_gap && Box::pin(self.needs_key_check(assigned)).await? {
-            Box::pin(self.check_compacted_markers(connection, assigned, link, &fetched)).await?;
-            Box::pin(self.note_unchecked_gap(assigned, link, sent_ms)).await?;
-        }
-        if assigned.may_be_compacted {
-            assigned.open_transactions.note(&fetched);
-        }
         let mut batches = fetched.batches;
         let bytes: usize = batches.iter().map(Batch::size).sum();
         let records = batches.iter().map(|it| u64::from(it.header().record_count.unsigned_abs())).sum();

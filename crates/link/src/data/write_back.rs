@@ -4,6 +4,9 @@
 //! Each round starts from the source's log end offsets, so a write with an unknown outcome is never simply repeated. Batches
 //! and markers are sent in the order of `pipeline`, and count as written when the source's high watermark has passed them.
 //!
+//! A source with a quota stops reading from the connection, and executes the queued requests later. The connection is therefore kept
+//! while responses arrive, and the rounds shrink, so that few requests wait there when this node loses the leadership.
+//!
 //! Invariants: nothing is sent to a partition whose last batch at the source differs from the local one. Nothing is sent to a broker
 //! whose configuration of the topic can remove records that the local one keeps.
 //! Tested in `compat/links/test_records.py` and `crates/kafka/tests/it/link_metadata.rs`.
@@ -12,7 +15,7 @@ use super::assignment::Assignment;
 use super::leader::SourceLeader;
 use super::pipeline::{self, Accepted, Item, Request};
 use super::replica::{Assigned, Problem};
-use super::throttle::CONCURRENT_READS;
+
 use crate::check::optional;
 use crate::follower::{Connection, Found, REQUEST_TIMEOUT, by_topic, may_be_written_back};
 use crate::sync::source_keeps_less;
@@ -34,6 +37,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// How often idle partitions are checked for stray writes.
 const WATCH_INTERVAL_MS: i64 = 1_000;
@@ -41,8 +45,12 @@ const WATCH_INTERVAL_MS: i64 = 1_000;
 const IDLE_PAUSE: Duration = Duration::from_millis(10);
 /// How long a partition waits after a leader change or a failure, so that the source completes earlier requests first.
 const IN_FLIGHT_WAIT_MS: i64 = 1_000;
-/// How much one round reads in total, and from one partition.
+/// How many partitions are compared by content at the same time.
+const CONCURRENT_READS: usize = 32;
+/// How much one round reads in total. It starts at the minimum and doubles, and returns there when the source throttles the link.
+const ROUND_BYTES_MIN: usize = 64 << 10;
 const ROUND_BYTES_MAX: usize = 16 << 20;
+/// How much it reads from one partition.
 const PARTITION_BYTES_MAX: usize = 1 << 20;
 /// The timeout of a pipeline with markers, each of which waits for the source's ISR. It outlasts the removal of a failed follower,
 /// because the source would still execute the requests of an abandoned pipeline.
@@ -61,6 +69,7 @@ pub(super) struct WriteBack {
     /// For each topic, the local configuration for which the broker's was found sufficient. It is compared by identity, because
     /// the source can have received another value between two equal ones.
     checked_configs: BTreeMap<Arc<str>, Arc<TopicConfig>>,
+    round_bytes: usize,
 }
 
 /// The batches of one partition that a round has yet to send.
@@ -87,12 +96,16 @@ impl Queue {
     }
 }
 
-/// The result for each queue of a request: the offset of a batch, or none for a marker.
-type Outcomes = Vec<(usize, Result<Option<i64>, ErrorCode>)>;
+/// The response to a request of a pipeline.
+struct Outcomes {
+    /// For each queue: the offset of a batch, or none for a marker.
+    results: Vec<(usize, Result<Option<i64>, ErrorCode>)>,
+    throttle_time_ms: i32,
+}
 
 impl WriteBack {
     pub(super) fn new(link: Arc<DataLink>, leader: SourceLeader) -> WriteBack {
-        WriteBack { link, leader, checked_configs: BTreeMap::new() }
+        WriteBack { link, leader, checked_configs: BTreeMap::new(), round_bytes: ROUND_BYTES_MIN }
     }
 
     pub(super) async fn run(mut self, assignments: watch::Receiver<Assignment>) {
@@ -139,6 +152,8 @@ impl WriteBack {
         let mut queues = if writes { self.read(due).await } else { Vec::new() };
         self.check_configs(&connection, &mut queues).await?;
         let sends = !queues.is_empty();
+        let bytes: usize = queues.iter().flat_map(|it| &it.batches).map(Batch::size).sum();
+        self.round_bytes = self.round_bytes.max(bytes.saturating_mul(2)).min(ROUND_BYTES_MAX);
         self.look_up_coordinator_epochs(&connection, &mut queues).await?;
         loop {
             // The next leader continues from the source's end offset.
@@ -151,7 +166,13 @@ impl WriteBack {
                 self.leader.note_success();
                 return Ok(sends);
             }
-            self.send(&connection, &mut queues).await?;
+            let throttled_until = self.send(&connection, &mut queues).await?;
+            if let Some(until) = throttled_until {
+                base::mark!("link.write_back_throttled");
+                self.round_bytes = ROUND_BYTES_MIN;
+                tokio::time::sleep_until(until).await;
+                queues.clear();
+            }
         }
     }
 
@@ -271,7 +292,7 @@ impl WriteBack {
                 }
                 Err(problem) => self.link.back_off(assigned, problem),
             }
-            if bytes >= ROUND_BYTES_MAX {
+            if bytes >= self.round_bytes {
                 break;
             }
         }
@@ -288,7 +309,7 @@ impl WriteBack {
         if next >= partition.log_start_offset() {
             let fence = RequiredRole::Leader(assigned.conditions.leader_epoch);
             let read = Cursor::new(partition, offsets, fence, self.link.broker.world().workers)
-                .read(PARTITION_BYTES_MAX)
+                .read(PARTITION_BYTES_MAX.min(self.round_bytes))
                 .await?;
             for batch in read.into_iter().flat_map(|it| it.batches) {
                 let header = batch.header();
@@ -372,8 +393,8 @@ impl WriteBack {
         Ok(())
     }
 
-    /// Sends one pipeline. The next batch or round verifies the offsets of the markers.
-    async fn send(&self, connection: &Connection, queues: &mut [Queue]) -> Result<(), Error> {
+    /// Sends one pipeline. The next batch or round verifies the offsets of the markers. Returns the end of the throttle time, if there was one.
+    async fn send(&self, connection: &Connection, queues: &mut [Queue]) -> Result<Option<Instant>, Error> {
         let items: Vec<_> =
             queues.iter().map(|it| (it.items(), it.assigned.progress.lock().accepted)).collect();
         for (Queue { assigned, batches, .. }, _) in
@@ -386,13 +407,19 @@ impl WriteBack {
         let timeout = if has_markers { MARKER_TIMEOUT } else { REQUEST_TIMEOUT };
         let pending: Vec<_> =
             requests.into_iter().map(|it| queue_request(connection, queues, it, timeout)).collect();
+        let mut throttled_until = None;
         for outcomes in pending {
-            for (index, result) in outcomes.await? {
+            let Outcomes { results, throttle_time_ms } = outcomes.await?;
+            if throttle_time_ms > 0 {
+                throttled_until =
+                    Some(Instant::now() + Duration::from_millis(throttle_time_ms.unsigned_abs().into()));
+            }
+            for (index, result) in results {
                 let Queue { assigned, batches, .. } = &mut queues[index];
                 self.note_result(assigned, batches, result);
             }
         }
-        Ok(())
+        Ok(throttled_until)
     }
 
     /// Applies the result for a queue's first batch, which is its offset unless it is a marker. A failure empties the queue.
@@ -474,7 +501,7 @@ fn queue_request<'a>(
                         found.add(&topic.name, it.index, it.error_code, Some(it.base_offset));
                     }
                 }
-                Ok(outcomes(found, &partitions))
+                Ok(outcomes(found, &partitions, response.throttle_time_ms))
             };
             results.boxed()
         }
@@ -500,17 +527,21 @@ fn queue_request<'a>(
                         found.add(&topic.name, it.partition_index, it.error_code, None);
                     }
                 }
-                Ok(outcomes(found, &partitions))
+                Ok(outcomes(found, &partitions, 0))
             };
             results.boxed()
         }
     }
 }
 
-fn outcomes<'a>(mut found: Found<'a, Option<i64>>, partitions: &'a [(usize, Assigned)]) -> Outcomes {
+fn outcomes<'a>(
+    mut found: Found<'a, Option<i64>>,
+    partitions: &'a [(usize, Assigned)],
+    throttle_time_ms: i32,
+) -> Outcomes {
     let outcome =
         |(queue, it): &'a (usize, Assigned)| (*queue, found.take(it.partition.topic(), it.partition.index()));
-    partitions.iter().map(outcome).collect()
+    Outcomes { results: partitions.iter().map(outcome).collect(), throttle_time_ms }
 }
 
 /// A stored batch in the form in which a producer sends it.

@@ -12,7 +12,7 @@ use crate::verify::EarlierOffsets;
 use crate::{status, verify};
 use client::kafka::list_offsets::{self, EARLIEST, LATEST, Offsets};
 use client::kafka::{Cluster, Kafka};
-use controller::link::{LinkState, LinkView, LinkedTopic, PartitionStatus};
+use controller::link::{LinkState, LinkView, LinkedTopic, PartitionStatus, ReleasedLog};
 use controller::view::is_coordinator_topic;
 use futures_util::future::{try_join, try_join_all};
 use std::collections::BTreeMap;
@@ -31,13 +31,15 @@ pub(super) type Cut = BTreeMap<Arc<str>, Vec<i64>>;
 /// The offsets below the log start offset of the cluster that takes the writes over that the other one has, by topic and partition.
 pub(super) type LaterStarts = BTreeMap<(String, i32), Range<i64>>;
 
+/// The local and the source's log start offset of each partition in which a standby still has earlier records.
+type Undeleted = BTreeMap<(String, i32), (i64, i64)>;
+
 /// A cut, and how the log start offsets differ at it.
 struct FoundCut {
     ends: Cut,
     /// The offsets that retention may have deleted since the verification in the cluster that takes the writes over.
     tolerated: Vec<String>,
-    /// See [`undeleted_offsets`].
-    undeleted: Vec<String>,
+    undeleted: Undeleted,
 }
 
 pub(super) fn check_pause_timeout(requested_ms: u64) -> Result<()> {
@@ -55,12 +57,27 @@ pub(super) fn name_of(partition: &PartitionStatus) -> String {
 impl Driver {
     /// Retries until there is a cut, or fails at a new difference between start offsets that retention does not explain.
     pub(super) async fn find_cut(&self, source: &Kafka, run: &mut Run) -> Result<Cut> {
-        let verified = (!run.options.accept_data_loss).then_some(&run.later_starts);
+        let verified = (!run.options.accept_data_loss).then(|| run.later_starts.clone());
+        let mut approved = Undeleted::new();
         loop {
-            match self.try_cut(source, &run.link, verified).await {
-                Ok(FoundCut { ends, tolerated, undeleted }) => {
+            match self.try_cut(source, &run.link, verified.as_ref()).await {
+                // Retention continues at the source, so each partition waits for one deletion.
+                Ok(FoundCut { undeleted, .. })
+                    if undeleted
+                        .iter()
+                        .any(|(key, (own, _))| approved.get(key).is_none_or(|(_, start)| own < start)) =>
+                {
+                    "records that the source has deleted are still here".clone_into(&mut run.obstacle);
+                    let new: Undeleted =
+                        undeleted.into_iter().filter(|(key, _)| !approved.contains_key(key)).collect();
+                    self.approve_deletions(&*self.current(&run.link)?, &new).await?;
+                    run.deleted.extend(new.iter().map(|((topic, index), (_, start))| {
+                        format!("{topic}-{index} before offset {start}")
+                    }));
+                    approved.extend(new);
+                }
+                Ok(FoundCut { ends, tolerated, .. }) => {
                     run.warnings.extend(warn_of_tolerated(&tolerated));
-                    run.undeleted = undeleted;
                     return Ok(ends);
                 }
                 Err(error @ DriverError::DataLoss(_)) => return Err(error),
@@ -68,6 +85,24 @@ impl Driver {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Ends the delete delay below these offsets of the source, so that both clusters are equal after the switch.
+    async fn approve_deletions(&self, link: &LinkView, undeleted: &Undeleted) -> Result<()> {
+        let mut entries = BTreeMap::<Arc<str>, LinkedTopic>::new();
+        for ((name, index), (_, start)) in undeleted {
+            let Some((name, entry)) = link.topics.get_key_value(name.as_str()) else { continue };
+            let logs =
+                &mut entries.entry(name.clone()).or_insert_with(|| LinkedTopic::clone(entry)).released_logs;
+            let index = index.unsigned_abs() as usize;
+            logs.resize(
+                logs.len().max(index + 1),
+                ReleasedLog { leader_epoch: -1, start_offset: 0, high_watermark: 0 },
+            );
+            logs[index].start_offset = *start;
+        }
+        let entries: Vec<_> = entries.into_iter().map(|(name, entry)| (name, Some(entry))).collect();
+        Ok(self.context.controller.update_linked_topics(link, &entries).await?)
     }
 
     /// The differences between start offsets, for the verification. It omits topics that the source does not list yet.
@@ -135,11 +170,6 @@ impl Driver {
 
     pub(super) async fn store_cut(&self, link: &LinkView, cut: Cut) -> Result<()> {
         debug_assert!(link.state.holds_writes(), "a cut is valid only while writes are paused");
-        let mut partitions = Vec::new();
-        if link.is_failback && link.topics.values().any(|it| it.is_released) {
-            partitions = status::collect(&self.context, link).await.partitions;
-            partitions.retain(|it| it.equal_prefix.is_some());
-        }
         let view = self.context.controller.view();
         let entry = |(name, cut): (Arc<str>, Vec<i64>)| {
             let local_id = view.topic(&name).map(|it| log::id::format_id(it.id));
@@ -147,7 +177,7 @@ impl Driver {
                 cut,
                 local_id,
                 released_logs: Vec::new(),
-                ..without_release(&name, link.topics.get(&name)?, &partitions)
+                ..without_release(link.topics.get(&name)?)
             };
             Some((name, Some(topic)))
         };
@@ -188,13 +218,13 @@ fn later_starts(link: &LinkView, source_starts: &Cut, partitions: &[PartitionSta
     partitions.iter().filter(|it| !is_coordinator_topic(&it.topic)).filter_map(missing).collect()
 }
 
-/// The offsets that the source has deleted and a promoted copy keeps, usually because of the delete delay. A demotion instead
+/// The offsets that the source has deleted and a standby still has, usually because of the delete delay. A demotion instead
 /// repeats this cluster's deletions at the source.
-fn undeleted_offsets(link: &LinkView, source_starts: &Cut, partitions: &[PartitionStatus]) -> Vec<String> {
+fn undeleted_offsets(link: &LinkView, source_starts: &Cut, partitions: &[PartitionStatus]) -> Undeleted {
     let describe = |it: &PartitionStatus| {
         let (here, at_source) =
             (it.start_offset?, *source_starts.get(&*it.topic)?.get(it.partition as usize)?);
-        (here < at_source).then(|| format!("{} before offset {at_source}", name_of(it)))
+        (here < at_source).then(|| ((it.topic.clone(), it.partition), (here, at_source)))
     };
     let copies = partitions.iter().filter(|it| link.state.copies() && !is_coordinator_topic(&it.topic));
     copies.filter_map(describe).collect()
@@ -311,8 +341,8 @@ mod tests {
         });
         let (local, mut link) = (Vec::from_iter(local), LinkView::default());
         for (state, index, offsets, undeleted) in [
-            (LinkState::Switching, 2, 10..11, vec!["orders-0 before offset 10"]),
-            (LinkState::Demoting, 0, 9..10, vec![]),
+            (LinkState::Switching, 2, 10..11, Undeleted::from([(("orders".into(), 0), (9, 10))])),
+            (LinkState::Demoting, 0, 9..10, Undeleted::new()),
         ] {
             link.record.state = state;
             let expected = LaterStarts::from([(("orders".to_owned(), index), offsets)]);

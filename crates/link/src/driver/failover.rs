@@ -4,7 +4,7 @@
 //! after the failover was requested.
 //! Tested in `compat/links/test_control.py` and `compat/links/test_transitions.py`.
 use super::run::Run;
-use super::verification::warn_of_absent_local_groups;
+
 use super::{Driver, DriverError, Result, SYNC_INTERVAL};
 use crate::follower::TOPICS_PER_REQUEST;
 use crate::local_groups::{self, GroupOffsets};
@@ -62,8 +62,7 @@ impl LinkRuntime {
         // These are read before the end offsets, because the groups and the copy continue.
         let local_offsets = local_groups::own_offsets(&self.context, &link).await;
         let missing = self.missing_data(&link).await;
-        let mut resolved = self.resolve_on_nodes(&link, true, &missing).await?;
-        resolved.warnings.extend(warn_of_absent_local_groups(&self.context, &link).await);
+        let resolved = self.resolve_on_nodes(&link, true, &missing).await?;
         Ok(with_local_offsets(merged(missing, resolved), local_offsets))
     }
 
@@ -146,8 +145,6 @@ impl LinkRuntime {
         status.partitions.iter_mut().for_each(|it| it.lag_records = it.lag_records.filter(|lag| *lag > 0));
         status.partitions.extend(missing_topics::partitions(&view, current, &missing));
         status.warnings.extend(missing.iter().map(|(name, topic)| missing_topics::describe(name, topic)));
-        status.warnings.retain(|it| !it.starts_with(data::UNCHECKED_WARNING));
-        status.warnings.extend(data::failover_warnings(&self.context.controller, link).await);
         status.warnings.extend(older_settings_warning(current));
         status.warnings.extend(own_topics_warning(&view, current));
         let held = status.held_topics.iter().map(|(topic, reason)| held_warning(topic, reason));
@@ -184,10 +181,12 @@ impl Driver {
     pub(super) async fn plan_failover(&mut self, run: &mut Run) -> Result<()> {
         run.link = self.check_topics_finally(&run.link).await?;
         let mut planned = self.resolve(&run.link, true).await?;
-        let holds =
-            run.link.topics.iter().filter_map(|(name, it)| Some(held_warning(name, it.hold.as_ref()?)));
+        let holds = run
+            .link
+            .topics
+            .iter()
+            .filter_map(|(name, it)| Some(held_warning(name, it.hold.as_ref()?.as_str())));
         planned.warnings.extend(holds);
-        planned.warnings.extend(warn_of_absent_local_groups(&self.context, &run.link).await);
         let local_offsets = local_groups::own_offsets(&self.context, &run.link).await;
         let deadline = Instant::now() + REPLICATION_TIMEOUT;
         let partitions = loop {
@@ -394,7 +393,7 @@ mod tests {
         for index in 0..TOPICS_PER_REQUEST {
             link.topics.insert(format!("t{index}").into(), Arc::default());
         }
-        let held = LinkedTopic { hold: Some("deleted".to_owned()), ..Default::default() };
+        let held = LinkedTopic { hold: Some(controller::link::Hold::Deleted), ..Default::default() };
         link.topics.insert("held".into(), Arc::new(held));
         assert_eq!(older_settings_warning(&link), None);
         link.topics.insert("another".into(), Arc::default());

@@ -2,7 +2,7 @@
 //!
 //! `run` performs the actions that [`crate::transition`] decides. They are in `promote`, `demote` and `failover`, and in these files:
 //! `verification` compares the clusters, `cut` their offsets, `fence` stops the source's clients, `transaction_checks` prepares it
-//! for the write-back, and `hand_back` and `share_write_back` return the groups to it. `start` creates the record, and `update`
+//! for the write-back, and `hand_back` and `share_write_back` return the groups to it. `start` creates the record, `failback` assesses a fail-back, and `update`
 //! changes its settings. `topic_check` relates committed offsets to topic IDs.
 //! `share_listing` adds the polled start offsets to the share groups after a switch.
 //!
@@ -10,6 +10,7 @@
 mod cut;
 mod demote;
 mod error;
+mod failback;
 mod failover;
 mod fence;
 mod hand_back;
@@ -21,6 +22,7 @@ mod start;
 mod topic_check;
 mod transaction_checks;
 mod update;
+mod upgrade;
 mod verification;
 
 pub(super) use error::DriverError;
@@ -32,8 +34,7 @@ use super::transition::{Event, require_ready};
 use super::{LinkContext, LinkRuntime, check};
 use client::kafka::Kafka;
 use controller::link::{
-    FailoverReport, LinkRecord, LinkRequest, LinkState, LinkView, LinkedTopic, NodeRequest, PartitionStatus,
-    PromoteOptions,
+    FailoverReport, LinkRecord, LinkRequest, LinkState, LinkView, LinkedTopic, NodeRequest, PromoteOptions,
 };
 use run::Run;
 use std::sync::Arc;
@@ -150,6 +151,7 @@ impl Driver {
         let share_listing = self.try_to_list_share_offsets(&link).await;
         if link.state.copies() && !link.is_paused {
             self.end_releases(&link).await?;
+            self.recopy_unchecked_topics(&*self.current(&link)?).await?;
             // One topic that cannot be copied must not keep the link from learning the source's brokers.
             let copied = self.copy_metadata(&link).await;
             let link = self.store_missing_topics(&link).await?;
@@ -180,7 +182,9 @@ impl Driver {
                 check_throttle(bytes_per_second)?;
                 self.change(&link, |it| it.throttle_bytes_per_second = bytes_per_second).await?;
             }
-            (LinkRequest::Release { topic }, Some(link)) => warnings = self.release(link, &topic).await?,
+            (LinkRequest::Release { topic, recopy }, Some(link)) => {
+                warnings = self.release(link, &topic, recopy).await?
+            }
             (request, Some(mut link)) => {
                 let passwords_updated =
                     matches!(request, LinkRequest::Demote { passwords_updated: true, .. });
@@ -191,8 +195,8 @@ impl Driver {
                     link = self.recover(link).await?;
                     self.require_supported_source(&link).await?;
                 }
-                if event == Event::Finalize && !options.accept_data_loss {
-                    super::key_removals::require_completed(&self.context, &link).await?;
+                if matches!(event, Event::Promote | Event::Failover) && link.state.is_mirror() {
+                    warnings.extend(crate::local_groups::prepare(&self.context, &link).await.err());
                 }
                 if event == Event::Finalize {
                     warnings.extend(self.list_share_offsets(&link).await);
@@ -208,7 +212,7 @@ impl Driver {
                     return Ok(Outcome::FailedOver(Box::new(run.report)));
                 }
                 warnings.extend(run.warnings);
-                warnings.extend(verification::warn_of_undeleted(&run.undeleted));
+                warnings.extend(verification::warn_of_deleted(&run.deleted));
             }
         }
         self.runtime.driver_status.lock().errors.clear();
@@ -216,12 +220,15 @@ impl Driver {
     }
 
     /// Returns warnings about the partitions to which the release does not fully apply.
-    async fn release(&mut self, link: Arc<LinkView>, name: &str) -> Result<Vec<String>> {
+    async fn release(&mut self, link: Arc<LinkView>, name: &str, recopy: bool) -> Result<Vec<String>> {
         if matches!(link.state, LinkState::Detaching | LinkState::FailingOver) {
             return self.delete_unavailable_topic(&link, name).await.map(|()| Vec::new());
         }
         let mut link = self.recover(link).await?;
-        if link.state == LinkState::Promoted && link.writes_back {
+        if recopy && self.context.controller.view().level < controller::ClusterLevel::CURRENT {
+            return Err("--recopy needs every node at this release; finish the upgrade first".into());
+        }
+        if link.state == LinkState::Promoted && link.writes_back && !recopy {
             require_ready(&link, "release", &[LinkState::Promoted])?;
         } else {
             require_ready(&link, "release", &[LinkState::Following, LinkState::Forwarding])?;
@@ -235,7 +242,7 @@ impl Driver {
             link = self.change(&link, |it| it.complete_copy = None).await?;
         }
         let source = self.source(&link);
-        let warnings = self.sync.release(&source, &link, name, &self.runtime.driver_status).await?;
+        let warnings = self.sync.release(&source, &link, (name, recopy), &self.runtime.driver_status).await?;
         // Otherwise the periodic work ends the release.
         let _is_pending = tokio::time::timeout(RELEASE_TIMEOUT, self.complete_release(name)).await;
         Ok(warnings)
@@ -267,7 +274,7 @@ impl Driver {
                 && topic.is_released
                 && partitions.iter().all(|partition| partition.is_release_done)
             {
-                ended.push((name.clone(), Some(without_release(name, topic, partitions))));
+                ended.push((name.clone(), Some(without_release(topic))));
             }
         }
         Ok(self.context.controller.update_linked_topics(link, &ended).await?)
@@ -386,12 +393,7 @@ pub(super) fn listed(items: &[String]) -> String {
     }
 }
 
-/// A topic's entry after its release, if it has one, with what the leaders have kept. `partitions` can include those of other topics.
-fn without_release(name: &str, topic: &LinkedTopic, partitions: &[PartitionStatus]) -> LinkedTopic {
-    let mut entry = LinkedTopic { is_released: false, is_failback: false, ..topic.clone() };
-    if topic.is_released {
-        let own = partitions.iter().filter(|it| it.topic == name);
-        entry.equal_prefixes = own.filter_map(|it| Some((it.partition, it.equal_prefix?))).collect();
-    }
-    entry
+/// A topic's entry after its release, if it has one.
+fn without_release(topic: &LinkedTopic) -> LinkedTopic {
+    LinkedTopic { is_released: false, is_failback: false, is_recopied: false, ..topic.clone() }
 }

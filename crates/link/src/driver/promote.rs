@@ -48,8 +48,11 @@ impl Driver {
                 return true;
             }
         };
-        let advice =
-            if link.copies_coordinators { ", or add --no-write-back to let them continue here" } else { "" };
+        let advice = if link.copies_coordinators {
+            ", or add --no-write-back and --no-fence to let them continue here"
+        } else {
+            ""
+        };
         *obstacle = format!("transactions are still open ({}); raise --pause-timeout{advice}", listed(&open));
         !open.is_empty()
     }
@@ -193,7 +196,8 @@ fn outdated_scan(scan_age_ms: u64) -> String {
 }
 
 fn refuse_recent(clients: &[DirectClient], quiet_ms: u64) -> Result<()> {
-    let recent: Vec<String> = clients.iter().filter(|it| it.idle_ms < quiet_ms).map(describe).collect();
+    let recent =
+        Vec::from_iter(BTreeSet::from_iter(clients.iter().filter(|it| it.idle_ms < quiet_ms).map(describe)));
     if recent.is_empty() {
         return Ok(());
     }

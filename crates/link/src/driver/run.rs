@@ -29,8 +29,8 @@ pub(super) struct Run {
     /// The differences between start offsets that were verified.
     pub(super) later_starts: LaterStarts,
     cut: Cut,
-    /// The offsets that the source had deleted at the cut of a promotion, and that this cluster keeps.
-    pub(super) undeleted: Vec<String>,
+    /// The offsets that a promotion has deleted without the delete delay, because the source had deleted them.
+    pub(super) deleted: Vec<String>,
     /// The complete report of a failover.
     pub(super) report: FailoverReport,
     /// For the response.
@@ -219,6 +219,11 @@ impl Driver {
             Action::PlanFailover => self.plan_failover(run).await?,
             Action::ResolveFailover => self.resolve_failover(run).await?,
             Action::BeginTree => tree.begin(&source, &link.source_cluster_id).await?,
+            Action::CutTree if !link.follows_tree && run.options.no_fence => {}
+            Action::CutTree if !link.follows_tree => tree.claim(&source, link.generation).await?,
+            Action::CancelTreeCut if !link.follows_tree => {
+                tree.cancel_claim(&source, link.generation).await?
+            }
             Action::CutTree => tree.cut(&source, link.generation).await?,
             Action::CancelTreeCut => tree.cancel_cut(&source, link.generation).await?,
             Action::ReleaseTree => tree.release(None).await?,

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a refused start changes nothing. Nothing is copied or set aside until every node refuses local writes.
 //! Tested in `compat/links/test_transitions.py`.
+use super::failback::SourceHistory;
 use super::run::Run;
 use super::{Driver, Result, SOURCE_TIMEOUT, check_throttle, listed, update};
 use crate::check::optional;
@@ -10,33 +11,31 @@ use crate::verify::Step;
 use crate::{LinkRuntime, advice};
 use client::kafka::{Cluster, Isolation, Kafka, OffsetSpec, PORT_DEFAULT};
 use controller::link::{
-    EPOCH_GAP, Finding, LinkRecord, LinkState, LinkView, PromoteOptions, Severity, StartOptions,
+    EPOCH_GAP, Finding, LinkKind, LinkRecord, LinkState, LinkView, PromoteOptions, Severity, StartOptions,
 };
-use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicView, is_internal_topic};
+use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
 use kafka_wire::messages::{DescribeClusterRequest, MetadataRequest};
 use std::sync::Arc;
 
 const DELETE_DELAY_DEFAULT_MS: u64 = 3_600_000;
-/// The limit for the size of [`LinkRecord::common_ends`], and the largest size of one offset in JSON.
-const COMMON_ENDS_BYTES_MAX: usize = 256 << 10;
-const OFFSET_BYTES_MAX: usize = 20;
 
 impl LinkRuntime {
     /// Everything that would prevent or limit a link with these options.
     pub(crate) async fn check(&self, options: &StartOptions) -> Vec<Finding> {
         let mut findings = Vec::new();
-        if let Err(error) = self.plan(options, &mut findings).await {
-            findings.insert(0, Finding { severity: Severity::Error, message: error.to_string() });
+        if let Err(error) = self.plan(options, &mut findings, &mut Vec::new()).await {
+            findings.insert(0, Finding::new(Severity::Error, error.to_string()));
         }
         findings
     }
 
-    /// The record of a new link, the source's metadata and the source's failover epoch.
+    /// The record of a new link, and the source's failover epoch. `removals` gets what a fail-back removes.
     async fn plan(
         &self,
         options: &StartOptions,
         findings: &mut Vec<Finding>,
-    ) -> Result<(LinkRecord, Cluster, i32)> {
+        removals: &mut Vec<String>,
+    ) -> Result<(LinkRecord, i32)> {
         client::parse_servers(&options.source, PORT_DEFAULT)?;
         check_throttle(options.throttle_bytes_per_second)?;
         let mut record = LinkRecord {
@@ -52,7 +51,7 @@ impl LinkRuntime {
             is_failback: options.failback,
             ..LinkRecord::default()
         };
-        record.group_pattern()?;
+        controller::link::group_pattern(&record)?;
         let pool = self.context.source(&record);
         let source = pool.kafka().with_timeout(SOURCE_TIMEOUT);
         let cluster =
@@ -66,16 +65,22 @@ impl LinkRuntime {
             )
             .into());
         }
+        let kind = if options.foreign { LinkKind::Foreign } else { kind_of(&source).await? };
+        record.kind = Some(kind);
+        refuse_mixtures(kind, options)?;
         *findings = crate::check::inspect(&self.context, &pool, &mut record, options.poll_offsets).await?;
+        if kind == LinkKind::Zoolog && !record.copies_coordinators {
+            return Err(format!(
+                "the link's principal needs Read on {OFFSETS_TOPIC} and {TRANSACTIONS_TOPIC} at the source"
+            )
+            .into());
+        }
         let source_link = check_source_link(&source, &own_id).await?;
         self.check_local_topics(&record, &cluster).await?;
-        record.follows_tree = !options.no_tree && self.tree.probe(&source).await?;
-        if record.follows_tree {
-            let message = format!("{}. A link with --no-tree can be demoted", crate::check::NO_TREE_DEMOTION);
-            findings.push(Finding { severity: Severity::Info, message });
-        }
+        record.follows_tree =
+            kind == LinkKind::Zoolog && !options.no_tree && self.tree.probe(&source).await?;
         if record.follows_tree && !options.failback && self.tree.has_own_znodes() {
-            return Err("this cluster has znodes of its own; keep them with --no-tree, or set them aside with --failback".into());
+            return Err("this cluster has znodes of its own; keep them with --no-tree, or set them aside with --failback --accept-data-loss".into());
         }
         if record.follows_tree && !options.is_by_super_user && self.has_restricted_znodes().await? {
             return Err(
@@ -89,13 +94,28 @@ impl LinkRuntime {
         let source_failover = failover_epoch(&source).await?.max(source_link.failover_epoch());
         let highest = highest_epoch(&source, source_link.leader_epoch_floor.max(source_failover)).await?;
         record.leader_epoch_floor = self.epoch_floor_above(highest.max(own_floor))?;
-        Ok((record, cluster, source_failover))
+        if options.failback {
+            let planned = LinkView {
+                pattern: controller::link::topic_pattern(&record)?,
+                record: record.clone(),
+                ..LinkView::default()
+            };
+            let history =
+                SourceHistory { cluster: &cluster, link: &source_link, failover_epoch: source_failover };
+            let assessed =
+                Box::pin(self.assess_failback(&source, &planned, history, options.accept_data_loss)).await?;
+            removals.extend(
+                assessed.iter().filter(|it| it.severity != Severity::Error).map(|it| it.message.clone()),
+            );
+            findings.splice(0..0, assessed);
+        }
+        Ok((record, source_failover))
     }
 
     /// Refuses to mix the source's records with those of a local topic.
     async fn check_local_topics(&self, record: &LinkRecord, source: &Cluster) -> Result<()> {
         let view = self.context.controller.view();
-        let pattern = record.topic_pattern()?;
+        let pattern = controller::link::topic_pattern(record)?;
         let (mut unrelated, mut related) = (Vec::new(), Vec::new());
         let topics: Vec<_> = view.topics.values().collect();
         for topic in topics {
@@ -116,7 +136,8 @@ impl LinkRuntime {
             }
             if is_copied_state && id != Some(topic.id) {
                 return Err(format!(
-                    "this cluster has its own {name}; use a new cluster, or add --poll-offsets"
+                    "this cluster has its own {name}; use a new cluster{}",
+                    if record.kind() == LinkKind::Foreign { ", or add --poll-offsets" } else { "" }
                 )
                 .into());
             }
@@ -174,6 +195,25 @@ impl LinkRuntime {
     }
 }
 
+/// Only Zoolog reports a cluster level.
+async fn kind_of(source: &Kafka) -> Result<LinkKind> {
+    let request = DescribeClusterRequest { include_levels: true, ..Default::default() };
+    let response = optional(source.with_retries(|| source.call_any(&request)).await)?;
+    Ok(if response.is_some_and(|it| it.cluster_level > 0) { LinkKind::Zoolog } else { LinkKind::Foreign })
+}
+
+fn refuse_mixtures(kind: LinkKind, options: &StartOptions) -> Result<()> {
+    match kind {
+        LinkKind::Zoolog if options.poll_offsets => {
+            Err("a link from Zoolog copies the state of groups and transactions; omit --poll-offsets".into())
+        }
+        LinkKind::Foreign if options.failback => {
+            Err("--failback needs a Zoolog source. To return to another one, use `zoolog link demote` before the link is finalized".into())
+        }
+        _ => Ok(()),
+    }
+}
+
 /// The highest leader epoch of the source's partitions, and at least `floor`.
 async fn highest_epoch(source: &Kafka, floor: i32) -> Result<i32> {
     let metadata = source.call_any(&MetadataRequest { topics: None, ..Default::default() }).await?;
@@ -202,8 +242,7 @@ async fn failover_epoch(source: &Kafka) -> Result<i32> {
 /// Refuses chains and cycles of links. Returns the source's own link, or the default record if it has none.
 async fn check_source_link(source: &Kafka, own_id: &str) -> Result<LinkRecord> {
     // Apache Kafka does not know the request.
-    let status = source.link_status().await.ok();
-    let Some(link) = status.and_then(|it| serde_json::from_value::<LinkRecord>(it).ok()) else {
+    let Some(link) = source.link_status::<Option<LinkRecord>>().await.ok().flatten() else {
         return Ok(LinkRecord::default());
     };
     if !link.state.accepts_writes() {
@@ -246,33 +285,33 @@ impl Driver {
             )
             .into());
         }
-        let mut findings = Vec::new();
-        let (mut record, cluster, source_failover) = self.runtime.plan(options, &mut findings).await?;
+        let (mut findings, mut warnings) = (Vec::new(), Vec::new());
+        let (record, source_failover) = self.runtime.plan(options, &mut findings, &mut warnings).await?;
         findings.retain(|finding| finding.severity == Severity::Error);
         if !findings.is_empty() {
             return Err(findings.into_iter().map(|it| it.message).collect::<Vec<_>>().join("; ").into());
         }
-        let mut warnings = Vec::new();
         if options.failback {
-            let planned =
-                LinkView { pattern: record.topic_pattern()?, record: record.clone(), ..LinkView::default() };
+            let planned = LinkView {
+                pattern: controller::link::topic_pattern(&record)?,
+                record: record.clone(),
+                ..LinkView::default()
+            };
             let source = self.context.source(&record).kafka().with_timeout(SOURCE_TIMEOUT);
-            warnings =
-                self.refuse_losses(&source, &planned, Step::FailBack, options.accept_data_loss).await?;
-            if planned.topic_filter.is_some() {
-                warnings.extend(self.unselected_copies(&planned, &cluster));
-                warnings.extend(self.compare_unselected(&source, &planned, &cluster, &mut record).await);
-            }
-            warnings.extend(self.own_topics(&planned, &cluster, |_| true));
+            warnings.extend(
+                self.refuse_losses(&source, &planned, Step::FailBack, options.accept_data_loss).await?,
+            );
         }
         if let Some(link) = existing {
             self.command(&mut Run::new(link, PromoteOptions::default()), Event::Finalize).await?;
         }
+
         if options.failback {
             warnings.extend(self.restore_own_transaction_checks().await?);
         }
         // The copied records can refer to schemas that the source's failover has lost.
         self.context.controller.store_failover_epoch(source_failover).await?;
+        self.runtime.tree.end_claim().await?;
         let link = self.context.controller.create_link(&record).await?;
         let started = async {
             let link = self.recover(link).await?;
@@ -284,83 +323,6 @@ impl Driver {
             )
         });
         with_warnings(started, warnings)
-    }
-
-    /// A warning about the topics that both clusters have and that a fail-back leaves out. A write-back can end in a transaction.
-    fn unselected_copies(&self, planned: &LinkView, source: &Cluster) -> Option<String> {
-        let view = self.context.controller.view();
-        let names = view.topics.values().map(|it| &*it.name).filter(|name| {
-            !is_internal_topic(name)
-                && !crate::sync::selects_name(planned, name)
-                && source.topic(name).is_ok()
-        });
-        let names = takeover::examples(names);
-        (!names.is_empty()).then(|| {
-            format!(
-                "--topics leaves out these topics of the source, so their copies here can lack records, and can show committed \
-                 transactions as aborted: {names}"
-            )
-        })
-    }
-
-    /// Stores up to where the source's group offsets are valid in the copies that a fail-back leaves out. Returns warnings about
-    /// those that it cannot compare.
-    async fn compare_unselected(
-        &self,
-        source: &Kafka,
-        planned: &LinkView,
-        cluster: &Cluster,
-        record: &mut LinkRecord,
-    ) -> Vec<String> {
-        let view = self.context.controller.view();
-        let (mut copies, mut compared, mut bytes) = (Vec::new(), Vec::<&TopicView>::new(), 0);
-        for topic in view.topics.values() {
-            if planned.copies_coordinators
-                && !is_internal_topic(&topic.name)
-                && !crate::sync::selects_name(planned, &topic.name)
-                && cluster.topic(&topic.name).is_ok_and(|it| it.id == topic.id)
-            {
-                copies.push(&*topic.name);
-                bytes += topic.name.len() + OFFSET_BYTES_MAX * topic.partitions.len();
-                if bytes <= COMMON_ENDS_BYTES_MAX {
-                    compared.push(topic);
-                }
-            }
-        }
-        let mut unknown = Vec::new();
-        match Box::pin(crate::verify::common_ends(&self.context.local, source, &compared)).await {
-            Ok(ends) => {
-                for (topic, ends) in ends {
-                    for (partition, end) in ends.iter().enumerate().filter(|(_, end)| !end.is_known) {
-                        tracing::warn!(
-                            topic = topic.as_str(),
-                            partition,
-                            offset = end.offset,
-                            "no common record was found in a partition that the fail-back leaves out, so a switch rewinds its groups"
-                        );
-                        unknown.push(format!("{topic}-{partition}"));
-                    }
-                    record.common_ends.insert(topic, ends.iter().map(|it| it.offset).collect());
-                }
-            }
-            Err(error) => tracing::warn!(%error, "cannot compare the topics that a fail-back leaves out"),
-        }
-        let names = takeover::examples(copies.into_iter().filter(|it| !record.common_ends.contains_key(*it)));
-        let mut warnings = Vec::new();
-        if !names.is_empty() {
-            warnings.push(format!(
-                "these topics were not compared with the source's, so groups can skip records in them after a switch to this cluster \
-                 unless their offsets are reset: {names}"
-            ));
-        }
-        if !unknown.is_empty() {
-            warnings.push(format!(
-                "these partitions are unreadable in one of the clusters or have no record in common, so a switch to this cluster \
-                 rewinds their groups to the beginning: {}",
-                listed(&unknown)
-            ));
-        }
-        warnings
     }
 
     /// A warning about the topics that only this cluster has, among the `is_affected` ones. The copy of the source's offsets replaces theirs.
@@ -391,6 +353,11 @@ impl Driver {
     pub(super) async fn keep_epochs_ahead(&mut self, link: &LinkView) -> Result<()> {
         let highest = highest_epoch(&self.source(link), 0).await?;
         if highest.saturating_add(EPOCH_GAP / 2) > link.leader_epoch_floor {
+            // Two clusters that follow each other, as after a revert, would raise each other's epochs without end.
+            let source_link = self.source(link).link_status::<Option<LinkRecord>>().await.ok().flatten();
+            if let Some(LinkRecord { source, .. }) = source_link.filter(|it| it.state.is_mirror()) {
+                return Err(format!("the source is itself a copy of {source}; run `zoolog link failover` on one of the clusters").into());
+            }
             let floor = self.runtime.epoch_floor_above(highest)?;
             self.change(link, |it| it.leader_epoch_floor = floor).await?;
         }

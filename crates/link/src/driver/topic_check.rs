@@ -22,7 +22,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the search for deleted offsets may take.
 const SEARCH_TIMEOUT: Duration = Duration::from_millis(500);
-const GONE: &str = "the source has deleted or recreated the topic";
 
 impl Driver {
     /// Repeats the check after a round of copying metadata. The next round holds the topics that fail it.
@@ -72,7 +71,7 @@ impl Driver {
     pub(super) async fn check_topics_finally(&mut self, link: &LinkView) -> Result<Arc<LinkView>> {
         let link = self.current(link)?;
         let Some((check, gone)) = self.read_check(&link, FAILOVER_TIMEOUT).await else { return Ok(link) };
-        let (hold, held_ms) = (Some(GONE.to_owned()), Some(self.context.world.clock.wall_ms()));
+        let (hold, held_ms) = (Some(controller::link::Hold::Gone), Some(self.context.world.clock.wall_ms()));
         let mut entries = Vec::new();
         for (name, entry) in link.topics.iter().filter(|(name, _)| gone.contains(&***name)) {
             base::mark!("link.topic_held_by_failover");

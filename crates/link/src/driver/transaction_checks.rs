@@ -165,7 +165,8 @@ fn cluster_value(settings: &[Setting], key: &str) -> Option<String> {
 /// The current values of the checks that any broker performs. For a Zoolog source, their keys with [`PREVIOUS_PREFIX`] are listed
 /// without a value, so that every driver deletes them when it restores the checks.
 async fn enabled_checks(source: &Kafka) -> Result<Values, Error> {
-    let (is_zoolog, mut enabled) = (optional(source.link_status().await)?.is_some(), Values::new());
+    let (is_zoolog, mut enabled) =
+        (optional(source.link_status::<serde::de::IgnoredAny>().await)?.is_some(), Values::new());
     for broker in source.cluster_with(&[]).await?.brokers {
         let settings = source.settings(Resource::Broker(broker.id)).await?;
         for key in CHECK_KEYS {

@@ -31,8 +31,9 @@ impl Driver {
         options: &UpdateOptions,
     ) -> Result<Vec<String>> {
         let record = updated(&link, options)?;
-        record.group_pattern()?;
-        let mut planned = LinkView { pattern: record.topic_pattern()?, record, ..LinkView::clone(&link) };
+        controller::link::group_pattern(&record)?;
+        let mut planned =
+            LinkView { pattern: controller::link::topic_pattern(&record)?, record, ..LinkView::clone(&link) };
         let changes_topics = planned.topic_filter != link.topic_filter;
         let changes_connection = options.source.is_some() || options.command_config.is_some();
         if changes_connection {

@@ -5,7 +5,7 @@
 use super::run::Run;
 use super::{Driver, DriverError, Result, SOURCE_TIMEOUT, logged_and_listed};
 use crate::verify::{self, Step};
-use crate::{LinkContext, local_groups};
+
 use client::kafka::Kafka;
 use controller::link::LinkView;
 use std::time::Duration;
@@ -37,24 +37,10 @@ pub(super) fn warn_of_tolerated(offsets: &[String]) -> Option<String> {
     })
 }
 
-/// Logs the offsets that consumers can read again after a promotion, and returns a warning. A topic with retention usually has some.
-pub(super) fn warn_of_undeleted(offsets: &[String]) -> Option<String> {
-    const TEXT: &str = "this cluster keeps records that the source has deleted. Retention removes the expired ones, and \
-                        `zoolog topic delete-records` the others";
+/// Logs the records that a promotion has deleted within the delete delay, and returns a warning. A topic with retention usually has some.
+pub(super) fn warn_of_deleted(offsets: &[String]) -> Option<String> {
+    const TEXT: &str = "the records that the source had deleted are now deleted here too";
     (!offsets.is_empty()).then(|| format!("{TEXT}: {}", logged_and_listed(TEXT, offsets)))
-}
-
-/// A warning about the groups that get the source's offsets in a switch although `--local-groups` matches them.
-pub(super) async fn warn_of_absent_local_groups(context: &LinkContext, link: &LinkView) -> Option<String> {
-    const TEXT: &str = "these groups match --local-groups but exist only at the source, so they keep its offsets. If consumers of this \
-                        cluster have used such an ID, reset its offsets before they start, or they can skip or repeat records";
-    match local_groups::only_at_source(context, link).await {
-        Ok(groups) if groups.is_empty() => None,
-        Ok(groups) => Some(format!("{TEXT}: {}", logged_and_listed(TEXT, &groups))),
-        Err(reason) => Some(format!(
-            "cannot list the groups that match --local-groups but exist only at the source, and so keep its offsets: {reason}"
-        )),
-    }
 }
 
 impl Driver {
@@ -68,9 +54,7 @@ impl Driver {
         run.warnings.extend(accepted);
         if step == Step::Promote {
             // The status no longer compares these after the switch.
-            let copied = self.runtime.driver_status.lock().warnings.clone();
-            run.warnings.extend(copied.into_iter().filter(|it| crate::sync::is_weaker_guarantee(it)));
-            run.warnings.extend(warn_of_absent_local_groups(&self.context, &link).await);
+            run.warnings.extend(self.sync.weaker_guarantees.clone());
         }
         Ok(())
     }

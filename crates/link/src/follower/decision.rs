@@ -19,6 +19,8 @@ pub struct Evidence {
     pub differing_writer: Option<i64>,
     /// Whether something other than the records indicates that the source has replaced the copy's, such as a new timeline.
     pub may_be_replaced: bool,
+    /// Whether a release must copy the partition again even if the logs do not diverge.
+    pub is_suspect: bool,
 }
 
 /// Who has allowed the source to replace records of the copy.
@@ -45,6 +47,8 @@ pub enum Action {
         /// The first offset that may differ.
         from: i64,
     },
+    /// The copy may lack tombstones or markers, and waits for a release.
+    StopAtGap,
     /// The copy's records from this offset on are set aside.
     SetAside {
         /// The first offset.
@@ -53,6 +57,8 @@ pub enum Action {
     /// The source has deleted the next records, or all that could show whether it had replaced the copy's. The copy waits
     /// until that deletion has removed its own.
     AwaitDeletion,
+    /// The source has deleted the next records of a copy that has never been complete, which deletes its own at once.
+    Delete,
     /// The copy continues at the source's log start offset, without its records. It is empty, or the source has them all.
     Restart,
 }

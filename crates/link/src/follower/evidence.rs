@@ -26,8 +26,6 @@ pub struct CopyLog<'a> {
     pub last_batch: Option<BatchHeader>,
     /// Whether the source got the last records from this log, and so has them under other leader epochs.
     pub is_written_back: bool,
-    /// The lowest leader epoch that the last record has at the source, if its content has shown that the local epochs do not apply.
-    pub source_epoch: Option<i32>,
     /// The source's leader epoch in the last comparison that found no difference, or an estimate of it.
     pub matched_epoch: Option<i32>,
 }
@@ -35,17 +33,15 @@ pub struct CopyLog<'a> {
 impl CopyLog<'_> {
     /// The offset up to which both logs can be equal, given the source's latest epoch up to the copy's last one, and its end offset.
     fn common_end(&self, (epoch, source_end): (i32, i64)) -> i64 {
-        match (self.source_epoch, self.epochs.end_offset_for(epoch, self.offsets.end)) {
-            // The source has lost that epoch, and the local ones do not show where it began.
-            (Some(expected), _) if epoch < expected => source_end.min(self.offsets.start),
-            (None, (_, own_end @ 0..)) => source_end.min(own_end),
+        match self.epochs.end_offset_for(epoch, self.offsets.end) {
+            (_, own_end @ 0..) => source_end.min(own_end),
             _ => source_end,
         }
     }
 
     /// Whether the source's leader epoch has risen as in a new timeline since the logs were last known to match.
     fn has_epoch_jumped(&self) -> bool {
-        let known = self.last_epoch.max(self.source_epoch).max(self.matched_epoch);
+        let known = self.last_epoch.max(self.matched_epoch);
         known.is_some_and(|it| self.target.leader_epoch.saturating_sub(it) >= Timeline::EPOCH_JUMP_MIN)
     }
 }
@@ -54,10 +50,8 @@ impl Connection {
     /// The evidence about each copy.
     pub async fn examine(&self, copies: &[CopyLog<'_>]) -> Result<Results<Evidence>, Error> {
         let targets: Vec<Target> = copies.iter().map(|it| it.target.clone()).collect();
-        let epochs: Vec<i32> = copies
-            .iter()
-            .map(|it| it.last_epoch.max(it.source_epoch).unwrap_or(-1).min(it.target.leader_epoch))
-            .collect();
+        let epochs: Vec<i32> =
+            copies.iter().map(|it| it.last_epoch.unwrap_or(-1).min(it.target.leader_epoch)).collect();
         let (starts, ends, epoch_ends) = try_join3(
             self.offsets(&targets, EARLIEST),
             self.ends(&targets),
@@ -74,6 +68,7 @@ impl Connection {
                 high_watermark,
                 epoch_end: epoch_end.map(|it| copy.common_end(it)),
                 differing_writer: None,
+                is_suspect: false,
                 may_be_replaced: copy.has_epoch_jumped()
                     && epoch_end.is_some_and(|(_, end)| end <= copy.offsets.end),
             })
@@ -91,8 +86,7 @@ impl Connection {
         let headers = self.headers(&last_batches).await?;
         for ((index, (_, last)), header) in indexes.into_iter().zip(&last_batches).zip(headers) {
             let copy = &copies[index];
-            let may_be_rebuilt = copy.is_written_back || copy.source_epoch.is_some();
-            let is_same = if may_be_rebuilt { may_be_written_back } else { may_be_same_batch };
+            let is_same = if copy.is_written_back { may_be_written_back } else { may_be_same_batch };
             match (header, &mut results[index]) {
                 (Err(code), result) => *result = Err(code),
                 (Ok(Some(header)), Ok(evidence)) if !is_same(last, &header) => {

@@ -337,12 +337,6 @@ impl Fetcher {
     }
 }
 
-/// Whether a gap can have had a tombstone for a key that the copy has. The source keeps a tombstone for `retention_ms` after it has
-/// removed the value, and a copy that was complete or empty at `since_ms` needs no earlier one.
-pub fn may_miss_tombstones(since_ms: Option<i64>, now_ms: i64, retention_ms: i64) -> bool {
-    since_ms.is_none_or(|since_ms| now_ms - since_ms > retention_ms)
-}
-
 fn now_ms(sink: &impl Sink) -> i64 {
     sink.world().clock.monotonic_ms().cast_signed()
 }

@@ -136,6 +136,30 @@ impl Connection {
         Ok(all.iter().map(|it| found.take(&it.topic, it.index)).collect())
     }
 
+    /// Each partition's [expired end](log::Log::expired_end), if the broker reports it. Such a broker then expires nothing for ten seconds.
+    pub(crate) async fn hold_expiry(&self, all: &[Target]) -> Result<Results<Option<i64>>, Error> {
+        let query = |it: &Target| ListOffsetsPartition {
+            partition_index: it.index,
+            current_leader_epoch: it.leader_epoch,
+            timestamp: LATEST,
+        };
+        let queries = all.iter().map(|it| (&*it.topic, query(it)));
+        let topics = by_topic(queries, |name, partitions| ListOffsetsTopic { name, partitions });
+        let request = ListOffsetsRequest { replica_id: -1, topics, holds_expiry: true, ..Default::default() };
+        let (response, mut found) = (self.send(request).await?, Found::default());
+        for topic in &response.topics {
+            for it in &topic.partitions {
+                found.add(
+                    &topic.name,
+                    it.partition_index,
+                    it.error_code,
+                    (it.expired_end >= 0).then_some(it.expired_end),
+                );
+            }
+        }
+        Ok(all.iter().map(|it| found.take(&it.topic, it.index)).collect())
+    }
+
     /// The broker's latest epoch up to each of `epochs`, and its end offset; `None` if the broker does not know.
     pub(crate) async fn epoch_ends(
         &self,

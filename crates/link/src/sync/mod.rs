@@ -32,11 +32,11 @@ pub(crate) mod uncopied;
 pub(crate) use configs::{delay_warning, readable as readable_configs, source_keeps_less};
 pub use differences::{MetadataComparison, MetadataDifference, MetadataKind, compare_metadata};
 pub(crate) use offsets::unchanged_topics;
-pub(crate) use replicas::{is_weaker_guarantee, lowest_factor};
+pub(crate) use replicas::lowest_factor;
 pub(crate) use resources::{ACLS, PROBE_TOPIC, acl_name, local_acls};
 pub(crate) use reverse::defaults_of;
 pub(super) use topics::is_deselected;
-pub(crate) use topics::selects_name;
+pub(crate) use topics::{is_former_copy, selects_name};
 
 use super::LinkContext;
 use base::Mutex;
@@ -84,6 +84,8 @@ pub struct MetadataSync {
     pub(crate) share_deletions: share_deletions::ShareDeletions,
     /// The users and groups in which the source differed before the last demotion paused writes.
     before_pause: Vec<String>,
+    /// The warnings of the last round that say where acknowledged records would be less durable here than at the source.
+    pub(crate) weaker_guarantees: Vec<String>,
     /// The driver's last check, which can be newer than the stored one.
     pub(crate) topic_check: Option<TopicCheck>,
     /// When the last round began that has reached its end, in monotonic milliseconds. Single resources may have failed in it.
@@ -108,6 +110,8 @@ struct Report {
     errors: Vec<String>,
     /// Why each topic could not be created or extended.
     topic_errors: BTreeMap<String, String>,
+    /// Those of them whose name is the reason.
+    rejected_names: Vec<String>,
     /// Whether the round has left out start offsets of share groups that a later one may copy.
     lacks_share_offsets: bool,
 }
@@ -121,6 +125,11 @@ impl Report {
         self.warnings.iter().map(|(message, subjects)| format!("{message}: {}", examples(subjects))).collect()
     }
 
+    fn warnings_of(&self, messages: &[&str]) -> Vec<String> {
+        let found = messages.iter().filter_map(|message| self.warnings.get_key_value(*message));
+        found.map(|(message, subjects)| format!("{message}: {}", examples(subjects))).collect()
+    }
+
     /// Outdated start offsets only cause repeated deliveries, so a failure to copy them must not block a promotion.
     fn warn_of_share_offsets(&mut self, message: &str, error: SyncError) {
         self.lacks_share_offsets |= !error.is_limitation();
@@ -130,6 +139,9 @@ impl Report {
     fn add_topic(&mut self, name: &str, outcome: Result<()>) {
         if let Err(error) = &outcome {
             self.topic_errors.insert(name.to_owned(), error.to_string());
+            if matches!(error, SyncError::Local(AdminError::InvalidTopicName(_))) {
+                self.rejected_names.push(name.to_owned());
+            }
         }
         self.add(&format!("topic {name}"), outcome);
     }
@@ -167,6 +179,7 @@ impl MetadataSync {
             delays,
             share_deletions,
             before_pause,
+            weaker_guarantees: Vec::new(),
             topic_check: None,
             copied_ms: None,
             complete_ms: None,
@@ -186,6 +199,12 @@ impl MetadataSync {
         link: &LinkView,
         status: &Mutex<NodeStatus>,
     ) -> Result<Vec<String>, String> {
+        if link.is_failback && link.state == LinkState::Starting {
+            Round { context: &self.context, source, link }
+                .adopt_resources()
+                .await
+                .map_err(|error| error.to_string())?;
+        }
         let began_ms = self.context.world.clock.monotonic_ms();
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         let metadata = source.call_any(&request).await.map_err(|error| error.to_string())?;
@@ -198,6 +217,7 @@ impl MetadataSync {
         let copied = copied.map_err(|error| error.to_string());
         for (name, topic) in status.lock().missing_topics.iter_mut().flatten() {
             topic.error = report.topic_errors.remove(name).or_else(|| copied.clone().err());
+            topic.is_name_rejected = report.rejected_names.contains(name);
         }
         copied?;
         let link = self.with_current_topics(&link)?;
@@ -213,9 +233,7 @@ impl MetadataSync {
                 error,
             );
         }
-        if let Err(error) = Box::pin(round.delete_stale_offsets()).await {
-            report.errors.push(format!("cannot delete the group offsets that the source lacks: {error}"));
-        }
+        self.weaker_guarantees = report.warnings_of(&replicas::WEAKER_GUARANTEES);
         if report.errors.is_empty() && !report.lacks_share_offsets {
             self.complete_ms = self.complete_ms.max(self.configs.oldest_poll_ms(&link, began_ms));
         }
@@ -300,7 +318,7 @@ impl MetadataSync {
         &mut self,
         source: &Kafka,
         link: &LinkView,
-        topic: &str,
+        (topic, recopy): (&str, bool),
         status: &Mutex<NodeStatus>,
     ) -> Result<Vec<String>, String> {
         let link = self.with_current_topics(link)?;
@@ -310,7 +328,7 @@ impl MetadataSync {
             return self.write_back(source, &link, false).await.map(|_| Vec::new());
         }
         let mut report = Report::default();
-        round.release(topic, status, &mut report).await.map_err(|error| error.to_string())?;
+        round.release(topic, recopy, status, &mut report).await.map_err(|error| error.to_string())?;
         self.configs.end_delay(topic);
         Ok(report.warnings())
     }

@@ -3,15 +3,15 @@
 //! Record offsets are equal on both sides, so nothing is translated. A committed offset can exceed the end of the copy; a failover
 //! lowers it. Each round costs one request to the source per broker and one per polled group.
 //!
-//! Polling deletes no committed offsets, because groups may also consume in this cluster. Only a fail-back does, once for each topic.
+//! Polling deletes no committed offsets, because groups may also consume in this cluster.
 //!
-//! Invariant: an offset is stored or deleted only if the source had the same topic before and after it was read.
+//! Invariant: an offset is stored only if the source had the same topic before and after it was read.
 //! Tested in `compat/links/test_following.py` and `crates/kafka/tests/it/linked_offsets.rs`.
 use super::share_deletions::GroupPartitions;
 use super::{Report, Result, Round, SyncError, broker_address, concurrently};
 use client::Error;
 use client::kafka::{BrokerClient, Committed, Kafka};
-use controller::link::{LinkView, LinkedTopic};
+use controller::link::LinkView;
 use controller::view::OFFSETS_TOPIC;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::metadata::MetadataRequestTopic;
@@ -91,80 +91,6 @@ impl Round<'_> {
             }
         }
         listed
-    }
-
-    /// Deletes the offsets from before a fail-back that the source lacks. The records that their groups had read or written
-    /// may be set aside. A failure keeps the link from being promoted.
-    pub(super) async fn delete_stale_offsets(&self) -> Result<()> {
-        let pending = self.link.topics.iter().filter(|(_, it)| it.has_stale_offsets && it.hold.is_none());
-        let names: BTreeSet<String> = pending.map(|(name, _)| name.to_string()).collect();
-        if names.is_empty() {
-            return Ok(());
-        }
-        let view = self.context.controller.view();
-        if view.topic(OFFSETS_TOPIC).is_some_and(|topic| topic.partitions.iter().any(|it| it.leader < 0)) {
-            return Err(SyncError::Refused(format!("a partition of {OFFSETS_TOPIC} has no leader")));
-        }
-        let mut groups = self.context.local.groups().await?;
-        groups.retain(|group| group.kind != SHARE && !self.link.is_local_group(&group.name));
-        let reads: Vec<_> = groups.iter().map(|group| self.stale_offsets(&group.name, &names)).collect();
-        let stale = concurrently(reads).await.into_iter().collect::<Result<Vec<_>>>()?;
-        let same = unchanged_topics(self.source, self.link, names).await?;
-        let mut deletions = Vec::new();
-        for (group, offsets) in groups.iter().zip(stale) {
-            deletions.push(self.delete_offsets(&group.name, offsets, &same));
-        }
-        concurrently(deletions).await.into_iter().collect::<Result<()>>()?;
-        let mut entries = Vec::new();
-        // The round may have changed the entries since it began.
-        let Some(current) = self.context.controller.view().link.clone() else { return Ok(()) };
-        for (name, entry) in current.topics.iter().filter(|(name, _)| same.contains(&***name)) {
-            let entry = LinkedTopic { has_stale_offsets: false, ..LinkedTopic::clone(entry) };
-            entries.push((name.clone(), Some(entry)));
-        }
-        Ok(self.context.controller.update_linked_topics(self.link, &entries).await?)
-    }
-
-    /// A group's offsets in those partitions of the topics in which it has none at the source.
-    async fn stale_offsets(&self, group: &str, topics: &BTreeSet<String>) -> Result<Offsets<Committed>> {
-        let mut offsets = self.context.local.committed(group).await.or_else(empty_if_missing)?;
-        offsets.retain(|(topic, _), _| topics.contains(topic));
-        if offsets.is_empty() {
-            return Ok(offsets);
-        }
-        match self.source.committed(group).await.or_else(empty_if_missing) {
-            Ok(theirs) => offsets.retain(|partition, _| !theirs.contains_key(partition)),
-            Err(Error::Kafka { code: ErrorCode::GROUP_AUTHORIZATION_FAILED, .. }) => {
-                tracing::warn!(group, "keeping the offsets of a group that the source hides from the link");
-                offsets.clear();
-            }
-            Err(error) => return Err(error.into()),
-        }
-        Ok(offsets)
-    }
-
-    async fn delete_offsets(
-        &self,
-        group: &str,
-        offsets: Offsets<Committed>,
-        topics: &BTreeSet<String>,
-    ) -> Result<()> {
-        for ((topic, partition), Committed { offset, .. }) in offsets {
-            if !topics.contains(&topic) {
-                continue;
-            }
-            let deleted = self.context.local.delete_offsets(group, &topic, &[partition]).await;
-            deleted.or_else(empty_if_missing).map_err(|error| refusal(group, &error))?;
-            base::mark!("link.stale_offset_deleted");
-            tracing::warn!(
-                group,
-                topic = topic.as_str(),
-                partition,
-                offset,
-                "the fail-back has deleted a committed offset that the source lacks"
-            );
-        }
-        Ok(())
     }
 
     async fn poll_committed(

@@ -10,6 +10,7 @@ use super::{Result, Round, SyncError, concurrently};
 use crate::check::optional;
 use client::Error;
 use client::kafka::{Isolation, ListedGroup, OffsetSpec, Topic};
+use controller::link::Hold;
 use controller::link::LinkedTopic;
 use controller::view::TopicView;
 use log::id::format_id;
@@ -18,17 +19,13 @@ use std::sync::Arc;
 
 /// The kind of the recorded names of the topics that only the source still has.
 const DELETED: &str = "deleted-topics";
-const RECREATED: &str = "the topic was recreated here, and only the source has the records of the old one. It is recreated there \
-                         after the delete delay, or at once by `zoolog link release TOPIC`";
-const UNRELATED: &str =
-    "the source has a different topic with this name; `zoolog link release TOPIC` deletes it there";
 
 /// What becomes of the source's topic.
 pub(super) enum Outcome {
     /// It has never had a record and no group has an offset above 0 in it, so it can take the local topic's records.
     Unused,
     Deleted,
-    Held(&'static str),
+    Held(Hold),
 }
 
 /// For each held topic, the source's end offsets and when the delay ends.
@@ -47,7 +44,7 @@ fn deleted_name(name: &str, source_id: Option<&str>) -> String {
 impl Round<'_> {
     /// Remembers the topics that were deleted here, before their entries are removed.
     pub(super) async fn record_deleted(&self, topics: &[(&Arc<str>, &Arc<LinkedTopic>)]) -> Result<()> {
-        let related = topics.iter().filter(|(_, entry)| entry.hold.as_deref() != Some(UNRELATED));
+        let related = topics.iter().filter(|(_, entry)| entry.hold != Some(Hold::Unrelated));
         let names: BTreeSet<String> =
             related.map(|(name, entry)| deleted_name(name, entry.source_id.as_deref())).collect();
         if !names.is_empty() {
@@ -61,7 +58,7 @@ impl Round<'_> {
         let id = source_id(theirs);
         if let Some(entry) = self.link.topics.get(&ours.name) {
             let is_same = entry.source_id == id || (entry.source_id.is_none() && entry.hold.is_none());
-            return Ok(is_same && entry.hold.as_deref() != Some(UNRELATED));
+            return Ok(is_same && entry.hold != Some(Hold::Unrelated));
         }
         let deleted = self.context.controller.record_copied(self.link, DELETED, &BTreeSet::new()).await?;
         Ok(deleted.contains(&deleted_name(&ours.name, id.as_deref())))
@@ -74,7 +71,8 @@ impl Round<'_> {
         ours: &TopicView,
         theirs: &Topic,
     ) -> Result<(Outcome, Result<()>)> {
-        let reason = if self.is_predecessor(ours, theirs).await? { RECREATED } else { UNRELATED };
+        let reason =
+            if self.is_predecessor(ours, theirs).await? { Hold::RecreatedHere } else { Hold::Unrelated };
         let resolved = async {
             let partitions: Vec<i32> = theirs.partitions.iter().map(|it| it.index).collect();
             let ends =
@@ -84,9 +82,9 @@ impl Round<'_> {
             let earlier = delays.0.remove(&ours.name).filter(|(earlier, _)| *earlier == ends);
             let due_ms = earlier.map_or(now_ms.saturating_add(self.link.delete_delay_ms), |it| it.1);
             delays.0.insert(ours.name.clone(), (ends, due_ms));
-            let mut held = Ok(Outcome::Held(reason));
+            let mut held = Ok(Outcome::Held(reason.clone()));
             // An empty predecessor is deleted too, because that removes the offsets of its groups.
-            if reason == RECREATED && (is_empty || now_ms >= due_ms) {
+            if reason == Hold::RecreatedHere && (is_empty || now_ms >= due_ms) {
                 match self.delete_if_creatable(theirs).await {
                     Err(error) if error.is_limitation() => held = Err(error),
                     deleted => return deleted.map(|()| Outcome::Deleted),

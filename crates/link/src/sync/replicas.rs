@@ -19,10 +19,8 @@ pub(crate) fn lowest_factor(topic: &MetadataResponseTopic) -> usize {
     topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(1)
 }
 
-/// Whether a warning of a round says that acknowledged records would be less durable here than at the source.
-pub(crate) fn is_weaker_guarantee(warning: &str) -> bool {
-    [FEWER_REPLICAS, LOWER_MIN_ISR].iter().any(|it| warning.starts_with(it))
-}
+/// The warnings that acknowledged records would be less durable here than at the source.
+pub(super) const WEAKER_GUARANTEES: [&str; 2] = [FEWER_REPLICAS, LOWER_MIN_ISR];
 
 impl Round<'_> {
     pub(super) async fn copy_replication_factors(&self, metadata: &MetadataResponse, report: &mut Report) {

@@ -65,6 +65,16 @@ impl Round<'_> {
         report.add("group configuration", outcome);
     }
 
+    /// Lets a fail-back treat this cluster's entries as copies, so that it removes those that the source has revoked. A DENY ACL stays.
+    pub(super) async fn adopt_resources(&self) -> Result<()> {
+        let view = self.context.controller.view();
+        let mut acls = local_acls(&view);
+        acls.retain(|acl| acl.entry.permission_type == AclPermissionType::Allow);
+        self.record(ACLS, acls.iter().map(acl_name).collect()).await?;
+        self.record(QUOTAS, view.quotas.entries().map(|(entity, _)| entity.path()).collect()).await?;
+        self.record(GROUPS, local_groups(&view)).await.map(drop)
+    }
+
     /// Records the entries that the source has, and returns the recorded ones that it no longer has.
     async fn record(&self, kind: &str, names: BTreeSet<String>) -> Result<BTreeSet<String>> {
         if names.iter().map(String::len).sum::<usize>() > NAME_BYTES_MAX {
@@ -92,6 +102,7 @@ impl Round<'_> {
         let mut obsolete = Vec::new();
         for acl in present.difference(&wanted) {
             if removed.contains(&acl_name(acl)) || (self.link.is_failback && is_old_fence(acl)) {
+                tracing::info!(acl = acl_name(acl), "removing an ACL that the source lacks");
                 obsolete.push(acl);
             } else {
                 report.warn("these ACLs exist only in this cluster", acl_name(acl));

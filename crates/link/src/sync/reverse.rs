@@ -75,7 +75,7 @@ impl Round<'_> {
                     Outcome::Held(reason) => hold = Some(reason),
                 }
             }
-            entries.push((topic.name.clone(), self.entry(topic, theirs, hold)));
+            entries.push((topic.name.clone(), self.entry(topic, theirs, hold.clone())));
             writable.extend(hold.is_none().then_some((topic, theirs)));
         }
         entries.retain(|(name, entry)| self.link.topics.get(name).map(|it| &**it) != entry.as_ref());
@@ -132,7 +132,12 @@ impl Round<'_> {
     }
 
     /// The link's entry for a local topic.
-    fn entry(&self, topic: &TopicView, theirs: Option<&Topic>, hold: Option<&str>) -> Option<LinkedTopic> {
+    fn entry(
+        &self,
+        topic: &TopicView,
+        theirs: Option<&Topic>,
+        hold: Option<controller::link::Hold>,
+    ) -> Option<LinkedTopic> {
         let known = self.link.topics.get(&topic.name).map(|it| LinkedTopic::clone(it));
         // Only with equal partition counts can a demotion replace the records of a coordinator's topic.
         if is_coordinator_topic(&topic.name)
@@ -145,7 +150,6 @@ impl Round<'_> {
         let known = known.filter(|it| {
             it.hold.is_none() && it.local_id == local_id && (theirs.is_none() || it.source_id == source_id)
         });
-        let hold = hold.map(str::to_owned);
         Some(known.unwrap_or(LinkedTopic { local_id, source_id, hold, ..LinkedTopic::default() }))
     }
 

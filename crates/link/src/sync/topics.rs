@@ -11,10 +11,7 @@ use base::Mutex;
 use client::kafka::{Isolation, OffsetSpec};
 use controller::admin::NewTopic;
 use controller::config::ConfigMap;
-use controller::link::{
-    HOLD_CONFLICT as CONFLICT, HOLD_RECREATED as RECREATED, LinkView, LinkedTopic, MissingTopic, NodeStatus,
-    TopicCheck,
-};
+use controller::link::{Hold, LinkState, LinkView, LinkedTopic, MissingTopic, NodeStatus, TopicCheck};
 use controller::view::{OFFSETS_TOPIC, SCHEMAS_TOPIC, TRANSACTIONS_TOPIC, TopicView, is_internal_topic};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
@@ -22,14 +19,12 @@ use kafka_wire::messages::{MetadataRequest, MetadataResponse};
 use log::id::format_id;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use uuid::Uuid;
 
 /// Apache Kafka's list of tiered segments, which it does not mark as internal.
 const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
 /// The most partitions that a source can make this cluster create.
 const LINKED_PARTITIONS_MAX: usize = 100_000;
-
-const DELETED: &str = "the source has deleted the topic, or hides it from the link's principal";
-const DESELECTED: &str = "--topics no longer selects the topic";
 
 /// Whether a linked topic is outside the link's filter, which `zoolog link update` has changed.
 pub(crate) fn is_deselected(link: &controller::link::LinkView, name: &str) -> bool {
@@ -43,9 +38,9 @@ impl Round<'_> {
         let earlier = status.missing_topics.as_ref().unwrap_or(&self.link.missing_topics);
         let listed = self.selected(metadata).into_iter().filter_map(|(name, topic)| {
             let source_partitions = topic.partitions.len();
-            let error = earlier.get(name).and_then(|it| it.error.clone());
+            let earlier = earlier.get(name).cloned().unwrap_or_default();
             (self.link.holds(name) || is_missing(&view, self.link, name, source_partitions))
-                .then(|| (name.to_owned(), MissingTopic { source_partitions, error }))
+                .then(|| (name.to_owned(), MissingTopic { source_partitions, ..earlier }))
         });
         status.missing_topics = Some(listed.collect());
     }
@@ -79,9 +74,20 @@ impl Round<'_> {
         }
         let mut entries: Vec<(Arc<str>, Option<LinkedTopic>)> = Vec::new();
         for (name, entry) in self.link.topics.iter().filter(|(name, _)| !selected.contains_key(&***name)) {
-            let reason = hold_if_absent(entry.hold.as_deref(), is_deselected(self.link, name));
-            let held = LinkedTopic { hold: Some(reason.to_owned()), ..(**entry).clone() };
+            let reason = hold_if_absent(entry.hold.clone(), is_deselected(self.link, name));
+            let held = LinkedTopic { hold: Some(reason), ..(**entry).clone() };
             entries.push((name.clone(), (!super::is_deleted(&view, name)).then_some(held)));
+        }
+        let mut former_copies = BTreeSet::new();
+        if self.link.is_failback && self.link.state == LinkState::Starting {
+            let ids: BTreeMap<&str, Uuid> =
+                metadata.topics.iter().filter_map(|it| Some((it.name.as_deref()?, it.topic_id))).collect();
+            let unlinked = view.topics.values().filter(|it| !self.link.links(&it.name));
+            for topic in unlinked.filter(|it| is_former_copy(self.link, it, ids.get(&*it.name).copied())) {
+                let hold = Some(hold_if_absent(None, is_deselected(self.link, &topic.name)));
+                entries.push((topic.name.clone(), Some(LinkedTopic { hold, ..LinkedTopic::default() })));
+                former_copies.insert(topic.name.clone());
+            }
         }
         let (mut new, mut existing) = (Vec::new(), Vec::new());
         for (name, topic) in selected {
@@ -91,7 +97,6 @@ impl Round<'_> {
                 let mut entry = entry_for(local, self.link.topics.get(name).map(|it| &**it), topic);
                 if self.link.is_failback && !self.link.links(name) && entry.hold.is_none() {
                     (entry.is_released, entry.is_failback) = (true, true);
-                    entry.has_stale_offsets = !self.link.copies_coordinators;
                 }
                 existing.push((local, topic, entry.hold.clone()));
                 entries.push((name.into(), Some(entry)));
@@ -102,13 +107,19 @@ impl Round<'_> {
         for (name, entry) in &mut entries {
             if let Some(entry) = entry.as_mut().filter(|it| it.hold.is_some() != self.link.holds(name)) {
                 entry.held_ms = entry.hold.is_some().then(|| self.context.world.clock.wall_ms());
-                entry.topic_check = entry.hold.as_ref().and(last_check.clone());
+                // The source's offsets do not refer to the records of a former copy, and no check confirms any of them.
+                let check = if former_copies.contains(name) {
+                    Some(TopicCheck::default())
+                } else {
+                    last_check.clone()
+                };
+                entry.topic_check = entry.hold.as_ref().and(check);
             }
         }
         entries.retain(|(name, entry)| self.link.topics.get(name).map(|it| &**it) != entry.as_ref());
         controller.update_linked_topics(self.link, &entries).await?;
         for (local, topic, hold) in existing {
-            let outcome = match hold.as_deref() {
+            let outcome = match hold {
                 None if topic.partitions.len() > local.partitions.len() => {
                     let count = topic.partitions.len() as i32;
                     controller
@@ -117,7 +128,7 @@ impl Round<'_> {
                         .map_err(Into::into)
                 }
                 // The hold is from an earlier round, so clients no longer write to the topic.
-                Some(CONFLICT) if self.link.links(&local.name) => self.delete_if_unused(local).await,
+                Some(Hold::Conflict) if self.link.links(&local.name) => self.delete_if_unused(local).await,
                 _ => continue,
             };
             report.add_topic(&local.name, outcome);
@@ -209,6 +220,7 @@ impl Round<'_> {
     pub(super) async fn release(
         &self,
         name: &str,
+        recopy: bool,
         status: &Mutex<NodeStatus>,
         report: &mut Report,
     ) -> Result<()> {
@@ -229,6 +241,7 @@ impl Round<'_> {
                 Some(LinkedTopic {
                     is_released: true,
                     is_failback: false,
+                    is_recopied: recopy || entry.is_recopied,
                     released_logs,
                     ..(**entry).clone()
                 })
@@ -257,7 +270,7 @@ impl Round<'_> {
         status: &Mutex<NodeStatus>,
     ) -> Result<Arc<LinkView>> {
         let (controller, missing) =
-            (&self.context.controller, MissingTopic { source_partitions, error: None });
+            (&self.context.controller, MissingTopic { source_partitions, ..MissingTopic::default() });
         // The list lacks the topic if the last round began the hold, or if this controller has not run a round yet.
         status
             .lock()
@@ -292,13 +305,21 @@ pub(crate) fn selects_name(link: &LinkView, name: &str) -> bool {
     }
 }
 
+/// Whether a fail-back holds a local topic, because the source has deleted it or the link does not select the source's copy of it.
+pub(crate) fn is_former_copy(link: &LinkView, local: &TopicView, source_id: Option<Uuid>) -> bool {
+    let is_selected = selects_name(link, &local.name);
+    !is_internal_topic(&local.name)
+        && &*local.name != SCHEMAS_TOPIC
+        && source_id.map_or(is_selected, |id| id == local.id && !is_selected)
+}
+
 /// The hold of a topic that the source does not list or the filter does not select. A deselection replaces no other hold, because
 /// selecting the topic again ends it. Nothing replaces a conflict, because that topic was never a copy.
-fn hold_if_absent(earlier: Option<&str>, is_deselected: bool) -> &str {
+fn hold_if_absent(earlier: Option<Hold>, is_deselected: bool) -> Hold {
     match earlier {
-        Some(CONFLICT) => CONFLICT,
-        _ if is_deselected => earlier.unwrap_or(DESELECTED),
-        _ => DELETED,
+        Some(Hold::Conflict) => Hold::Conflict,
+        _ if is_deselected => earlier.unwrap_or(Hold::Deselected),
+        _ => Hold::Deleted,
     }
 }
 
@@ -311,10 +332,10 @@ fn entry_for(local: &TopicView, known: Option<&LinkedTopic>, source: &MetadataRe
     }
     let has_other_id = source_id.is_some() && entry.source_id.is_some();
     if known.is_none() {
-        entry.hold = Some(CONFLICT.to_owned());
-    } else if has_other_id || entry.hold.as_deref() == Some(DELETED) {
-        entry.hold = Some(RECREATED.to_owned());
-    } else if entry.hold.take_if(|it| it == DESELECTED).is_some() || entry.hold.is_none() {
+        entry.hold = Some(Hold::Conflict);
+    } else if has_other_id || entry.hold == Some(Hold::Deleted) {
+        entry.hold = Some(Hold::Recreated);
+    } else if entry.hold.take_if(|it| *it == Hold::Deselected).is_some() || entry.hold.is_none() {
         // An upgrade of the source can give its topics IDs.
         entry.source_id = entry.source_id.or(source_id);
     }
@@ -328,13 +349,16 @@ mod tests {
     #[test]
     fn an_absent_topic_keeps_the_evidence_that_it_is_not_the_sources() {
         for (earlier, if_deselected, if_deleted) in [
-            (None, DESELECTED, DELETED),
-            (Some(DESELECTED), DESELECTED, DELETED),
-            (Some(DELETED), DELETED, DELETED),
-            (Some(RECREATED), RECREATED, DELETED),
-            (Some(CONFLICT), CONFLICT, CONFLICT),
+            (None, Hold::Deselected, Hold::Deleted),
+            (Some(Hold::Deselected), Hold::Deselected, Hold::Deleted),
+            (Some(Hold::Deleted), Hold::Deleted, Hold::Deleted),
+            (Some(Hold::Recreated), Hold::Recreated, Hold::Deleted),
+            (Some(Hold::Conflict), Hold::Conflict, Hold::Conflict),
         ] {
-            assert_eq!([true, false].map(|it| hold_if_absent(earlier, it)), [if_deselected, if_deleted]);
+            assert_eq!(
+                [true, false].map(|it| hold_if_absent(earlier.clone(), it)),
+                [if_deselected, if_deleted]
+            );
         }
     }
 }

@@ -16,7 +16,7 @@ pub(crate) use types::{Action, Event, Observation, Refusal, Transition};
 
 use crate::verify::Step;
 use controller::link::LinkState::*;
-use controller::link::{LinkRecord, LinkState, SourceFence};
+use controller::link::{LinkKind, LinkRecord, LinkState, SourceFence};
 
 /// What to do after `event`. A refusal changes nothing.
 pub(crate) fn transition(
@@ -26,7 +26,11 @@ pub(crate) fn transition(
 ) -> Result<Transition, Refusal> {
     let mut next = decide(record, event, observed)?;
     if !record.follows_tree {
-        next.actions.retain(|action| !action.is_for_tree());
+        // A Zoolog source also records the promotion of a standby that does not copy its znodes.
+        let is_claim = |action| {
+            record.kind() == LinkKind::Zoolog && matches!(action, Action::CutTree | Action::CancelTreeCut)
+        };
+        next.actions.retain(|action| !action.is_for_tree() || is_claim(*action));
     }
     if let Some(written) = next.record.as_mut().filter(|it| it.state != record.state) {
         written.state_since_ms = observed.now_ms;
@@ -42,7 +46,10 @@ pub(crate) fn can_keep_transactions(record: &LinkRecord) -> bool {
 fn decide(record: &LinkRecord, event: Event, observed: &Observation) -> Result<Transition, Refusal> {
     use Action::*;
     let enter = |state| Transition::write(record, |it| it.state = state);
-    let writes_back = observed.wants_write_back && !record.follows_tree;
+    let writes_back = observed.wants_write_back && record.kind() == LinkKind::Foreign;
+    // Apache Kafka applies the size limit to markers too, so a transaction that is open at that fence would hang.
+    let keeps_transactions = can_keep_transactions(record)
+        && !(record.kind() == LinkKind::Foreign && observed.fence == Some(SourceFence::MessageSize));
     Ok(match event {
         Event::Found => recover(record),
 
@@ -79,7 +86,7 @@ fn decide(record: &LinkRecord, event: Event, observed: &Observation) -> Result<T
         })
         .and([DisableTransactionChecks])
         .then(Event::SourcePrepared),
-        Event::SourcePrepared if can_keep_transactions(record) => {
+        Event::SourcePrepared if keeps_transactions => {
             enter(Switching).and([Confirm]).then(Event::WritesPaused)
         }
         Event::SourcePrepared => end_transactions(record),
@@ -98,7 +105,7 @@ fn decide(record: &LinkRecord, event: Event, observed: &Observation) -> Result<T
             // writes of direct clients, which a node looks for before it confirms.
             fenced
                 .and([FindCut, RepeatOffsetPoll])
-                .and((!can_keep_transactions(record)).then_some(RequireNoTransactions))
+                .and((!keeps_transactions).then_some(RequireNoTransactions))
                 .and([Confirm, RequireQuietSource, FenceEarlierProducers, StoreCut, CutTree])
                 .then(Event::PromotionCut)
         }

@@ -122,7 +122,7 @@ pub(crate) enum Action {
     ResolveFailover,
     /// Makes the local znodes read-only.
     BeginTree,
-    /// Makes the source's znodes read-only, and copies the rest.
+    /// Records the promotion at a Zoolog source. If the link copies znodes, it makes them read-only there, and copies the rest.
     CutTree,
     CancelTreeCut,
     /// Makes the local znodes writable.

@@ -5,7 +5,7 @@
 use super::follower::Follower;
 use super::source::{Source, invalid};
 use super::{blocking, changes};
-use ensemble::link::{Chunk, Origin, Position, ReadStart, Rejection};
+use ensemble::link::{Chunk, Origin, Position, ReadStart, Rejection, StoredState};
 use ensemble::{Ensemble, TreeReplay, ZNODES_TOPIC};
 use history::Znodes;
 use history::link::Scope;
@@ -32,11 +32,7 @@ pub(super) async fn run(follower: &mut Follower<'_>, source: &mut Source<'_>) ->
     {
         let own_id = super::cluster_id(ensemble)?;
         let origin = last.origin.filter(|origin| origin.cluster_id == own_id);
-        let fence = follower.stored.state.fence.as_ref();
-        let was_fenced =
-            fence.is_some_and(|it| it.is_active && it.promotion.cluster_id == follower.progress.cluster_id);
-        let is_lossless = was_fenced && origin.as_ref().is_some_and(|it| it.is_complete);
-        if !is_lossless && !ops.is_empty() {
+        if !is_lossless(&follower.stored, &follower.progress.cluster_id, origin.as_ref()) && !ops.is_empty() {
             follower.progress.set_aside = Some(blocking(ensemble, move |it| set_aside(it, origin)).await?);
         }
     }
@@ -85,6 +81,23 @@ pub(super) async fn download(
             _ => cursor = next,
         }
     }
+}
+
+/// Whether the source has copied all of this tree, which has been read-only since. `origin` is the source's, if it names this cluster.
+pub(super) fn is_lossless(stored: &StoredState, source_id: &str, origin: Option<&Origin>) -> bool {
+    let fence = stored.state.fence.as_ref();
+    fence.is_some_and(|it| it.is_active && it.promotion.cluster_id == source_id)
+        && origin.is_some_and(|it| it.is_complete)
+}
+
+/// How many of this cluster's znodes the source lacks, or has with other data or ACLs.
+pub(super) fn count_replaced(ensemble: &Ensemble, source: &Tree) -> Result<usize, String> {
+    let (own, wanted) = (Scope::of(source).znodes(ensemble)?, Znodes::of(source));
+    let replaced = own.nodes.iter().filter(|(path, node)| {
+        !history::is_of_sql_worker(path)
+            && wanted.nodes.get(*path).is_none_or(|it| it.data != node.data || it.acl != node.acl)
+    });
+    Ok(replaced.count())
 }
 
 fn compare(ensemble: &Ensemble, source: &Tree) -> Result<Vec<Op>, String> {

@@ -31,6 +31,17 @@ const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from
 /// How far a failover raises versions and sequence counters. They have 31 bits, so the time cannot bound them as it does the zxids.
 const COUNTER_JUMP: i32 = 1_000_000;
 
+/// What the two trees show before a fail-back.
+#[derive(Default)]
+pub struct TreeAssessment {
+    /// How many local znodes the source lacks, or has with other data or ACLs. 0 if the tree has been fenced since the source copied it.
+    pub differing_znodes: usize,
+    /// Whether the source's tree continues this one.
+    pub is_origin: bool,
+    /// Whether this cluster was promoted in place of the source.
+    pub has_fenced_source: bool,
+}
+
 /// The tree's part of a link. Clones share the progress.
 #[derive(Clone)]
 pub struct TreeLink {
@@ -67,6 +78,53 @@ impl TreeLink {
     /// Whether applications have created znodes, which a copy would replace.
     pub fn has_own_znodes(&self) -> bool {
         self.ensemble.read(|view| has_own_znodes(view.tree()))
+    }
+
+    /// Compares the trees without changing either.
+    pub async fn assess_failback(&self, source: &Kafka, source_id: &str) -> Result<TreeAssessment, String> {
+        let (ensemble, own_id) = (&self.ensemble, cluster_id(&self.ensemble).map_err(text)?);
+        let (replay, _, last) =
+            full_copy::download(ensemble, &mut Source::new(source)).await.map_err(text)?;
+        let origin = last.origin.filter(|it| it.cluster_id == own_id);
+        let stored = StoredState::latest(ensemble).await.map_err(text)?;
+        let count = move |ensemble: &Ensemble| {
+            full_copy::count_replaced(ensemble, replay.tree().ok_or("the source's snapshot is incomplete")?)
+        };
+        let is_lossless = full_copy::is_lossless(&stored, source_id, origin.as_ref());
+        Ok(TreeAssessment {
+            differing_znodes: if is_lossless { 0 } else { blocking(ensemble, count).await.map_err(text)? },
+            is_origin: origin.is_some(),
+            has_fenced_source: last.fenced_by.is_some_and(|it| it.cluster_id == own_id),
+        })
+    }
+
+    /// Records a promotion at a source whose znodes are not copied. The previous release cannot do that.
+    pub async fn claim(&self, source: &Kafka, generation: i64) -> Result<(), String> {
+        let levels = source.levels(&source.cluster_with(&[]).await.map_err(text)?).await;
+        if levels.is_some_and(|it| it.level < controller::ClusterLevel::CURRENT.0) {
+            return Ok(());
+        }
+        let claimed = Source::new(source).call(&TreeRequest::Claim(self.promotion(generation)?)).await;
+        claimed.map(drop).map_err(|error| format!("{error} (--no-fence skips this check)"))
+    }
+
+    /// A source that refuses this has also refused the claim.
+    pub async fn cancel_claim(&self, source: &Kafka, generation: i64) -> Result<(), String> {
+        match Source::new(source).call(&TreeRequest::Unfence(self.promotion(generation)?)).await {
+            Ok(_) | Err(Rejection::Refused(_)) => Ok(()),
+            Err(error) => Err(text(error)),
+        }
+    }
+
+    /// A cluster that becomes a standby has no successor.
+    pub async fn end_claim(&self) -> Result<(), String> {
+        if self.ensemble.read(|view| StoredState::of(view.tree())).state.claim.is_none_or(|it| !it.is_active)
+        {
+            return Ok(());
+        }
+        let mut stored = StoredState::latest(&self.ensemble).await.map_err(text)?;
+        stored.state.claim.iter_mut().for_each(|it| it.is_active = false);
+        stored.commit(&self.ensemble, Vec::new(), Zxid::NONE).await.map(drop).map_err(text)
     }
 
     /// Makes the tree read-only for clients, and records the source's zxids, because a failover can precede the first copy.
@@ -113,6 +171,12 @@ impl TreeLink {
         let mut follower =
             Follower::load(&self.ensemble).await.map_err(text)?.ok_or("the znodes are not linked")?;
         loop {
+            let stored = self.ensemble.read(|view| StoredState::of(view.tree())).state.following;
+            if follower.progress.position.is_some() && stored.is_some_and(|it| it.position.is_none()) {
+                // An operator has released the tree.
+                follower =
+                    Follower::load(&self.ensemble).await.map_err(text)?.ok_or("the znodes are not linked")?;
+            }
             let before = follower.progress.position;
             let began_ms = self.ensemble.world().clock.monotonic_ms();
             follower.step(source).await.map_err(text)?;
@@ -199,10 +263,9 @@ impl TreeLink {
         Ok(())
     }
 
-    /// If the source has lost copied transactions, lets its znodes replace the copy, which is saved first.
+    /// Copies the source's znodes again. The copy is saved first if it differs.
     pub async fn accept_source(&self) -> Result<(), String> {
-        let follower = Follower::load(&self.ensemble).await.map_err(text)?;
-        let Some(mut follower) = follower.filter(|it| it.progress.is_diverged) else { return Ok(()) };
+        let Some(mut follower) = Follower::load(&self.ensemble).await.map_err(text)? else { return Ok(()) };
         follower.progress =
             Following { position: None, is_diverged: false, has_own_changes: true, ..follower.progress };
         follower.commit(Vec::new()).await.map_err(text)
@@ -302,7 +365,9 @@ fn has_own_znodes(tree: &Tree) -> bool {
     while let Some(parent) = parents.pop() {
         for child in parent.child_nodes() {
             let path = child.path();
-            let is_standard = consumers.starts_with(&format!("{path}/")) || &*path == history::znodes::QUOTA;
+            let is_standard = consumers.starts_with(&format!("{path}/"))
+                || &*path == history::znodes::QUOTA
+                || history::is_of_sql_worker(&path);
             if scope.includes(&path) && !is_standard {
                 return true;
             }

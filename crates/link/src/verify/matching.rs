@@ -6,7 +6,7 @@
 //! Memory is bounded. If there are too many keys, those whose values agree so far are forgotten, which can hide only a later tombstone
 //! that one log lacks. If that is not enough, the upper half of the keys is left to another pass.
 use controller::link::Holder;
-use log::{BatchHeader, DeletedKeys, RecordView, key_hash};
+use log::{BatchHeader, RecordView, key_hash};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
@@ -67,30 +67,6 @@ pub(crate) struct Mismatches {
     different: Tally,
     /// For each log, the records that only it has; in a compacted topic, the keys that have a later value in it.
     only_in: [Tally; 2],
-    /// Keys that have a value only in this cluster.
-    deleted: DeletedKeys,
-    /// The highest [`compacted_end`] of the source's batches.
-    pub(super) compacted_end: i64,
-}
-
-/// The keys that have a value in the copy and none at the source, and whether the copy lacks a value.
-#[derive(Debug)]
-pub struct MissingKeys {
-    /// Some or all of those that the source has deleted.
-    pub deleted: DeletedKeys,
-    /// Whether there are others, for which nothing shows that the source has compacted their offsets. It may have lost their records
-    /// instead, so they must not be removed.
-    pub has_unexplained: bool,
-    /// Whether the latest value of a key is only at the source.
-    pub has_source_only: bool,
-}
-
-/// The offset below which this batch proves that its log has been compacted, or 0.
-///
-/// Only compaction leaves a batch with fewer records than offsets, and it processes a log from its start. A gap between batches
-/// proves nothing, because a lost segment leaves one too.
-pub(super) fn compacted_end(batch: &BatchHeader) -> i64 {
-    if batch.record_count <= batch.last_offset_delta { batch.next_offset() } else { 0 }
 }
 
 impl Mismatches {
@@ -101,14 +77,6 @@ impl Mismatches {
             (Holder::Source, self.only_in[SOURCE]),
         ];
         all.into_iter().filter(|(_, tally)| tally.count > 0)
-    }
-
-    /// `None` if the logs are of different histories.
-    pub(super) fn missing_keys(self, is_known_compacted: bool) -> Option<MissingKeys> {
-        let (count, mut deleted) = (self.deleted.len(), self.deleted);
-        deleted.retain(|_, offset| is_known_compacted || *offset < self.compacted_end);
-        let (has_unexplained, has_source_only) = (deleted.len() < count, self.only_in[SOURCE].count > 0);
-        (self.different.count == 0).then_some(MissingKeys { deleted, has_unexplained, has_source_only })
     }
 }
 
@@ -192,11 +160,8 @@ impl Matcher {
     /// Returns whether another pass is needed.
     pub(super) fn end_pass(&mut self) -> bool {
         self.forget_agreeing();
-        for (key, [ours, theirs]) in std::mem::take(&mut self.latest) {
+        for [ours, theirs] in std::mem::take(&mut self.latest).into_values() {
             self.found.only_in[if ours > theirs { LOCAL } else { SOURCE }].add(ours.max(theirs));
-            if theirs < 0 && self.found.deleted.len() < self.keys_max {
-                self.found.deleted.insert(key, ours);
-            }
         }
         self.beyond.take().map(|next| self.lowest = next).is_some()
     }
@@ -254,30 +219,6 @@ mod tests {
     fn further_passes_find_the_keys_that_do_not_fit() {
         let found = compare("hgfedcbaz", "........z", true, 2);
         assert_eq!(found.only_in, [Tally { count: 8, first: 0 }, Tally::default()]);
-        assert_eq!(found.missing_keys(true).unwrap().deleted.len(), 2);
-    }
-
-    #[test]
-    fn only_a_batch_with_fewer_records_than_offsets_proves_compaction() {
-        for (records, last_offset, expected) in [(1, 10, 0), (3, 12, 0), (2, 12, 13), (0, 10, 11)] {
-            let mut builder = log::BatchBuilder::new(10).last_offset(last_offset);
-            for _ in 0..records {
-                builder.append(0, Some(b"key"), Some(b"value"), &[]).unwrap();
-            }
-            assert_eq!(compacted_end(builder.build().unwrap().header()), expected, "{records} records");
-        }
-    }
-
-    #[test]
-    fn without_a_known_policy_only_keys_below_a_compacted_batch_count_as_deleted() {
-        for (is_known_compacted, compacted_end, deleted, has_unexplained) in
-            [(true, 0, "ac", false), (false, 0, "", true), (false, 2, "a", true), (false, 3, "ac", false)]
-        {
-            let found = Mismatches { compacted_end, ..compare("abcd", ".b.d", true, 100) };
-            let keys = found.missing_keys(is_known_compacted).unwrap();
-            assert_eq!(keys.has_unexplained, has_unexplained, "{compacted_end}");
-            assert!(keys.deleted.into_keys().eq(deleted.chars().map(|key| key as u128)), "{compacted_end}");
-        }
     }
 
     #[test]
@@ -290,8 +231,11 @@ mod tests {
             (".ba", "aba", false),
             ("ab.", ".b.", false),
         ] {
-            let keys = compare(local, source, true, 100).missing_keys(true).unwrap();
-            assert_eq!(keys.has_source_only, expected, "{local} and {source}");
+            assert_eq!(
+                compare(local, source, true, 100).only_in[SOURCE].count > 0,
+                expected,
+                "{local} and {source}"
+            );
         }
     }
 
@@ -330,8 +274,8 @@ mod tests {
                     let expected = ['a', 'b']
                         .into_iter()
                         .filter(|key| has_value(&local, *key) && !has_value(&history, *key));
-                    let found = compare(&local, source, true, 2).missing_keys(true).unwrap().deleted;
-                    assert!(found.into_keys().eq(expected.map(|key| key as u128)), "{local} and {source}");
+                    let found = compare(&local, source, true, 2).only_in[LOCAL];
+                    assert_eq!(found.count as usize, expected.count(), "{local} and {source}");
                 }
             }
         }

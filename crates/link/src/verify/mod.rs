@@ -2,12 +2,12 @@
 //!
 //! `partitions` compares topics, offsets and the outer batches through `side`, and `rules` says what the results mean. `records` reads
 //! every record for `matching`. `groups` compares polled offsets, and `jobs` runs a verification for a client.
-//! `starts` checks the records below the copy's log start offset, and `common_ends` finds where the logs diverge before a fail-back.
+//! `starts` checks the records below the copy's log start offset, and `divergence` finds the records that a fail-back sets aside.
 //!
 //! Invariants: a verification changes nothing. What it cannot read is reported, and never counts as equal. A copy is behind only if
 //! it does not reach in time what the other cluster had at the start.
 //! Tested in `compat/links/test_verify.py`.
-mod common_ends;
+mod divergence;
 mod groups;
 mod jobs;
 mod matching;
@@ -17,11 +17,11 @@ mod rules;
 mod side;
 mod starts;
 
-pub(crate) use common_ends::common_ends;
+pub(crate) use divergence::diverging_offsets;
 pub(crate) use jobs::Verifications;
-pub use matching::MissingKeys;
+
+use records::RecordCheck;
 pub(crate) use records::have_equal_records;
-pub use records::{LocalLog, Pace, RecordCheck};
 pub(crate) use rules::{Step, is_expired};
 pub(crate) use side::Side;
 pub(crate) use starts::{EarlierOffsets, deleted_at_source};
@@ -120,6 +120,12 @@ pub(crate) async fn losses(
         tokio::time::sleep(RECHECK_INTERVAL).await;
         survey = scope.survey_again(&survey, &mut Goals::new()).await?;
     }
+    if step == Step::Finalize {
+        // This cluster may have deleted or replaced a linked topic since the promotion.
+        survey
+            .differences
+            .retain(|it| !matches!(it.kind, Kind::Topic | Kind::TopicId) || !link.links(&it.resource));
+    }
     if step != Step::FailBack {
         scope.compare_batches(&mut survey).await;
     }
@@ -185,9 +191,6 @@ impl<'a> Scope<'a> {
         if is_mirror {
             differences.extend(self.verify_failback(&survey.pairs, Instant::now() + catch_up).await);
         }
-        if is_mirror && !job.options.full {
-            differences.extend(self.verify_key_checks(&survey.pairs, Instant::now() + catch_up).await);
-        }
         match (self.link.follows_tree, is_mirror) {
             (true, true) => {
                 differences.extend(self.verify_tree(job.options.znode_paths, Instant::now() + catch_up).await)
@@ -230,7 +233,10 @@ impl<'a> Scope<'a> {
         }
         let checks: Vec<_> = survey.pairs.iter().map(|pair| self.compare_records(pair, job)).collect();
         differences.extend(stream::iter(checks).buffered(CONCURRENCY).concat().await);
+        let remedies = differences.iter().filter(|_| is_mirror).filter_map(|it| rules::remedy(it, self.link));
+        let remedies = Vec::from_iter(BTreeSet::from_iter(remedies).into_iter().take(LISTED_MAX));
         let mut report = job.report.lock();
+        report.remedies = remedies;
         (report.difference_count, report.not_compared) = (differences.len(), not_compared);
         differences.truncate(LISTED_MAX);
         report.differences = differences;
@@ -308,27 +314,6 @@ impl<'a> Scope<'a> {
         }
     }
 
-    /// Waits until the link has checked the copies that may have missed tombstones. Their offsets and outer batches show no difference.
-    async fn verify_key_checks(&self, pairs: &[Pair], deadline: Instant) -> Vec<Difference> {
-        loop {
-            let unchecked = crate::data::unchecked_partitions(&self.context.controller, self.link).await;
-            let mut differences = Vec::new();
-            for target in pairs.iter().map(|it| &it.target) {
-                match unchecked.as_ref().map(|topics| topics.get(&*target.topic)) {
-                    Ok(Some(indexes)) if indexes.contains(&target.index) => {
-                        let text = "the copy may have deleted keys, or lack keys of the source; see `zoolog link status`";
-                        differences.push(difference(Kind::Lag, target, None, text.to_owned()));
-                    }
-                    Ok(_) => {}
-                    Err(error) => differences.push(unreadable(target, error)),
-                }
-            }
-            if differences.is_empty() || !may_retry(deadline).await {
-                return differences;
-            }
-        }
-    }
-
     async fn verify_group_offsets(&self, deadline: Instant) -> Result<Vec<Difference>, client::Error> {
         let mut wanted = self.source_group_offsets().await?;
         loop {
@@ -391,7 +376,7 @@ impl<'a> Scope<'a> {
     async fn compare_records(&self, pair: &Pair, job: &Job) -> Vec<Difference> {
         let (target, context) = (&pair.target, self.context);
         let check = RecordCheck {
-            local: LocalLog::Cluster(&context.local),
+            local: &context.local,
             source: self.source,
             workers: context.world.workers,
             target,

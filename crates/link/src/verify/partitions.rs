@@ -111,7 +111,6 @@ impl Scope<'_> {
             // The coordinators' topics are not written back.
             Relation::WriteBack | Relation::Detached if is_coordinator_topic(name) => false,
             _ if link.links(name) => true,
-            Relation::Detached => false,
             _ if name == registry::TOPIC => true,
             _ => !topic.is_internal && !is_internal_topic(name) && crate::sync::selects_name(link, name),
         }
@@ -180,7 +179,8 @@ impl Scope<'_> {
         let only_in = (fewer..more).any(has_records).then_some(holder);
         // A read-only request can create the topic of the schema registry.
         if more == fewer
-            || self.relation == Relation::Detached
+            || (self.relation == Relation::Detached
+                && (only_in != Some(Holder::Source) || self.link.links(name)))
             || (name == registry::TOPIC && only_in.is_none())
         {
             return None;

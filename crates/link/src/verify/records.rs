@@ -1,16 +1,16 @@
 //! Reads one partition from both clusters and compares its records, while both are written, compacted and deleted from.
 //!
 //! A compacted topic is read as a `read_committed` consumer reads it, because compaction also removes aborted records and markers.
-use super::matching::{Digest, LOCAL, Matcher, Mismatches, MissingKeys, SOURCE, compacted_end};
+use super::matching::{Digest, LOCAL, Matcher, Mismatches, SOURCE};
 use crate::follower::{Connection, Target};
 use base::Workers;
 use client::Error;
 use client::kafka::{Isolation, Kafka, OffsetSpec, Reader, Span, check};
 use kafka_wire::ErrorCode;
-use log::{Batch, Log, LogError, ReadLimits, RecordFault, Scratch};
+use log::{Batch, RecordFault, Scratch};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
-use std::sync::Arc;
+
 use std::time::Duration;
 
 /// The most keys that one comparison remembers, at about 50 bytes each.
@@ -19,52 +19,34 @@ const KEYS_MAX: usize = 500_000;
 const TAIL_ROUNDS: usize = 3;
 /// The longest pause before the limit is read again.
 const PAUSE_MAX_MS: u64 = 250;
-/// How much of a log in a directory is read at once.
-const READ_BYTES: usize = 1 << 20;
 
 /// Limits and counts what is read from the source.
-pub trait Pace: Sync {
+pub(super) trait Pace: Sync {
     fn record(&self, offsets: i64, bytes: usize);
     /// The time until more may be read.
     fn wait_ms(&self) -> u64;
 }
 
-/// Where the copy is read.
-#[derive(Clone, Copy)]
-pub enum LocalLog<'a> {
-    /// From its leader.
-    Cluster(&'a Kafka),
-    /// From the disk, for a compacted partition of an import.
-    Directory(&'a Arc<Log>),
-}
-
 /// The comparison of one partition.
-pub struct RecordCheck<'a> {
-    pub local: LocalLog<'a>,
-    pub source: &'a Kafka,
-    pub workers: Workers,
-    pub target: &'a Target,
-    pub was_written_back: bool,
-    pub pace: &'a dyn Pace,
-}
-
-enum Input {
-    Leader(Box<Reader>),
-    Directory(Arc<Log>),
+pub(super) struct RecordCheck<'a> {
+    pub(super) local: &'a Kafka,
+    pub(super) source: &'a Kafka,
+    pub(super) workers: Workers,
+    pub(super) target: &'a Target,
+    pub(super) was_written_back: bool,
+    pub(super) pace: &'a dyn Pace,
 }
 
 /// The next records of one log.
 struct Stream {
     log: usize,
-    input: Input,
+    reader: Box<Reader>,
     /// The offsets that were not read yet.
     rest: Range<i64>,
     records: VecDeque<Digest>,
     /// A reader would wait for the records of a final compaction gap.
     ends_in_gap: bool,
     is_counted: bool,
-    /// The highest [`compacted_end`] of the batches so far.
-    compacted_end: i64,
 }
 
 fn invalid(target: &Target, reason: impl ToString) -> Error {
@@ -73,19 +55,6 @@ fn invalid(target: &Target, reason: impl ToString) -> Error {
 }
 
 impl RecordCheck<'_> {
-    /// Some or all of the keys that have a value among these offsets of the copy, and none at the source. `None` if the logs have
-    /// different records at the same offset. With `is_known_compacted`, all count as deleted, without evidence in the source's log.
-    ///
-    /// While the source is written, this can include keys whose later values compaction has replaced again before they were read.
-    /// The copy may be used without the keys only after it has caught up again.
-    pub async fn missing_keys(
-        &self,
-        offsets: Range<i64>,
-        is_known_compacted: bool,
-    ) -> Result<Option<MissingKeys>, Error> {
-        Ok(self.run(offsets).await?.missing_keys(is_known_compacted))
-    }
-
     /// Compares these offsets, as far as both logs have them. In a compacted topic, it stops at the first open transaction.
     pub(crate) async fn run(&self, mut offsets: Range<i64>) -> Result<Mismatches, Error> {
         if self.target.is_compacted {
@@ -126,7 +95,7 @@ impl RecordCheck<'_> {
             for stream in &mut streams {
                 self.fill(stream).await?;
             }
-            matcher.found.compacted_end = matcher.found.compacted_end.max(streams[SOURCE].compacted_end);
+
             let Some(offset) = streams.iter().filter_map(|it| Some(it.records.front()?.offset)).min() else {
                 return Ok(());
             };
@@ -152,8 +121,8 @@ impl RecordCheck<'_> {
         Ok(())
     }
 
-    fn location(&self, log: usize) -> LocalLog<'_> {
-        if log == LOCAL { self.local } else { LocalLog::Cluster(self.source) }
+    fn cluster(&self, log: usize) -> &Kafka {
+        if log == LOCAL { self.local } else { self.source }
     }
 
     fn isolation(&self) -> Isolation {
@@ -162,20 +131,14 @@ impl RecordCheck<'_> {
 
     async fn offset(&self, log: usize, spec: OffsetSpec) -> Result<i64, Error> {
         let Target { topic, index, .. } = self.target;
-        let kafka = match self.location(log) {
-            LocalLog::Cluster(kafka) => kafka,
-            LocalLog::Directory(log) if matches!(spec, OffsetSpec::Start) => {
-                return Ok(log.log_start_offset());
-            }
-            LocalLog::Directory(log) => return Ok(log.last_stable_offset()),
-        };
+        let kafka = self.cluster(log);
         let mut offsets = kafka.offsets(topic, &[*index], spec, self.isolation()).await?;
         offsets.remove(index).ok_or_else(|| invalid(self.target, "its offsets are missing"))
     }
 
-    /// Whether compaction has removed everything from this offset on, in a log that is read from its leader.
+    /// Whether compaction has removed everything from this offset on.
     async fn is_final_gap(&self, log: usize, offset: i64) -> Result<bool, Error> {
-        let LocalLog::Cluster(kafka) = self.location(log) else { return Ok(false) };
+        let kafka = self.cluster(log);
         let Target { topic, index, .. } = self.target;
         let attempt = || async {
             let leader = kafka.cluster_with(&[topic]).await?.leader(topic, *index)?.clone();
@@ -194,21 +157,8 @@ impl RecordCheck<'_> {
             && self.is_final_gap(log, offsets.end - 1).await?;
         let spans =
             BTreeMap::from([(self.target.index, Span { from: offsets.start, until: Some(offsets.end) })]);
-        let input = match self.location(log) {
-            LocalLog::Cluster(kafka) => {
-                Input::Leader(Box::new(Reader::new(kafka, &self.target.topic, spans, self.isolation())))
-            }
-            LocalLog::Directory(log) => Input::Directory(log.clone()),
-        };
-        Ok(Stream {
-            log,
-            input,
-            rest: offsets,
-            records: VecDeque::new(),
-            ends_in_gap,
-            is_counted: false,
-            compacted_end: 0,
-        })
+        let reader = Box::new(Reader::new(self.cluster(log), &self.target.topic, spans, self.isolation()));
+        Ok(Stream { log, reader, rest: offsets, records: VecDeque::new(), ends_in_gap, is_counted: false })
     }
 
     /// Returns whether the stream has a record.
@@ -219,24 +169,13 @@ impl RecordCheck<'_> {
             }
             let is_at_end = stream.ends_in_gap && self.is_final_gap(stream.log, stream.rest.start).await?;
             let rest = stream.rest.clone();
-            let (offsets, batches) = match &mut stream.input {
-                _ if is_at_end => (rest, Vec::new()),
-                Input::Leader(reader) => {
-                    reader.next().await?.map_or((rest, Vec::new()), |it| (it.offsets, it.batches))
-                }
-                Input::Directory(log) => {
-                    let log = log.clone();
-                    let read = self.workers.blocking(move || read_committed(&log, rest)).await;
-                    read.map_err(|it| invalid(self.target, it))?.map_err(|it| invalid(self.target, it))?
-                }
-            };
+            let fetched = if is_at_end { None } else { stream.reader.next().await? };
+            let (offsets, batches) = fetched.map_or((rest, Vec::new()), |it| (it.offsets, it.batches));
             if stream.log == SOURCE {
                 let counted = if stream.is_counted { offsets.end - offsets.start } else { 0 };
                 self.pace.record(counted, batches.iter().map(Batch::size).sum());
             }
             stream.rest.start = offsets.end;
-            stream.compacted_end =
-                batches.iter().map(|it| compacted_end(it.header())).fold(stream.compacted_end, i64::max);
             let was_written_back = self.was_written_back;
             let records = self.workers.blocking(move || digests(&batches, offsets, was_written_back)).await;
             stream.records =
@@ -244,24 +183,6 @@ impl RecordCheck<'_> {
         }
         Ok(!stream.records.is_empty())
     }
-}
-
-/// The first of these offsets, and their batches without markers and aborted transactions.
-fn read_committed(log: &Log, offsets: Range<i64>) -> Result<(Range<i64>, Vec<Batch>), LogError> {
-    let limits = ReadLimits { max_bytes: READ_BYTES, at_least_one: true, until: offsets.end };
-    let mut batches = log.read_batches(offsets.start, limits)?;
-    let end = batches.last().map_or(offsets.end, |last| last.header().next_offset().min(offsets.end));
-    let aborted = log.aborted_between(offsets.start, end)?;
-    batches.retain(|batch| {
-        let header = batch.header();
-        let is_aborted = header.is_transactional()
-            && aborted.iter().any(|it| {
-                it.producer_id == header.producer_id
-                    && (it.first_offset..it.last_offset).contains(&header.last_offset())
-            });
-        !header.is_control() && !is_aborted
-    });
-    Ok((offsets.start..end, batches))
 }
 
 /// Whether two batches have equal records at the offsets that both have, apart from what a write-back changes. `None` if compaction

@@ -1,6 +1,6 @@
 //! Which differences the link's state explains, and which would lose data at a step. These are pure functions.
 use controller::config::TopicConfig;
-use controller::link::{Difference, DifferenceKind as Kind, Holder, LinkRecord, LinkState};
+use controller::link::{Difference, DifferenceKind as Kind, Holder, LinkRecord, LinkState, LinkView};
 use log::BatchHeader;
 use std::ops::Range;
 
@@ -26,11 +26,24 @@ impl Step {
             (Step::Promote | Step::Demote, Kind::EndOffset) => true,
             (Step::Promote, _) => holder != Holder::Local,
             (Step::Demote, _) => holder != Holder::Source,
+            (Step::Finalize, Kind::Topic | Kind::TopicId) => holder != Holder::Local,
             (Step::Finalize, kind) => matches!(kind, Kind::EndOffset | Kind::Records),
             // A fail-back sets diverging records aside, and holds a topic with another ID.
             (Step::FailBack, kind) => kind == Kind::StartOffset,
         }
     }
+}
+
+/// The command that ends a difference of a standby, unless the link does that by itself.
+pub(super) fn remedy(difference: &Difference, link: &LinkView) -> Option<String> {
+    let topic = &difference.resource;
+    Some(match difference.kind {
+        Kind::Znode => format!("zoolog link release {}", ensemble::ZNODES_TOPIC),
+        Kind::Records => format!("zoolog link release {topic} --recopy"),
+        Kind::StartOffset | Kind::EndOffset | Kind::TopicId => format!("zoolog link release {topic}"),
+        Kind::Topic if link.holds(topic) => format!("zoolog link release {topic}"),
+        _ => return None,
+    })
 }
 
 /// How the logs of the two clusters should relate.
@@ -153,9 +166,9 @@ mod tests {
         // Promote, demote, finalize, fail back.
         for (kind, only_in, expected) in [
             (Kind::Topic, None, [false; 4]),
-            (Kind::Topic, Some(Source), [true, false, false, false]),
+            (Kind::Topic, Some(Source), [true, false, true, false]),
             (Kind::Topic, Some(Local), [false, true, false, false]),
-            (Kind::TopicId, Some(Both), [true, true, false, false]),
+            (Kind::TopicId, Some(Both), [true, true, true, false]),
             (Kind::StartOffset, Some(Source), [true, false, false, true]),
             (Kind::StartOffset, Some(Local), [false, true, false, true]),
             (Kind::Lag, Some(Source), [false; 4]),

@@ -9,6 +9,8 @@ use base::OpenMode;
 use std::sync::atomic::Ordering;
 
 const PREFIX: &str = ".zoolog_expired_";
+/// How long [`Log::hold_expiry`] applies.
+const HOLD_MS: u64 = 10_000;
 
 /// The expired end that a file name states, if any.
 pub(crate) fn parse_expired_end(file_name: &str) -> Option<i64> {
@@ -20,6 +22,19 @@ impl Log {
     #[inline]
     pub fn expired_end(&self) -> i64 {
         self.expired_end.load(Ordering::Acquire)
+    }
+
+    /// Keeps all tombstones and markers for the next seconds, so that a copy in another cluster can complete. Returns the expired end.
+    ///
+    /// The hold is not stored, because the copy's safety depends only on the expired end.
+    pub fn hold_expiry(&self) -> i64 {
+        let until_ms = self.world.clock.monotonic_ms() + HOLD_MS;
+        self.expiry_held_until_ms.store(until_ms.cast_signed(), Ordering::Release);
+        self.expired_end()
+    }
+
+    pub(crate) fn is_expiry_held(&self) -> bool {
+        self.world.clock.monotonic_ms().cast_signed() < self.expiry_held_until_ms.load(Ordering::Acquire)
     }
 
     /// Durably sets the expired end, for a copy that adopts that of its origin.

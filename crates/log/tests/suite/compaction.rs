@@ -112,57 +112,6 @@ fn the_expired_end_follows_removed_tombstones_and_truncations_and_survives_a_cra
     assert_eq!((log.expired_end(), files().len()), (0, 0));
 }
 
-/// Key 1 is deleted after offset 4 and written again, and key 2 is deleted after offset 5.
-fn log_with_missed_tombstones(bench: &Bench) -> (Log, log::DeletedKeys) {
-    let log = bench.open();
-    put(&log, 1, Some(0));
-    put_all(&log, Codec::Gzip, &[(2, Some(1)), (3, Some(2))]);
-    log.roll().expect("roll");
-    put_all(&log, Codec::None, &[(4, Some(3)), (1, Some(4))]);
-    put(&log, 2, Some(5));
-    put(&log, 1, Some(6));
-    log.flush().expect("flush");
-    (log, [(log::key_hash(&[1]), 4), (log::key_hash(&[2]), 5)].into())
-}
-
-const NOT_DELETED: [(i64, u8, Option<u8>); 3] = [(2, 3, Some(2)), (3, 4, Some(3)), (6, 1, Some(6))];
-
-#[test]
-fn deleted_keys_are_removed_in_place_and_set_aside_once() {
-    let bench = Bench { config: bench(1 << 20).config, ..Bench::new() };
-    let (log, keys) = log_with_missed_tombstones(&bench);
-    for _ in 0..2 {
-        assert!(log.remove_keys(&keys).expect("remove"));
-        assert_eq!(records(&log), NOT_DELETED);
-        assert_eq!((log.log_start_offset(), log.high_watermark(), batches(&log).len()), (0, 7, 5));
-        assert_eq!(log.set_aside_files().expect("files").len(), 2);
-    }
-    assert_eq!(bench.world.problems.list(), []);
-    assert_eq!(records(&bench.open()), NOT_DELETED);
-}
-
-#[test]
-fn a_crash_during_the_removal_of_keys_loses_no_other_record_and_exposes_no_older_value() {
-    for steps in 0_i64.. {
-        let bench = bench(1 << 20);
-        let (log, keys) = log_with_missed_tombstones(&bench);
-        let remaining = bench.faults.dies_after.get_or_init(|| steps.into());
-        let is_done = log.remove_keys(&keys).is_ok();
-        drop(log);
-        remaining.store(i64::MAX, Ordering::Relaxed);
-        let log = bench.open();
-        let found = records(&log);
-        assert!(NOT_DELETED.iter().all(|record| found.contains(record)), "{steps}: {found:?}");
-        let latest = found.iter().rfind(|(_, key, _)| *key == 2);
-        assert!(latest.is_none_or(|(offset, ..)| *offset == 5), "{steps}: {found:?}");
-        assert!(log.remove_keys(&keys).expect("remove"));
-        assert_eq!(records(&log), NOT_DELETED, "{steps}");
-        if is_done {
-            break;
-        }
-    }
-}
-
 #[test]
 fn kafka_2_21_the_latest_record_of_a_key_stays_at_its_offset() {
     let bench = bench(250);

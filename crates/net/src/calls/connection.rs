@@ -264,14 +264,16 @@ impl Connection<'_> {
         while let Some(frame) = self.frames.next_frame()? {
             let Queued { api, version, correlation_id: expected, .. } =
                 *calls.sent.front().ok_or(BadResponse::Unsolicited)?;
-            let (got, response) = kafka_wire::decode_response(api, version, frame)?;
+            let (got, mut response) = kafka_wire::decode_response(api, version, frame)?;
             if got != expected {
                 return Err(BadResponse::OutOfOrder { got, expected });
             }
             if let Some(call) = calls.sent.pop_front() {
                 self.responses += 1;
-                if call.restarted_timeout.is_some() && !calls.sent.is_empty() {
-                    calls.restarted = Some(Instant::now());
+                // Kafka reads no further request of a connection during its throttle time (KIP-219).
+                let throttle = response.throttle_time();
+                if call.restarted_timeout.is_some() && !(calls.sent.is_empty() && throttle.is_zero()) {
+                    calls.restarted = Some(Instant::now() + throttle);
                 }
                 self.rejections.on_response(&response);
                 // The caller may have stopped waiting.

@@ -106,7 +106,9 @@ impl Tcp {
         })?;
         let (reply, receiver) = oneshot::channel();
         let deadline = Instant::now() + timeout.min(TIMEOUT_MAX);
-        let restarted_timeout = lane.is_for_fetches().then_some(timeout.min(TIMEOUT_MAX));
+        // A throttled request of a link is still executed, so it is not abandoned while responses arrive.
+        let is_restarted = lane.is_for_fetches() || matches!(lane, Lane::Link(_));
+        let restarted_timeout = is_restarted.then_some(timeout.min(TIMEOUT_MAX));
         self.lanes.push(to, lane, |load| {
             let share = Share::of(load, chunks.iter().map(bytes::Bytes::len).sum())?;
             Some(Queued {

@@ -174,7 +174,7 @@ fn an_unclean_election_takes_the_longest_reported_log_and_the_warning_names_it()
 }
 
 #[test]
-fn only_an_unclean_election_removes_the_recorded_deletion() {
+fn every_election_keeps_the_recorded_deletion() {
     let deletion =
         Some(RecordedDeletion { offset: 4, leader_epoch: 3, writer_id: Some(7), is_requested: false });
     let with_deletion = |mut partition: PartitionView| {
@@ -193,24 +193,7 @@ fn only_an_unclean_election_removes_the_recorded_deletion() {
     let view = restarted(&[0], partition.clone());
     let electorate = ElectionContext { view: &view, leaving: &BTreeSet::new() };
     let state = electorate.unclean(view.topic("t").expect("the topic"), &partition).expect("an election");
-    assert_eq!((state.leader_recovery_state, state.evidence.deletion), (1, None));
-}
-
-#[test]
-fn an_election_records_a_deletion_that_a_member_of_the_new_isr_has_missed() {
-    let deletion =
-        Some(RecordedDeletion { offset: 4, leader_epoch: 3, writer_id: Some(7), is_requested: false });
-    let mut member = LogReport { deletion, ..crashed(&[(3, 9)]) };
-    member.log.start_offset = 4;
-    let elect = |first: &LogReport, former_member: LogReport| {
-        let reports = [(0, first.clone()), (1, first.clone()), (2, former_member)];
-        let state = next(&restarted(&ALL, without_leader(&[0, 1], &[], &reports))).expect("an election");
-        (state.isr, state.evidence.deletion)
-    };
-    assert_eq!(elect(&member, crashed(&[(3, 12)])), (vec![2], deletion));
-    assert_eq!(elect(&member, crashed(&[(3, 9)])), (vec![0, 1, 2], deletion));
-    assert_eq!(elect(&member, crashed(&[(3, 7)])), (vec![0, 1], None));
-    assert_eq!(elect(&crashed(&[(3, 9)]), member), (vec![0, 1, 2], None), "only eligible logs count");
+    assert_eq!((state.leader_recovery_state, state.evidence.deletion), (1, deletion));
 }
 
 #[test]

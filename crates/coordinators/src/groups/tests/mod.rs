@@ -1,7 +1,7 @@
 //! A test fixture for consumer and streams groups: one group with a simulated log, clock and cluster.
 mod consumer;
 mod conversion;
-mod local_retention;
+
 mod lost_records;
 mod random;
 mod source_ids;

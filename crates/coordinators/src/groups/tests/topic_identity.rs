@@ -78,26 +78,6 @@ fn a_copied_offset_applies_to_an_unlinked_topic_only_if_that_has_the_same_id_and
 }
 
 #[test]
-fn only_a_copied_offset_is_lowered_to_where_an_unlinked_topic_diverges() {
-    for (cluster_id, is_linked, common_end, expected) in
-        [("east", false, 3, 3), ("east", false, 9, 7), ("east", true, 3, 7), ("west", false, 3, 7)]
-    {
-        let (mut bench, topic_id) = west();
-        let mut link = LinkView::default();
-        link.record.copies_coordinators = true;
-        link.record.common_ends.insert("t".to_owned(), vec![common_end]);
-        if is_linked {
-            link.topics.insert("t".into(), Arc::default());
-        }
-        bench.view.link = Some(Arc::new(link));
-        commit(&mut bench, cluster_id, topic_id, None);
-        assert!(has_offset_after_check(&mut bench));
-        let found = bench.entry.offsets.get("t", 0).map(|it| it.offset);
-        assert_eq!(found, Some(expected), "{cluster_id} {is_linked} {common_end}");
-    }
-}
-
-#[test]
 fn a_commit_is_unrelated_to_a_copy_only_if_it_has_neither_of_its_topic_ids() {
     let (mut bench, copy_id) = west();
     let (source_id, other_id) = (Uuid::from_u128(98), Uuid::from_u128(99));

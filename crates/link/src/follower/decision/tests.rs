@@ -1,4 +1,5 @@
 //! A table of decisions, and their consequences for all small pairs of logs.
+mod compaction;
 mod crashes;
 
 use super::*;
@@ -11,6 +12,7 @@ fn evidence(copy: Range<i64>, source: Range<i64>) -> Evidence {
         epoch_end: None,
         differing_writer: None,
         may_be_replaced: false,
+        is_suspect: false,
     }
 }
 
@@ -113,6 +115,7 @@ fn follow(
                 aside.extend(copy.kept().into_iter().filter(|(offset, _)| *offset as i64 >= *from));
                 copy.truncate(*from as usize);
             }
+            Action::StopAtGap | Action::Delete => unreachable!("only `CopyState` decides {action:?}"),
             Action::Restart => {
                 assert!(copy.kept().iter().all(|it| source.kept().contains(it)), "{copy:?} {source:?}");
                 *copy = Model { start: source.start, records: source.records[..source.start].to_vec() };

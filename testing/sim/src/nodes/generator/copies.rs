@@ -2,9 +2,8 @@
 use super::client::Content;
 use super::judge::{judge_gaps, judge_settings};
 use super::model::{Check, Finding, Incarnation, Model, Outcome, WriteId};
-use super::observation::{Observation, ObservedPartition, Visibility};
+use super::observation::{Observation, ObservedPartition};
 use super::steps::TopicName;
-use std::collections::BTreeMap;
 
 /// The status of a write-back does not report the deleted records that expire within this time.
 const SOURCE_CLOCK_MARGIN_MS: u64 = 300_000;
@@ -86,25 +85,6 @@ impl Model {
             }
         }
         findings
-    }
-
-    /// Whether the latest value of a key in `compacted` is absent from a copy whose log includes its offset.
-    pub(super) fn lacks_latest_value(&self, original: &Observation, copy: &Observation) -> bool {
-        let name = TopicName::Compacted;
-        let Some((original, copy)) = original.get(&name).zip(copy.get(&name)) else { return false };
-        original.partitions.iter().zip(&copy.partitions).any(|(original, copy)| {
-            let mut last_of_key = BTreeMap::new();
-            for (&offset, &(id, visibility)) in &original.records {
-                if visibility == Visibility::Visible {
-                    last_of_key.insert(self.writes[&id].key, (offset, id));
-                }
-            }
-            last_of_key.into_values().any(|(offset, id)| {
-                !self.writes[&id].is_tombstone
-                    && (copy.start..copy.end).contains(&offset)
-                    && !copy.has(offset, id)
-            })
-        })
     }
 
     /// The partitions of a standby whose high watermark is not above a record that it has served.

@@ -69,8 +69,9 @@ impl Generator {
             drift: rng.chance(200),
             skew_ms: Some(*rng.pick(&[-70_000, 70_000])).filter(|_| two_clusters && rng.chance(100)),
             long_sessions: two_clusters && rng.chance(150),
-            no_tree: two_clusters && rng.chance(550),
-            poll_offsets: two_clusters && rng.chance(150),
+            no_tree: two_clusters && rng.chance(300),
+            foreign: two_clusters && (seed / 2).is_multiple_of(3),
+            poll_offsets: two_clusters && rng.chance(350),
             frequent_sweeps: !two_clusters && rng.chance(200),
         };
         use TopicName::{Compacted, Expiring, Invoices, Orders, Stamped, Tiered};
@@ -93,7 +94,7 @@ impl Generator {
         let line = setup.to_string();
         let topics = generator.topics.iter().map(|name| name.as_str());
         let words: Vec<&str> =
-            line.split(' ').chain(topics).chain((!setup.no_tree).then_some("znodes")).collect();
+            line.split(' ').chain(topics).chain(setup.copies_tree().then_some("znodes")).collect();
         wanted.iter().all(|word| words.contains(&word.as_str()))
     }
 
@@ -451,7 +452,7 @@ impl Generator {
                 Action::LinkPromote { write_back: rng.chance(750), accept_data_loss },
             ),
             (
-                Always(4 * writes_back * u64::from(simulation.setup.no_tree)),
+                Always(4 * writes_back * u64::from(simulation.setup.foreign)),
                 Action::LinkDemote { accept_data_loss },
             ),
             (
@@ -461,7 +462,7 @@ impl Generator {
                 Action::LinkFailover { dry_run: rng.chance(100).then_some(true) },
             ),
             (
-                Always(is_promoted * (12 - 10 * writes_back * u64::from(simulation.setup.no_tree))),
+                Always(is_promoted * (12 - 10 * writes_back * u64::from(simulation.setup.foreign))),
                 Action::LinkFinalize { accept_data_loss },
             ),
         ]

@@ -103,8 +103,8 @@ impl Simulation {
             return Ok(self.judge_refusal(&error, must_succeed && !has_members(&error)));
         }
         // A link that polls offsets deletes none.
-        let deleted_ms = (!self.setup.poll_offsets).then_some(self.hosts.now_ms);
-        let is_copied = self.is_share_change_copied(controller_before)? && !self.setup.poll_offsets;
+        let deleted_ms = (!self.setup.polls_offsets()).then_some(self.hosts.now_ms);
+        let is_copied = self.is_share_change_copied(controller_before)? && !self.setup.polls_offsets();
         let mut model = self.model.borrow_mut();
         for ((name, index), offset) in listed {
             let Some(partition) = model.usable_partition(&name, index) else { continue };

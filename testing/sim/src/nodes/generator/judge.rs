@@ -204,9 +204,6 @@ impl Model {
                 findings.push((Check::DeletedDataReturns, format!("the deleted topic {name} exists")));
             }
             if current != Some(&incarnation) && (failover.is_none() || self.unlinked == Some(*name)) {
-                if self.left_out == Some(*name) && self.unlinked == Some(*name) && current.is_none() {
-                    self.judge_outdated_copy(incarnation, observed, &mut findings);
-                }
                 continue;
             }
             if let Some(failover) = failover.filter(|_| has_other_history) {
@@ -260,31 +257,6 @@ impl Model {
             let text = format!("offset {offset} of {name}-{index} has record {id} of an abandoned history");
             Some((Check::RecordsDiffer, text))
         })
-    }
-
-    /// A copied offset is not beyond a record in whose place the source has another one.
-    fn judge_outdated_copy(
-        &self,
-        incarnation: Incarnation,
-        observed: &ObservedTopic,
-        findings: &mut Vec<Finding>,
-    ) {
-        let Some(topic) = self.history.topics.get(&incarnation) else { return };
-        for (index, (partition, observed)) in topic.partitions.iter().zip(&observed.partitions).enumerate() {
-            let differing = observed.records.iter().find(|(offset, (id, visibility))| {
-                // The model also keeps the tombstones of earlier histories.
-                let at_source = partition.records.get(*offset).filter(|it| !self.writes[*it].is_tombstone);
-                *visibility == Visibility::Visible && at_source.is_some_and(|other| other != id)
-            });
-            let Some((first, _)) = differing else { continue };
-            for (group, found) in observed.committed.iter().filter(|(_, found)| *found > first) {
-                let text = format!(
-                    "{group:?} has offset {found} in {}-{index}, but has read another record at offset {first}",
-                    topic.name
-                );
-                findings.push((Check::GroupSkips, text));
-            }
-        }
     }
 
     fn judge_losses(
@@ -574,7 +546,6 @@ impl Model {
         let is_lossy = matches!(occasion, Occasion::Failover(_) | Occasion::Loss { .. });
         if !matches!(occasion, Occasion::Steady) {
             self.forget_losses();
-            self.left_out = None;
             self.config_values.clear();
             self.restore_point = None;
             self.share_group.confirmed.clear();

@@ -6,7 +6,6 @@ use super::judge::Occasion;
 use super::links::{Reply, TIMEOUT_MS};
 use super::model::{Check, Finding};
 use super::simulation::{CLUSTER_NAMES, Ended, Simulation};
-use super::steps::{Action, TopicName};
 use bytes::Bytes;
 use controller::link::{DifferenceKind, LinkState, LinkStatus, VerifyReport};
 use serde_json::json;
@@ -33,13 +32,6 @@ pub(super) fn waits_for_operator(status: &LinkStatus) -> bool {
     !status.held_topics.is_empty()
         || status.tree.as_ref().is_some_and(|it| it.stopped.is_some())
         || partitions.any(|it| it.stopped.is_some() || it.write_back_lost.is_some() || it.has_stray_write)
-}
-
-/// Whether the status says that a copy of `compacted` lacks keys of the source.
-fn reports_absent_keys(status: &LinkStatus) -> bool {
-    let mut warnings = status.warnings.iter();
-    warnings
-        .any(|it| it.contains("lack keys that the source has") && it.contains(TopicName::Compacted.as_str()))
 }
 
 /// The partitions whose copy starts later than the original, according to the status.
@@ -98,7 +90,7 @@ impl Simulation {
         }
         let must_catch_up = self.is_all_calm() && !self.link.is_paused && !self.link.is_throttled;
         let began_ms = self.hosts.now_ms;
-        let mut end_ms = began_ms + TIMEOUT_MS;
+        let (mut end_ms, mut has_released) = (began_ms + TIMEOUT_MS, false);
         let status = loop {
             if self.awaits_lost_request(cluster, began_ms) {
                 end_ms = self.hosts.now_ms + TIMEOUT_MS;
@@ -119,8 +111,11 @@ impl Simulation {
                 end_ms = self.hosts.now_ms + TIMEOUT_MS;
             }
             self.end_drains_for_link(errors)?;
-            if must_catch_up && !is_waiting && status.as_ref().is_some_and(reports_absent_keys) {
-                self.release_copy_without_keys(cluster)?;
+            if let Some(status) = status.as_ref().filter(|_| must_catch_up && !has_released)
+                && self.release_stopped_copies(cluster, status)?
+            {
+                has_released = true;
+                continue;
             }
             match status {
                 Some(status) if claims_no_lag(&status) && is_confirmed(&status) => break status,
@@ -150,19 +145,6 @@ impl Simulation {
             }
         }
         Ok(if incomplete.is_empty() { NO_LAG } else { "the copy lacks earlier records" }.to_owned())
-    }
-
-    /// Releases `compacted`, as the status advises, if the standby really lacks a value. A false warning must end by itself.
-    fn release_copy_without_keys(&mut self, standby: usize) -> Result<(), Ended> {
-        let mut client = self.client(standby, TIMEOUT_MS / 10);
-        let Ok(copy) = self.complete(client.observe(&[]))? else { return Ok(()) };
-        let mut client = self.client(self.active, TIMEOUT_MS / 10);
-        let Ok(original) = self.complete(client.observe(&[]))? else { return Ok(()) };
-        let lacks_value = self.model.borrow().lacks_latest_value(&original, &copy);
-        if lacks_value {
-            self.run_link_command(Action::LinkRelease { topic: TopicName::Compacted }.into())?;
-        }
-        Ok(())
     }
 
     /// The passive cluster has everything that was acknowledged before this time, except in the `incomplete` partitions.

@@ -8,7 +8,7 @@ use super::model::Check;
 use super::simulation::{CLUSTER_NAMES, Ended, KnownLink, Simulation};
 use super::steps::{Action, Group, Step, TopicName};
 use crate::nodes::network::address;
-use controller::link::{LinkRecord, LinkState, LinkStatus};
+use controller::link::{Doubt, LinkRecord, LinkState, LinkStatus};
 use ensemble::ZNODES_TOPIC;
 use kafka_wire::Response;
 use kafka_wire::messages::AlterPartitionReassignmentsRequest;
@@ -95,7 +95,8 @@ impl Simulation {
                 "topic_filter": except.map(topic_filter),
                 "local_groups": local_groups.filter(|it| *it).map(local_group),
                 "no_tree": self.setup.no_tree,
-                "poll_offsets": self.setup.poll_offsets,
+            "foreign": self.setup.foreign,
+                "poll_offsets": self.setup.polls_offsets(),
                 "failback": self.clusters[cluster].was_active,
             }),
             Action::LinkUpdate { delete_delay_ms, from, except, all_topics, local_groups } => json!({
@@ -130,8 +131,17 @@ impl Simulation {
 
     pub(super) fn run_link_command(&mut self, step: Step) -> Outcome {
         let Step { action, is_at_other_cluster, is_repeated } = step;
-        if !self.setup.two_clusters || (matches!(action, Action::LinkStart { .. }) && is_at_other_cluster) {
+        let is_start = matches!(action, Action::LinkStart { .. });
+        if !self.setup.two_clusters
+            || (is_start
+                && self.setup.foreign
+                && self.clusters[1 - self.active].was_active
+                && self.standby().is_none())
+        {
             return skipped();
+        }
+        if is_start && is_at_other_cluster {
+            return self.fail_back_at_wrong_cluster(action);
         }
         let is_for_active = match action {
             Action::LinkDemote { .. } | Action::LinkFinalize { .. } => true,
@@ -146,6 +156,9 @@ impl Simulation {
             if !is_repeated || self.has_effect(action, cluster) {
                 return Ok(outcome);
             }
+            if let Some(status) = self.link_status(cluster)?.flatten() {
+                self.release_stopped_copies(cluster, &status)?;
+            }
             let awaits_timeout = self.awaits_lost_request(cluster, began_ms)
                 || self.awaits_killed_member(cluster, began_ms, &outcome);
             match attempt {
@@ -158,6 +171,38 @@ impl Simulation {
                 _ => self.wait(500)?,
             }
         }
+    }
+
+    /// The operator types the fail-back on the cluster that has failed over, which must refuse it.
+    fn fail_back_at_wrong_cluster(&mut self, action: Action) -> Outcome {
+        let cluster = self.active;
+        if self.clusters[cluster].link != Some(LinkState::FailedOver) {
+            return skipped();
+        }
+        match self.send_link_request(cluster, &self.link_request(action, cluster))? {
+            Reply::Done(_) => Err(self
+                .fail(Check::StatusUntrue, "the cluster with the later failover has failed back".to_owned())),
+            _ => Ok("refused".to_owned()),
+        }
+    }
+
+    /// Copies the partitions again that have stopped at a gap, as the status advises.
+    pub(super) fn release_stopped_copies(
+        &mut self,
+        cluster: usize,
+        status: &LinkStatus,
+    ) -> Result<bool, Ended> {
+        let stopped = status.partitions.iter().filter(|it| it.doubt == Some(Doubt::MissedDeletions));
+        let names = BTreeSet::from_iter(stopped.map(|it| it.topic.as_str()));
+        for name in &names {
+            if let Some(topic) = TopicName::ALL.into_iter().find(|it| it.as_str() == *name) {
+                self.try_link_command(Action::LinkRelease { topic }, cluster)?;
+            } else {
+                self.clusters[cluster].may_report_losses = true;
+                self.send_link_request(cluster, &json!({"action": "release", "topic": name}))?;
+            }
+        }
+        Ok(!names.is_empty())
     }
 
     /// Whether a promoted cluster still waits for the timeout of a request that a fault has lost. Its write-back cannot repeat the
@@ -367,9 +412,6 @@ impl Simulation {
         }
         if record.state.is_mirror() && !was_mirror {
             self.note_own_topics(cluster);
-            let is_compared = cluster != self.active && record.is_failback && record.copies_coordinators;
-            let mut model = self.model.borrow_mut();
-            model.left_out = model.unlinked.filter(|_| is_compared);
         }
         if record.state.is_mirror() == was_mirror || (!was_mirror && cluster != self.active) {
             return Ok(());
@@ -398,12 +440,6 @@ impl Simulation {
         let KnownLink { is_of_one_history, offsets_copied_ms, .. } = self.link;
         let has_failed_over = record.state == LinkState::FailedOver;
         self.has_abandoned_transactions &= !has_failed_over;
-        // With polled offsets, a former source keeps its coordinators. In a topic that the fail-back has left out or that the new
-        // source lacks, the transactions from before its failure stay open until their timeout.
-        let abandoned = &self.clusters[self.active].abandoned_topics;
-        let may_keep_transactions = self.model.borrow().unlinked.is_some()
-            || self.link.own_topics.iter().any(|name| abandoned.contains(name));
-        self.has_abandoned_transactions |= was_active && self.setup.poll_offsets && may_keep_transactions;
         let report = record.failover.filter(|_| has_failed_over);
         let lowered_offsets = report.as_ref().map(|it| it.lowered_offsets.clone()).unwrap_or_default();
         let occasion = match (report, accepted_loss) {
@@ -426,8 +462,6 @@ impl Simulation {
             }
             (None, None) => Occasion::Switch,
         };
-        // Until a fail-back has caught up, the cluster can have its own offsets, which are valid in its own records.
-        self.model.borrow_mut().left_out.take_if(|_| !is_of_one_history);
         self.audit(occasion)?;
         self.model.borrow_mut().lower_local_offsets(self.active, &lowered_offsets);
         self.model.borrow_mut().forget_copies();

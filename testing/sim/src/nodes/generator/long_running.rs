@@ -475,7 +475,7 @@ impl Simulation {
         match action {
             LinkFollow {} if is_at_standby => drop(self.move_applications(Placement::Source)?),
             LinkPromote { .. } if is_at_standby => {
-                control.may_restart.set(self.setup.poll_offsets);
+                control.may_restart.set(self.setup.polls_offsets());
                 if *placement != Placement::Standby && self.move_applications(Placement::Standby)? == SKIPPED
                 {
                     self.stop_applications()?;

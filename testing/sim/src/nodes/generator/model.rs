@@ -317,8 +317,6 @@ pub(super) struct Model {
     pub(super) unlinked: Option<TopicName>,
     /// Since when the clusters have had their own records in that topic, if a switch has shown that.
     pub(super) unlinked_since_ms: Option<u64>,
-    /// The topic that a fail-back with copied offsets has left out, until the next switch or restore.
-    pub(super) left_out: Option<TopicName>,
     /// The topic outside the link that each cluster had when it last ordered the writes.
     pub(super) left_behind: [Option<Topic>; 2],
     /// The warnings of fail-backs, updates of `--topics`, promotions and demotions since the last switch. It is `None` if a response was lost.

@@ -198,7 +198,6 @@ impl Simulation {
         }
         self.model.borrow_mut().forget_copies();
         self.model.borrow_mut().may_repeat_schema_ids = true;
-        self.model.borrow_mut().left_out = None;
         self.model.borrow_mut().left_behind[cluster] = None;
         self.model.borrow_mut().local_groups[cluster].committed.clear();
         (self.link.is_of_one_history, self.link.offsets_copied_ms) = (false, 0);

@@ -44,7 +44,8 @@ async fn collect_facts(kafka: &Kafka, facts: &mut Facts) -> Result<(), client::E
     if facts.survey.as_ref().is_some_and(|survey| survey.readiness.lacks_broker) {
         return Ok(());
     }
-    let cluster = kafka.cluster().await?;
+    let mut cluster = kafka.cluster().await?;
+    kafka.find_new_replicas(&mut cluster).await;
     let mut metadata = cluster.health_facts(|_| 0);
     metadata.partitions.under_min_isr = facts.survey.as_ref().map_or(0, |survey| survey.under_min_isr);
     facts.metadata = Some(metadata);

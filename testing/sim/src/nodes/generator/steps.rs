@@ -42,7 +42,20 @@ pub(super) struct Setup {
     pub(super) long_sessions: bool,
     /// Options of every link.
     pub(super) no_tree: bool,
+    /// The links treat their sources as Apache Kafka: they copy no znodes and write back, and there is no fail-back.
+    pub(super) foreign: bool,
+    /// It applies only to a foreign source.
     pub(super) poll_offsets: bool,
+}
+
+impl Setup {
+    pub(super) fn polls_offsets(&self) -> bool {
+        self.foreign && self.poll_offsets
+    }
+
+    pub(super) fn copies_tree(&self) -> bool {
+        !self.no_tree && !self.foreign
+    }
 }
 
 /// The name of a topic, which also determines its configuration.

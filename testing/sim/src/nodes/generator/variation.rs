@@ -98,7 +98,7 @@ fn toggle_features(setup: &mut Setup, rng: &mut SeededRandom) {
     for feature in [&mut setup.fsync, &mut setup.small_segments, &mut setup.two_log_dirs] {
         *feature ^= rng.chance(TOGGLE_CHANCE);
     }
-    for feature in [&mut setup.poll_offsets, &mut setup.no_tree] {
+    for feature in [&mut setup.poll_offsets, &mut setup.no_tree, &mut setup.foreign] {
         *feature ^= setup.two_clusters && rng.chance(TOGGLE_CHANCE);
     }
 }

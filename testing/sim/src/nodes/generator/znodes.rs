@@ -44,7 +44,7 @@ pub(super) fn creation(path: &str, data: Option<Bytes>, mode: CreateMode) -> Op 
 impl Simulation {
     /// Whether the znodes move with the writes.
     pub(super) fn has_znodes(&self) -> bool {
-        !self.setup.no_tree
+        self.setup.copies_tree()
     }
 
     /// Whether the passive cluster must refuse znode writes.

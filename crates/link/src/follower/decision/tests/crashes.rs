@@ -3,6 +3,7 @@
 //! A decision is executed after the source may have changed. The model assumes that the follower notices an election or a restore
 //! before its next fetch, by the leader epoch in the request or by the lost connection.
 use super::{Action, Model, Record, Release, examine};
+use crate::follower::{Baseline, CopyEvent, CopyState};
 use stateright::{Checker as _, Model as _, Property};
 use std::collections::BTreeSet;
 
@@ -30,6 +31,7 @@ struct World {
     /// The records of [`LOCAL`] that the copy had at the start.
     local: Vec<(usize, Record)>,
     phase: Phase,
+    state: CopyState,
     release: Release,
 }
 
@@ -68,12 +70,12 @@ impl World {
                 self.set_aside(save);
                 return Phase::Compared;
             }
-            Action::Stop { .. } => {}
+            Action::Stop { .. } | Action::StopAtGap => {}
             Action::SetAside { from } => {
                 self.set_aside(from..i64::MAX);
                 self.copy.truncate(from as usize);
             }
-            Action::AwaitDeletion => self.copy.start = self.copy.records.len(),
+            Action::AwaitDeletion | Action::Delete => self.copy.start = self.copy.records.len(),
             Action::Restart => {
                 self.set_aside(0..i64::MAX);
                 self.copy = Model { start: source_start, records: vec![(0, '-'); source_start] };
@@ -97,6 +99,7 @@ impl stateright::Model for Follower {
             aside: BTreeSet::new(),
             local: (1..).zip(tail.iter().copied()).collect(),
             phase: Phase::NotCompared,
+            state: CopyState::default(),
             release,
         };
         vec![
@@ -134,13 +137,24 @@ impl stateright::Model for Follower {
             (Move::Continue, Phase::NotCompared) => {
                 let mut evidence = examine(&world.copy, &world.source, self.has_epochs);
                 evidence.differing_writer.take_if(|_| !self.compares_last_batch);
-                world.phase = Phase::Decided(evidence.decide(world.release), world.source.start);
+                let (evidence, release) = (&evidence, world.release);
+                let action;
+                let now = Baseline { time_ms: 0, leader_epoch: 0, expired_end: 0 };
+                let event = CopyEvent::Compared {
+                    evidence,
+                    prefix: evidence,
+                    release,
+                    now,
+                    stored_complete_ms: None,
+                };
+                (world.state, action) = world.state.next(event);
+                world.phase = Phase::Decided(action, world.source.start);
             }
             (Move::Continue, Phase::Decided(action, start)) => world.phase = world.execute(action, start),
             (Move::Continue, Phase::Compared) if end < world.source.start => world.phase = Phase::NotCompared,
             (Move::Continue, Phase::Compared) => world.copy.records.push(*world.source.records.get(end)?),
             (Move::FollowStart, _) => world.copy.start = world.copy.start.max(world.source.start.min(end)),
-            (Move::Crash, _) => world.phase = Phase::NotCompared,
+            (Move::Crash, _) => (world.phase, world.state) = (Phase::NotCompared, CopyState::default()),
             (Move::OperatorReleases, _) => {
                 (world.release, world.phase) = (Release::Operator, Phase::NotCompared)
             }

@@ -1,5 +1,5 @@
 //! The reports about a cluster link. Their JSON is the output of `zoolog link ... -o json`.
-use super::{EqualPrefix, LinkRecord, MissingTopics};
+use super::{LinkRecord, MissingTopics};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -116,6 +116,9 @@ pub struct PartitionStatus {
     pub has_open_transaction: bool,
     /// Why the partition is not copied.
     pub stopped: Option<String>,
+    /// Set if it has stopped because the copy may differ from the source. The remedy is a release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<Doubt>,
     /// Whether another client has written to the source since the promotion.
     pub has_stray_write: bool,
     /// Why records can no longer be written back.
@@ -124,9 +127,6 @@ pub struct PartitionStatus {
     pub set_aside: Option<String>,
     /// Whether the topic is released, and the ISR no longer has records that the source lacks.
     pub is_release_done: bool,
-    /// While the topic is released, the records that the leader has found equal although the leader epochs diverge.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub equal_prefix: Option<EqualPrefix>,
 }
 
 impl PartitionStatus {
@@ -134,6 +134,18 @@ impl PartitionStatus {
     pub fn is_lag_measured(&self) -> bool {
         self.source_end_offset.is_some() && !self.is_lag_estimated
     }
+}
+
+/// Why a partition's copy cannot continue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Doubt {
+    /// The source has truncated or replaced records that the copy has.
+    Diverged,
+    /// The source has deleted the next records.
+    Overtaken,
+    /// The source may have compacted tombstones or transaction markers that the copy needs.
+    MissedDeletions,
 }
 
 /// The copy of the source's znodes.
@@ -234,6 +246,25 @@ pub struct Finding {
     pub severity: Severity,
     /// What was found, and what to do.
     pub message: String,
+    /// The records that a fail-back would set aside.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<OffsetRange>,
+}
+
+impl Finding {
+    pub fn new(severity: Severity, message: impl Into<String>) -> Finding {
+        Finding { severity, message: message.into(), set_aside: Vec::new() }
+    }
+}
+
+/// Consecutive offsets of a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OffsetRange {
+    pub topic: String,
+    pub partition: i32,
+    pub start_offset: i64,
+    /// The offset after the last one.
+    pub end_offset: i64,
 }
 
 /// The consequence of a [`Finding`].

@@ -1,31 +1,25 @@
-//! Finds the offset below which both clusters have the same records, in topics that no link copies at the moment.
+//! Finds the records that only this cluster has, before a fail-back sets them aside. It is a client of both clusters.
 //!
-//! Invariant: without evidence, the result is the local log start offset, or 0 if that cannot be read, and is marked as unknown.
-//! Tested in `compat/links/test_standby_groups.py`.
+//! Invariant: without evidence that the source has a record, that record counts as diverging.
+//! Tested in `compat/links/test_fail_back.py`.
+
 use super::side::{Query, Side};
 use crate::follower::{Target, may_be_written_back};
 use client::Error;
-use client::kafka::Kafka;
 use client::kafka::list_offsets::{EARLIEST, LATEST};
+use client::kafka::{Isolation, Kafka, Reader, Span};
+use controller::link::OffsetRange;
 use controller::view::TopicView;
-use log::{BatchHeader, may_be_same_batch};
+use log::{BatchHeader, MarkerOutcome, may_be_same_batch};
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// The most leader epochs that are compared in a partition.
 const EPOCH_ROUNDS_MAX: usize = 16;
 
-/// The result for each partition, by topic.
-pub(crate) type Ends = BTreeMap<String, Vec<CommonEnd>>;
-
-/// The result for one partition.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct CommonEnd {
-    /// The local log has no record below this offset that differs from the source's.
-    pub(crate) offset: i64,
-    /// False if `offset` is only a lower bound, because a log is unreadable or no common record was found.
-    pub(crate) is_known: bool,
-}
+/// For each topic and partition, the local offsets that are not known to have the source's records.
+type Ends = BTreeMap<(Arc<str>, i32), Range<i64>>;
 
 /// A partition whose result is not known yet.
 struct Search {
@@ -44,30 +38,27 @@ impl Search {
     }
 }
 
-/// The end of the common prefix of each partition of these local topics.
-pub(crate) async fn common_ends(local: &Kafka, source: &Kafka, topics: &[&TopicView]) -> Result<Ends, Error> {
-    let (mut ends, mut targets) = (Ends::new(), Vec::new());
-    if topics.is_empty() {
-        return Ok(ends);
-    }
+/// The diverging offsets in the partitions of these local topics that both clusters have.
+pub(crate) async fn diverging_offsets(
+    kafka: &Kafka,
+    source: &Kafka,
+    topics: &[&TopicView],
+) -> Result<Vec<OffsetRange>, Error> {
+    let (mut local, mut source) = (Side::open(kafka).await?, Side::open(source).await?);
+    let (mut ends, mut targets, mut searches) = (Ends::new(), Vec::new(), Vec::new());
     for topic in topics {
-        ends.insert(topic.name.to_string(), vec![CommonEnd::default(); topic.partitions.len()]);
+        let count = topic.partitions.len().min(source.cluster.topic(&topic.name)?.partitions.len());
         let is_compacted = topic.config.cleanup_policy.compact;
-        for index in (0..).take(topic.partitions.len()) {
-            targets.push(Target { topic: topic.name.clone(), index, leader_epoch: -1, is_compacted });
-        }
+        let target = |index| Target { topic: topic.name.clone(), index, leader_epoch: -1, is_compacted };
+        targets.extend((0..).take(count).map(target));
     }
-    let (mut local, mut source) = (Side::open(local).await?, Side::open(source).await?);
     let (ours, theirs) =
-        (read_offsets(&mut local, &targets).await, read_offsets(&mut source, &targets).await);
-    let mut searches = Vec::new();
+        (read_offsets(&mut local, &targets).await?, read_offsets(&mut source, &targets).await?);
     for ((target, ours), theirs) in targets.into_iter().zip(ours).zip(theirs) {
-        let Some(ours) = ours else { continue };
-        if let Some(end) = entry(&mut ends, &target) {
-            let is_known = ours.is_empty() || theirs.as_ref().is_some_and(|it| it.end <= ours.start);
-            *end = CommonEnd { offset: ours.start, is_known };
-        }
-        let shared = theirs.map_or(0..0, |it| it.start.max(ours.start)..it.end.min(ours.end));
+        // `starts` checks the records below the source's log start offset.
+        let start = theirs.start.max(ours.start);
+        ends.insert((target.topic.clone(), target.index), start..ours.end);
+        let shared = start..theirs.end.min(ours.end);
         if !shared.is_empty() {
             searches.push(Search { target, shared, epoch: -1, differs: false });
         }
@@ -76,13 +67,37 @@ pub(crate) async fn common_ends(local: &Kafka, source: &Kafka, topics: &[&TopicV
     for _ in 0..EPOCH_ROUNDS_MAX {
         searches = compare_epochs(&mut local, &mut source, searches, &mut ends).await;
     }
-    Ok(ends)
+    let mut diverging = Vec::new();
+    for ((topic, partition), offsets) in ends.into_iter().filter(|(_, offsets)| !offsets.is_empty()) {
+        if !has_only_aborts(kafka, &topic, partition, &offsets).await? {
+            let Range { start: start_offset, end: end_offset } = offsets;
+            diverging.push(OffsetRange { topic: topic.to_string(), partition, start_offset, end_offset });
+        }
+    }
+    Ok(diverging)
 }
 
-/// Each partition's log start offset and high watermark, if they can be read.
-async fn read_offsets(side: &mut Side, targets: &[Target]) -> Vec<Option<Range<i64>>> {
+/// A former source aborts the transactions that have continued in the other cluster.
+async fn has_only_aborts(
+    kafka: &Kafka,
+    topic: &str,
+    partition: i32,
+    offsets: &Range<i64>,
+) -> Result<bool, Error> {
+    let spans = BTreeMap::from([(partition, Span { from: offsets.start, until: Some(offsets.end) })]);
+    let mut reader = Reader::new(kafka, topic, spans, Isolation::Uncommitted);
+    while let Some(fetched) = reader.next().await? {
+        if fetched.batches.iter().any(|batch| MarkerOutcome::of(batch).is_none_or(|marker| marker.commits)) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Each partition's log start offset and high watermark.
+async fn read_offsets(side: &mut Side, targets: &[Target]) -> Result<Vec<Range<i64>>, Error> {
     let (starts, ends) = (side.offsets(targets, EARLIEST).await, side.offsets(targets, LATEST).await);
-    starts.into_iter().zip(ends).map(|(start, end)| Some(start.ok()?..end.ok()?)).collect()
+    starts.into_iter().zip(ends).map(|(start, end)| Ok(start?..end?)).collect()
 }
 
 /// Leader epochs alone would not do, because records that were written back have other ones. Returns the remaining searches.
@@ -139,12 +154,7 @@ async fn compare_epochs(
 }
 
 fn raise(ends: &mut Ends, target: &Target, offset: i64) {
-    if let Some(end) = entry(ends, target) {
-        end.offset = offset.max(end.offset);
-        end.is_known = true;
+    if let Some(offsets) = ends.get_mut(&(target.topic.clone(), target.index)) {
+        offsets.start = offset.max(offsets.start);
     }
-}
-
-fn entry<'a>(ends: &'a mut Ends, target: &Target) -> Option<&'a mut CommonEnd> {
-    ends.get_mut(&*target.topic)?.get_mut(usize::try_from(target.index).ok()?)
 }

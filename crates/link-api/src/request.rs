@@ -1,10 +1,8 @@
 //! The requests about a cluster link. They are JSON in a tagged field of AlterPartitionReassignments, or of
 //! ListPartitionReassignments for [`LinkRequest::Status`].
-use super::{LinkView, NodeStatus, VerifyOptions};
-use crate::admin::AdminError;
-use bytes::Bytes;
+use super::VerifyOptions;
+
 use serde::{Deserialize, Serialize};
-use std::pin::Pin;
 
 /// A request. Only the controller's node accepts those that change the link. The response is a `LinkStatus`, or `null` if there
 /// is no link, unless the variant names another.
@@ -31,7 +29,12 @@ pub enum LinkRequest {
         bytes_per_second: Option<u64>,
     },
     /// Lets a held topic or its stopped partitions follow the source, although that removes records.
-    Release { topic: String },
+    Release {
+        topic: String,
+        /// Sets all partitions aside and copies them again.
+        #[serde(default)]
+        recopy: bool,
+    },
     /// Starts to forward writes.
     Forward,
     /// Stops forwarding writes.
@@ -88,9 +91,11 @@ pub struct StartOptions {
     pub local_groups: Option<String>,
     /// Copies no znodes from a Zoolog source.
     pub no_tree: bool,
-    /// Allows local data that diverges from the source to be set aside.
+    /// Treats a Zoolog source as a foreign one. Tests use this in place of Apache Kafka.
+    pub foreign: bool,
+    /// Allows local data that the source has superseded to be set aside.
     pub failback: bool,
-    /// Starts a fail-back although it deletes records that the source lacks.
+    /// Starts a fail-back although it removes data that the source has not superseded.
     pub accept_data_loss: bool,
     /// Set by the front end, never by the client.
     #[serde(skip)]
@@ -145,9 +150,9 @@ impl Default for PromoteOptions {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NodeRequest {
-    /// The response is a [`NodeStatus`].
+    /// The response is a `NodeStatus`.
     Status,
-    /// Waits for [`LinkComponent::confirm`]. The response is `null`.
+    /// Waits for `LinkComponent::confirm`. The response is `null`.
     Confirm,
     /// Resolves transactions and group offsets. The response is the sum of the node's leader epochs and a `FailoverReport`.
     FailOver {
@@ -174,28 +179,4 @@ pub enum NodeRequest {
     WrittenBack,
     /// A request about group offsets.
     Groups(super::GroupsRequest),
-}
-
-/// The host and port under which the link's client of its own cluster reaches a node.
-pub fn node_address(node: i32) -> (String, u16) {
-    (format!("node-{node}"), 0)
-}
-
-/// A boxed future, which keeps the traits object-safe.
-pub type LinkFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
-/// The link's runtime on one node, for the Kafka front end and the metrics.
-pub trait LinkService: Send + Sync {
-    /// Executes an authorized request and returns the JSON of the response.
-    fn handle(&self, request: LinkRequest) -> LinkFuture<'_, Result<Bytes, AdminError>>;
-    /// This node's part of the status. It performs no I/O.
-    fn node_status(&self) -> NodeStatus;
-}
-
-/// The Kafka front end's part of a link. The crate `link` cannot depend on the front end.
-pub trait LinkComponent: Send + Sync {
-    /// Completes when the component acts on this state and nothing that the state forbids is still in flight.
-    fn confirm<'a>(&'a self, link: &'a LinkView) -> LinkFuture<'a, ()>;
-    /// Adds what the component knows. It performs no I/O.
-    fn report(&self, status: &mut NodeStatus);
 }

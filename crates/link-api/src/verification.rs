@@ -54,6 +54,9 @@ pub struct VerifyReport {
     pub tolerated: Vec<Difference>,
     /// What the link does not keep equal in its current state, or the source does not reveal.
     pub not_compared: Vec<String>,
+    /// The commands that make a standby equal to its source again.
+    #[serde(default)]
+    pub remedies: Vec<String>,
 }
 
 /// Something in which the two clusters differ.

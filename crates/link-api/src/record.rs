@@ -93,12 +93,25 @@ impl LinkState {
     }
 }
 
+/// What the source is, which decides how clients return to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LinkKind {
+    /// The coordinators' topics are always copied. The way back is a fail-back.
+    Zoolog,
+    /// Group offsets are copied or polled. The way back is the write-back and a demotion.
+    Foreign,
+}
+
 /// `/cluster/link`, version 1.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkRecord {
     /// 1.
     pub version: i32,
     pub state: LinkState,
+    /// See [`LinkRecord::kind`]. It is stored because a failover must know it without the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<LinkKind>,
     /// When the state was entered, in milliseconds since the Unix epoch.
     pub state_since_ms: i64,
     /// When the link was created, in milliseconds since the Unix epoch.
@@ -122,10 +135,6 @@ pub struct LinkRecord {
     /// Topics that the link still has to create or to extend. The status has the controller's current list.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub missing_topics: MissingTopics,
-    /// For the topics of both clusters that a fail-back has left out: the offset below which each partition has the same records in
-    /// both. The source's group offsets are valid here only up to it.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub common_ends: BTreeMap<String, Vec<i64>>,
     /// The source's cluster ID. A cluster with another ID at the same address is not the source.
     pub source_cluster_id: String,
     /// The path, on every node, of the client properties for the source.
@@ -171,6 +180,13 @@ pub struct LinkRecord {
 }
 
 impl LinkRecord {
+    /// A link of the previous release has no stored kind. Unless it copies znodes or is a fail-back, it treats its source as foreign.
+    pub fn kind(&self) -> LinkKind {
+        let implied =
+            if self.follows_tree || self.is_failback { LinkKind::Zoolog } else { LinkKind::Foreign };
+        self.kind.unwrap_or(implied)
+    }
+
     /// The bootstrap servers and the other known brokers, separated by commas.
     pub fn servers(&self) -> String {
         let others =
@@ -232,6 +248,9 @@ pub struct MissingTopic {
     pub source_partitions: usize,
     /// Why the last attempt to create them has failed; `None` until one has.
     pub error: Option<String>,
+    /// Whether that was because of the topic's name, so that no later attempt succeeds by itself.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_name_rejected: bool,
 }
 
 /// The missing topics by name.
@@ -247,11 +266,6 @@ pub enum SourceFence {
     MessageSize,
 }
 
-/// The stored reason for a hold after which the source's topic of that name has other records.
-pub const HOLD_RECREATED: &str = "the source has recreated the topic";
-/// The stored reason for the hold of a topic that was never a copy.
-pub const HOLD_CONFLICT: &str = "this cluster has a different topic with the same name";
-
 /// `/cluster/link/topics/T`: a topic that is copied from the source.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -261,7 +275,7 @@ pub struct LinkedTopic {
     /// Its ID in this cluster while records are written back, by which a recreated topic is recognized.
     pub local_id: Option<String>,
     /// Why the topic is kept unchanged until an operator releases it.
-    pub hold: Option<String>,
+    pub hold: Option<super::Hold>,
     /// When the hold began, in milliseconds since the Unix epoch, if that is known.
     pub held_ms: Option<i64>,
     /// The last check before the hold.
@@ -274,9 +288,10 @@ pub struct LinkedTopic {
     pub is_released: bool,
     /// Whether it was a fail-back that released the topic. No operator has then approved the source's deletions.
     pub is_failback: bool,
-    /// Whether groups may still have offsets from before a fail-back that the source lacks. It is set only if offsets are polled.
+    /// Whether the release also sets aside the partitions that seem to match the source, and copies them again. It is stored
+    /// because a leader may apply it after the command has returned.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub has_stale_offsets: bool,
+    pub is_recopied: bool,
     /// Whether either cluster may have compacted the topic, although this cluster's `cleanup.policy` does not show that.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub was_compacted: bool,
@@ -288,9 +303,6 @@ pub struct LinkedTopic {
     /// applies the approved deletions. Empty if a fail-back, a demotion or Zoolog 0.3.0 released the topic.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub released_logs: Vec<ReleasedLog>,
-    /// By partition, what the last release has kept although the leader epochs diverge.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub equal_prefixes: BTreeMap<i32, EqualPrefix>,
     /// The end offset of each partition at the last promotion or demotion.
     pub cut: Vec<i64>,
 }
@@ -316,39 +328,6 @@ impl LinkedTopic {
 
     fn released_log(&self, partition: i32) -> Option<&ReleasedLog> {
         self.released_logs.get(usize::try_from(partition).ok()?)
-    }
-}
-
-/// The beginning of a copy whose records equal the source's, although they have other leader epochs there, as after a write-back.
-/// It is stored as an array, because a topic can have thousands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "(i64, i32, i32)", into = "(i64, i32, i32)")]
-pub struct EqualPrefix {
-    /// The offset after its last batch.
-    pub end_offset: i64,
-    /// The leader epoch of that batch in the copy.
-    pub local_epoch: i32,
-    /// The leader epoch of that batch at the source.
-    pub source_epoch: i32,
-}
-
-impl EqualPrefix {
-    /// Whether this is an epoch under which the source can have records that have a higher one in the copy. That includes the
-    /// records after the prefix, because the epochs in a log never decrease.
-    pub fn raises(&self, epoch: i32) -> bool {
-        self.source_epoch < self.local_epoch && (0..self.local_epoch).contains(&epoch)
-    }
-}
-
-impl From<(i64, i32, i32)> for EqualPrefix {
-    fn from((end_offset, local_epoch, source_epoch): (i64, i32, i32)) -> EqualPrefix {
-        EqualPrefix { end_offset, local_epoch, source_epoch }
-    }
-}
-
-impl From<EqualPrefix> for (i64, i32, i32) {
-    fn from(prefix: EqualPrefix) -> (i64, i32, i32) {
-        (prefix.end_offset, prefix.local_epoch, prefix.source_epoch)
     }
 }
 
@@ -395,15 +374,6 @@ mod tests {
         {
             assert_eq!(released.is_release_outdated(partition, leader_epoch, end_offset), is_outdated);
         }
-    }
-
-    #[test]
-    fn an_equal_prefix_raises_epochs_only_if_the_copy_has_the_higher_one() {
-        let entry = topic(r#"{"equal_prefixes":{"0":[10,2,7],"3":[10,7,2]}}"#);
-        assert_eq!(topic(&serde_json::to_string(&entry).unwrap()), entry);
-        let raised =
-            |partition: i32| [-1, 1, 2, 7].map(|epoch| entry.equal_prefixes[&partition].raises(epoch));
-        assert_eq!((raised(0), raised(3)), ([false; 4], [false, true, true, false]));
     }
 
     #[test]
