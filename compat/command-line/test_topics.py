@@ -135,6 +135,7 @@ def test_a_group_is_shown_moved_and_deleted(zoolog, servers, name, kind, request
         "auto.offset.reset": "earliest", "enable.auto.commit": False})
     consumer.subscribe([name])
     assert wait_until(lambda: consumer.poll(0.2), 60, "a record").error() is None
+    assert zoolog.json("group", "show", name)["lag"] is None, "the group has not committed yet"
     consumer.commit(offsets=[TopicPartition(name, 0, 2)], asynchronous=False)
     group = zoolog.json("group", "show", name)
     (member,), (partition,) = group["members"], group["partitions"]

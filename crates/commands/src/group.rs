@@ -267,7 +267,7 @@ async fn details(kafka: &Kafka, name: &str) -> Result<Value, Failure> {
         "type": group.kind,
         "state": group.state,
         "assignor": group.assignor,
-        "lag": partitions.iter().filter_map(|row| row["lag"].as_i64()).sum::<i64>(),
+        "lag": partitions.iter().filter_map(|row| row["lag"].as_i64()).reduce(i64::saturating_add),
         "partitions": partitions,
         "members": members.collect::<Value>(),
     }))
