@@ -84,6 +84,7 @@ def test_config_check_agrees_with_a_start(new_node, tmp_path):
         ([f"dataDir={tmp_path}/empty"], "no metadata"),
         ([f"log.dirs={node.settings['log.dirs']},{tmp_path}/other", "node.id=0"], "belongs to node 7"),
         ([f"clientPort={port}", f"listeners=PLAINTEXT://127.0.0.1:{port}"], "both use port"),
+        (["sql.listener=5432"], "expected host:port"),
         (["listeners=SSL://127.0.0.1:0", "inter.broker.listener.name=SSL"], "ssl.keystore.location"),
     ]:
         arguments = [*node.arguments(), *(f"--override={it}" for it in settings)]

@@ -32,6 +32,7 @@ pub(crate) fn run(
         errors.extend(config.check_empty_start(&SystemDisk).err());
         let settings = wiring::settings(config);
         errors.extend(port_conflicts(&settings));
+        errors.extend(crate::sql::Listener::of(&settings).err());
         let more = texts(&node::check_authentication(&SystemDisk, &settings));
         // Connections between nodes load the same stores again.
         errors
