@@ -48,7 +48,7 @@ pub(crate) struct Arguments {
     /// The kind of run, such as full-stop or slow-disks; by default derived from the seed
     #[arg(long, requires = "nodes", value_name = "NAME")]
     scenario: Option<String>,
-    /// Flip this bit instead of random ones; each further fault flips the next one, and then none
+    /// Flip only this bit instead of random ones; a further one flips when the node has left the voters
     #[arg(long, requires = "nodes", value_name = "FILE:BYTE:BIT")]
     flip: Vec<String>,
     /// Run whole nodes with the features and the steps that each seed draws

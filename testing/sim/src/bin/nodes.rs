@@ -47,7 +47,7 @@ struct Arguments {
     /// The kind of run; by default derived from the seed
     #[arg(long)]
     scenario: Option<Scenario>,
-    /// Flip this bit instead of random ones; each further fault flips the next one, and then none
+    /// Flip only this bit instead of random ones; a further one flips when the node has left the voters
     #[arg(long, value_name = "FILE:BYTE:BIT", conflicts_with_all = ["generate", "replay", "tour"])]
     flip: Vec<SelectedBit>,
     /// Plant this bug, and demand that it is caught

@@ -80,12 +80,14 @@ impl Simulation {
     pub(super) fn flip_bits(&mut self, node: usize) {
         self.degrade(node);
         self.damaged_node = Some(node);
+        let is_selected_bit_due = !self.machines[node].has_flipped_bits || self.has_left_voters(node);
         let machine = &mut self.machines[node];
         (machine.has_flipped_bits, machine.has_unread_flips) = (true, true);
         let cluster_id = cluster_id_line(&machine.medium.lock());
         let count = if self.selected_bits.is_some() { 1 } else { self.rng.between(1, FLIPS_MAX) };
         for _ in 0..count {
             let flip = match &mut self.selected_bits {
+                Some(_) if !is_selected_bit_due => None,
                 Some(selected) => selected.next().and_then(|bit| bit.flip(&mut machine.medium.lock())),
                 None => bit_flips::flip_any(&mut machine.medium.lock(), &mut self.rng),
             };
@@ -98,6 +100,20 @@ impl Simulation {
         }
         self.tally.expects_corruption = true;
         self.agents.iter_mut().for_each(super::Agent::rewind);
+    }
+
+    /// Crashes a node that a selected bit has cost its vote, and flips the next one. A random fault rarely hits that moment.
+    pub(super) fn flip_selected_bit_after_removal(&mut self) {
+        if self.selected_bits.as_ref().is_some_and(|bits| bits.len() > 0)
+            && let Some(node) = self.damaged_node.filter(|node| self.has_left_voters(*node))
+        {
+            self.end(node, false);
+            self.flip_bits(node);
+        }
+    }
+
+    fn has_left_voters(&self, node: usize) -> bool {
+        !self.ledger.voters().contains_key(&(node as i32))
     }
 
     /// Whether a node's present process is in the ISR of all its partitions, with no corrupt segment.

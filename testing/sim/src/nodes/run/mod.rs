@@ -65,7 +65,7 @@ pub struct Options {
     pub brokers: Option<bool>,
     /// Whether the topic is tiered; by default derived from the scenario or the seed.
     pub tiered: Option<bool>,
-    /// If not empty, each bit flip fault flips the next of these instead of random bits.
+    /// If not empty, only these bits flip: the first at a fault, and the others when its node has left the voters.
     pub flips: Vec<SelectedBit>,
     /// The injected bug.
     pub mutant: Option<Mutant>,

@@ -43,6 +43,7 @@ pub(super) fn cluster_id_line(medium: &Medium) -> Option<String> {
 impl Simulation {
     /// Injects the pending disk fault if the other nodes can tolerate it, and monitors the recovery from the previous one.
     pub(super) fn step_disk_faults(&mut self) {
+        self.flip_selected_bit_after_removal();
         if !self.now_ms.is_multiple_of(CHECK_MS) {
             return;
         }
