@@ -85,14 +85,6 @@ impl Failover {
         self.report.warnings.iter().any(|warning| warning.contains(name.as_str()))
     }
 
-    /// Whether the operator is told that this partition, as `topic-index`, may keep keys whose tombstones its copy has missed.
-    fn may_keep_deleted_keys(&self, partition: &str) -> bool {
-        let warnings = self.report.warnings.iter();
-        let mut lists =
-            warnings.filter_map(|it| it.split_once("may keep keys that the source has deleted: "));
-        lists.any(|(_, list)| list.split(", ").any(|it| it == partition))
-    }
-
     /// Whether the operator is told that the standby's topic is not a copy, and so lacks the records of the source's topic.
     pub(super) fn names_own_topic(&self, name: TopicName) -> bool {
         let warnings = self.report.warnings.iter();
@@ -239,12 +231,6 @@ impl Model {
         }
         if !has_other_history {
             self.judge_transactions(observation, occasion, now_ms, &mut findings);
-        }
-        if let Some(failover) = failover {
-            findings.retain(|(check, text)| {
-                let partition = text.split_once(" has key ").filter(|_| *check == Check::DeletedDataReturns);
-                partition.is_none_or(|(partition, _)| !failover.may_keep_deleted_keys(partition))
-            });
         }
         findings
     }
@@ -561,15 +547,10 @@ impl Model {
             let topics = self.history.topics.values();
             let skips: Vec<_> = topics.flat_map(|it| self.reported_share_skips(it, failover)).collect();
             self.share_group.accepted.extend(skips);
-            for topic in self.history.topics.values_mut() {
-                let name = topic.name;
-                for (index, partition) in topic.partitions.iter_mut().enumerate() {
-                    // In another history, the offsets of the known tombstones can have had other records.
-                    if !failover.is_of_one_history
-                        || failover.may_keep_deleted_keys(&format!("{name}-{index}"))
-                    {
-                        partition.records.retain(|_, id| !self.writes[id].is_tombstone);
-                    }
+            // In another history, the offsets of the known tombstones can have had other records.
+            if !failover.is_of_one_history {
+                for partition in self.history.topics.values_mut().flat_map(|it| &mut it.partitions) {
+                    partition.records.retain(|_, id| !self.writes[id].is_tombstone);
                 }
             }
         }

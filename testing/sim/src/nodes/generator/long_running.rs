@@ -6,7 +6,6 @@
 use super::client::{Client, Failure, Target};
 use super::execute::{Outcome, SKIPPED, done, skipped};
 use super::link_status::waits_for_operator;
-use super::links::Reply;
 use super::model::{Check, Incarnation, Position};
 use super::producers::Producer;
 use super::simulation::{Ended, Simulation};
@@ -17,7 +16,6 @@ use controller::link::LinkState;
 use futures_util::future::LocalBoxFuture;
 use kafka_wire::Response;
 use kafka_wire::messages::ConsumerGroupHeartbeatRequest;
-use serde_json::json;
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::rc::Rc;
@@ -343,24 +341,7 @@ impl Simulation {
         if self.hosts.now_ms > began_ms + FAULTS_MS && !self.is_all_calm() {
             self.heal_all()?;
         }
-        if self.hosts.now_ms > began_ms + FAULTS_MS {
-            self.end_throttle_for_consumers()?;
-        }
         self.wait(interval_ms)
-    }
-
-    /// The operator removes the link's throttle if the status says that consumers wait for it.
-    fn end_throttle_for_consumers(&mut self) -> Result<(), Ended> {
-        let standby = 1 - self.active;
-        if self.link.is_throttled && self.standby() == Some(LinkState::Forwarding) {
-            let warnings = self.link_status(standby)?.flatten().map(|it| it.warnings).unwrap_or_default();
-            if warnings.iter().any(|it| it.contains("`zoolog link throttle none`")) {
-                let request = json!({"action": "throttle", "bytes_per_second": null});
-                self.link.is_throttled =
-                    !matches!(self.send_link_request(standby, &request)?, Reply::Done(_));
-            }
-        }
-        Ok(())
     }
 
     /// Waits until each has begun and completed a round.
