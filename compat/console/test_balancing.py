@@ -59,7 +59,7 @@ def test_a_drain_shows_its_moves_and_stuck_replicas_without_an_alarm(visit: Call
 def test_a_run_says_that_full_disks_take_no_replicas(visit: Callable[[Node, str], Page], nodes: Cluster) -> None:
     zoolog = Zoolog(ZOOLOG_KAFKA=nodes.kafka)
     usage = shutil.disk_usage(nodes.folder)
-    if usage.used < usage.total * 0.11:
+    if usage.free > usage.total * 0.89:
         pytest.skip("the host's disk is below the lowest threshold")
     zoolog("config", "set", f"{THRESHOLD}=20")
     wait_until(lambda: len(zoolog.json("balance", "--dry-run")["warnings"]) == 3, 60, "the disks of all nodes")

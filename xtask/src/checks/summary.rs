@@ -14,13 +14,14 @@ use crate::child::{self, Cost};
 const SLOWEST_TESTS: usize = 20;
 
 /// The reasons for which CI may skip something. Any other skip means that a tool is missing, and fails the step there.
-const EXPECTED_SKIPS: [&str; 4] = [
+const EXPECTED_SKIPS: [&str; 5] = [
     // Another command runs it, and the reason names that command.
     "`cargo xtask ",
     // The same suite also runs against one node.
     "needs a single node",
     // These need files or a host that not every CI service has.
     "the samples lie beside the checkout",
+    "the host's disk is below the lowest threshold",
     super::deny::NO_ADVISORIES,
 ];
 
