@@ -172,6 +172,7 @@ def test_workers_read_on_the_leader_nodes_and_hand_over_at_shutdown(program):
         assert sql.until(name, lag=0)["workers"] == ",".join(staying) and len(sql.read(name)) == 120
 
 
+@pytest.mark.long
 def test_the_same_against_apache_kafka(program):
     with contextlib.closing(peers.Kafka()) as kafka, contextlib.closing(peers.Zookeeper()) as zookeeper:
         alone = User(program, kafka.kafka, None)

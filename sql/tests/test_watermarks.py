@@ -131,6 +131,7 @@ def write_transactions(sql, topic, partition, pause, ending):
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.long
 def test_no_record_is_late_with_transactional_producers_and_a_frozen_node(program):
     with Cluster(settings=SMALL | {"transaction.state.log.replication.factor": "3"}, binary=program) as cluster:
         sql, ending = User(program, cluster.kafka, cluster.zk), threading.Event()

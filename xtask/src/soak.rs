@@ -32,7 +32,7 @@ enum Part {
     FaultSimulation,
     /// Deterministic simulation of whole nodes
     Nodes,
-    /// Property tests
+    /// The Rust tests, including the long ones, with new seeds for the property tests
     Properties,
     /// Fault injection on three nodes under client load
     Chaos,
@@ -111,7 +111,9 @@ impl Part {
                 format!("cargo xtask sim --nodes --scenario no-quorum --seeds 16 --seed {seed}"),
                 format!("cargo xtask sim --nodes --scenario balancing --count 30 --seeds 2 --seed {seed}"),
             ],
-            Part::Properties => one(format!("env PROPTEST_RNG_SEED={seed} cargo xtask test --only unit")),
+            Part::Properties => {
+                one(format!("env PROPTEST_RNG_SEED={seed} cargo xtask test --only unit --long"))
+            }
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
             Part::Upgrade => one("cargo xtask upgrade".to_owned()),
             Part::Slips => one(format!("env SLIP_SEED={seed} cargo xtask compat moving -k test_slips")),

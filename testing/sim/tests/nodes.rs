@@ -122,7 +122,7 @@ fn trace_with_flips(seed: &str, bits: &[&str]) -> String {
 }
 
 /// A bit of a node's directory ID flips, so the leader removes it from the voters. Before it is added again, a corrupt
-/// `quorum-state` prevents its start. If a change of timing removes the event from the trace, select another seed that has it.
+/// `quorum-state` prevents its start.
 #[test]
 fn a_removed_voter_that_cannot_start_gets_an_empty_disk() {
     let trace = trace_with_flips("74", &["meta.properties:64:4", "__znodes-0/quorum-state:0:7"]);
@@ -168,18 +168,33 @@ fn linked_clusters_get_through_every_change_of_state() {
     }
 }
 
-/// Replays every eighth file of `regressions/`, so that no test comes close to the timeout. `part` is 1 to 8.
-fn replay_regressions(part: usize) {
+/// The files of `regressions/` that must reach a coverage mark, or all others.
+fn regressions(with_mark: bool) -> Vec<String> {
     let entries =
         std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/regressions")).expect("the directory exists");
     let mut files: Vec<String> =
         entries.map(|it| it.expect("a readable entry").path().display().to_string()).collect();
-    files.retain(|file| file.ends_with(".steps"));
+    let has_mark = |file: &str| std::fs::read_to_string(file).unwrap().contains("\nreaches ");
+    files.retain(|file| file.ends_with(".steps") && has_mark(file) == with_mark);
     files.sort();
-    let files: Vec<&str> = files.iter().skip(part - 1).step_by(8).map(String::as_str).collect();
-    assert!(!files.is_empty(), "part {part} has no step lists");
+    files
+}
+
+fn replay<'a>(files: impl Iterator<Item = &'a String>) {
+    let files: Vec<&str> = files.map(String::as_str).collect();
+    assert!(!files.is_empty(), "there are no step lists");
     let output = nodes(&[vec!["--replay"], files].concat());
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
+/// Replays every eighth list without a mark, so that no test comes close to the timeout. `part` is 1 to 8.
+fn replay_regressions(part: usize) {
+    replay(regressions(false).iter().skip(part - 1).step_by(8));
+}
+
+#[test]
+fn the_step_lists_with_coverage_marks_pass_and_reach_them() {
+    replay(regressions(true).iter());
 }
 
 #[test]

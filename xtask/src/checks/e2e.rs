@@ -22,7 +22,7 @@ use crate::{process, programs, schedule, sql, toolbox};
 const SCRIPTS: &str = "scripts";
 const DENY: &str = "deny";
 const TOOL_TESTS: &str = "tool-tests";
-const RELEASE_CHECK: &str = "release-check";
+const CARGO_RUN: &str = "cargo-run";
 const SQL_BUILD: &str = "sql-build";
 const SQL: &str = "sql";
 
@@ -33,7 +33,7 @@ const SUITE_SHARE_MIN: f64 = 0.6;
 /// `cargo xtask e2e`.
 pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     let mut suites = Suite::all(root)?;
-    let fixed = [SCRIPTS, DENY, TOOL_TESTS, RELEASE_CHECK, SQL_BUILD, SQL].map(str::to_owned);
+    let fixed = [SCRIPTS, DENY, TOOL_TESTS, CARGO_RUN, SQL_BUILD, SQL].map(str::to_owned);
     let names: Vec<String> = fixed.into_iter().chain(suites.iter().map(Suite::name)).collect();
     suites.retain(|suite| arguments.includes(&suite.name()));
     arguments.run(root, &names, |costs| {
@@ -55,6 +55,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         thread::scope(|scope| {
             let sql_build = scope.spawn(|| step(SQL_BUILD, &|_| sql::build_debug(root)?.deny_warnings()));
             steps.push(Step::run("downloads", |_| toolbox::install_for_suites(root, &dirs)));
+            steps.extend(step(CARGO_RUN, &|_| check_cargo_run(root)));
             steps.extend(step(SCRIPTS, &|_| scripts::run(root)));
             steps.extend(step(DENY, &|details| {
                 deny::run(root, root, details).and(deny::run(root, &root.join("sql"), details))
@@ -64,9 +65,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
             }));
             steps.extend(run_suites(root, &suites, costs, Extent::Slice));
             steps.extend(sql_build.join().expect("a step does not panic"));
-            let release_check = scope.spawn(|| step(RELEASE_CHECK, &|_| check_cargo_run(root)));
             steps.extend(step(SQL, &|details| check_sql(root, costs, details)));
-            steps.extend(release_check.join().expect("a step does not panic"));
         });
         Ok(steps)
     })
@@ -100,10 +99,8 @@ fn check_sql(root: &Path, costs: &Costs, details: &mut Details) -> Result<()> {
     format.and(unit).and(suite)
 }
 
-/// Checks the README's `cargo run --release` without generating its code, which takes longer than all other builds together.
-///
-/// That command differs from the debug build in its profile, and in the features that only tests and simulators enable. The suite
-/// `manual` runs the binary as the README does, and `cargo xtask soak` builds it.
+/// Checks that the README's `cargo run --release` selects the server. The suite `manual` runs the binary as the README does, and
+/// `cargo xtask soak` makes the release build, which takes longer than all other builds together.
 fn check_cargo_run(root: &Path) -> Result<()> {
     let mut cargo = Command::new("cargo");
     cargo.current_dir(root).args(["metadata", "--format-version=1", "--no-deps", "--locked"]);
@@ -114,17 +111,7 @@ fn check_cargo_run(root: &Path) -> Result<()> {
         binaries == ["zoolog"],
         "`cargo run` must start zoolog, but the default members select {binaries:?}"
     );
-    let mut cargo = process::low_priority("cargo");
-    // Build scripts compile their C code even for a check. Nothing runs that code, so it is not optimized.
-    cargo.env("CFLAGS", "-O0").env("CARGO_TARGET_DIR", toolbox::target(root).join(RELEASE_CHECK));
-    process::run(cargo.current_dir(root).args([
-        "check",
-        "--quiet",
-        "--release",
-        "--locked",
-        "--bin",
-        "zoolog",
-    ]))
+    Ok(())
 }
 
 /// The `default-run` binaries of the default members. With several binaries, `cargo run` needs exactly one.

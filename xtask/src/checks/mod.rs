@@ -29,6 +29,9 @@ pub(crate) struct Arguments {
     /// Run just this step; may be given several times
     #[arg(long = "only", value_name = "STEP")]
     only: Vec<String>,
+    /// Also run the Rust tests of xtask/long-tests.txt; only for `cargo xtask test`
+    #[arg(long)]
+    long: bool,
     /// Print the names of the steps, with their recorded times, and stop
     #[arg(long)]
     list: bool,
@@ -38,20 +41,21 @@ pub(crate) struct Arguments {
 }
 
 /// The work of a step of `cargo xtask test`.
-type Check = fn(&Path, &Costs, &mut Details) -> Result<()>;
+type Check = fn(&Path, &Arguments, &Costs, &mut Details) -> Result<()>;
 
 /// Fast checks come first, so that simple mistakes are reported early. No test runs beside the compiler.
 const CHECKS: [(&str, Check); 5] = [
-    ("fmt", |root, _, _| {
+    ("fmt", |root, _, _, _| {
         process::run(Command::new("cargo").current_dir(root).args(["fmt", "--all", "--check"]))
     }),
-    ("tidy", |root, _, _| tidy::run(root)),
-    ("clippy", |root, _, _| debug::build(root)?.deny_warnings()),
-    ("unit", |root, costs, details| {
-        let tests = unit::plain_tests(root, &debug::build(root)?, details)?;
+    ("tidy", |root, _, _, _| tidy::run(root)),
+    ("clippy", |root, _, _, _| debug::build(root)?.deny_warnings()),
+    ("unit", |root, arguments, costs, details| {
+        let mut tests = unit::plain_tests(root, &debug::build(root)?, details)?;
+        unit::select_long(&mut tests, arguments.long, details)?;
         unit::run("unit", &tests, costs, details)
     }),
-    ("nodes", |root, costs, details| {
+    ("nodes", |root, _, costs, details| {
         debug::build(root)?;
         unit::run("nodes", &unit::node_seeds(root), costs, details)
     }),
@@ -61,7 +65,9 @@ const CHECKS: [(&str, Check); 5] = [
 pub(crate) fn test(root: &Path, arguments: &Arguments) -> Result<()> {
     arguments.run(root, &CHECKS.map(|(name, _)| name.to_owned()), |costs| {
         let chosen = CHECKS.iter().filter(|(name, _)| arguments.includes(name));
-        Ok(chosen.map(|(name, check)| Step::run(name, |details| check(root, costs, details))).collect())
+        Ok(chosen
+            .map(|(name, check)| Step::run(name, |details| check(root, arguments, costs, details)))
+            .collect())
     })
 }
 

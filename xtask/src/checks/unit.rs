@@ -1,13 +1,13 @@
 //! Runs Rust tests and simulator seeds. Each has a process of its own, so that it has a timeout and a known cost, and a crash or a
 //! hang affects no other test.
 //!
-//! Invariant: every test runs exactly once.
+//! Invariant: every test runs exactly once, or is reported as skipped with the command that runs it.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 
 use super::costs::Costs;
 use super::summary::{Details, Skip, TestTime};
@@ -16,6 +16,9 @@ use crate::process::{self, Ended};
 use crate::{child, schedule};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The tests that run only with `--long`, by the names that the summary prints.
+const LONG_TESTS: &str = include_str!("../../long-tests.txt");
 
 /// The seeds of the whole-node simulator. They cover every scenario that a seed can select; 28 to 31 use tiered storage.
 const NODE_SEEDS: [u64; 19] = [0, 1, 2, 3, 4, 5, 6, 7, 8, 28, 29, 30, 31, 32, 33, 34, 35, 42, 43];
@@ -39,6 +42,23 @@ pub(super) fn plain_tests(root: &Path, build: &Build, details: &mut Details) -> 
     let mut tests = list(root, build, &[])?;
     tests.retain(|test| ignored.iter().all(|other| other.name != test.name));
     Ok(tests)
+}
+
+/// Moves the long tests to the skips, unless they are wanted.
+pub(super) fn select_long(tests: &mut Vec<Test>, are_wanted: bool, details: &mut Details) -> Result<()> {
+    select(tests, LONG_TESTS, are_wanted, details)
+}
+
+fn select(tests: &mut Vec<Test>, long: &str, are_wanted: bool, details: &mut Details) -> Result<()> {
+    for name in long.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let position = tests.iter().position(|test| test.name == name);
+        let position = position.with_context(|| format!("xtask/long-tests.txt names no test: {name}"))?;
+        if !are_wanted {
+            let reason = "long: runs in `cargo xtask test --long` and in the soak".to_owned();
+            details.skips.push(Skip { place: tests.remove(position).name, reason });
+        }
+    }
+    Ok(())
 }
 
 /// The tests that are marked as ignored, because they need programs such as OpenSSL.
@@ -113,6 +133,27 @@ impl Test {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_test_is_skipped_unless_it_is_wanted_and_must_exist() {
+        let left = |long: &str, are_wanted: bool| {
+            let test = |name: &str| Test {
+                name: name.to_owned(),
+                program: "true".into(),
+                dir: ".".into(),
+                arguments: Vec::new(),
+            };
+            let (mut tests, mut details) = (vec![test("short"), test("slow")], Details::default());
+            select(&mut tests, long, are_wanted, &mut details)?;
+            anyhow::Ok((
+                tests.into_iter().map(|it| it.name).collect::<Vec<_>>().join(" "),
+                details.skips.len(),
+            ))
+        };
+        assert_eq!(left("# A reason.\nslow\n", false).unwrap(), ("short".to_owned(), 1));
+        assert_eq!(left("slow\n", true).unwrap(), ("short slow".to_owned(), 0));
+        assert!(left("renamed\n", true).unwrap_err().to_string().ends_with("no test: renamed"));
+    }
 
     #[test]
     fn a_test_that_would_pass_on_a_second_try_fails_the_step() {
