@@ -11,6 +11,8 @@ use regex::bytes::{Regex, RegexBuilder};
 
 /// The most memory that one compiled expression takes.
 const COMPILED_BYTES_MAX: usize = 1024 * 1024;
+/// The most memory for the states that an expression caches while it matches.
+const CACHE_BYTES_MAX: usize = 64 * 1024;
 
 /// The longest expression for transactional IDs, in bytes: the longest string of the protocol.
 const EXPRESSION_BYTES_MAX: usize = i16::MAX as usize;
@@ -49,8 +51,13 @@ impl Pattern {
     }
 
     fn compile(expression: &str, is_unicode: bool) -> Result<Pattern, regex::Error> {
-        let build =
-            |text: &str| RegexBuilder::new(text).unicode(is_unicode).size_limit(COMPILED_BYTES_MAX).build();
+        let build = |text: &str| {
+            RegexBuilder::new(text)
+                .unicode(is_unicode)
+                .size_limit(COMPILED_BYTES_MAX)
+                .dfa_size_limit(CACHE_BYTES_MAX)
+                .build()
+        };
         // Compile it without the enclosing group first, or `a)|(b` would escape the anchors.
         build(expression)?;
         build(&format!(r"\A(?:{expression})\z")).map(Pattern)
