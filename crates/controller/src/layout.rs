@@ -8,6 +8,7 @@ use crate::evidence::Evidence;
 use crate::level::ClusterLevel;
 use crate::placement::MoveReason;
 use log::id::{format_id, parse_id};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use security::authorizer::{PatternType, ResourcePattern, ResourceType};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -264,31 +265,15 @@ pub fn sanitized(name: &str) -> String {
     if matches!(name, "." | "..") {
         return name.replace('.', "%2E");
     }
-    let mut encoded = String::with_capacity(name.len());
-    for byte in name.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'_' => encoded.push(char::from(byte)),
-            other => encoded.push_str(&format!("%{other:02X}")),
-        }
-    }
-    encoded
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    utf8_percent_encode(name, RESERVED).to_string()
 }
 
 /// The name of a user or client id, of which a znode has the URL-encoded form (`Sanitizer`). `None` if it isn't that.
 pub fn desanitized(name: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(name.len());
-    let mut rest = name.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => {
-                let digits = [rest.next()?, rest.next()?].map(|digit| char::from(digit).to_digit(16));
-                u8::try_from(digits[0]? * 16 + digits[1]?).ok()?
-            }
-            b'+' => b' ',
-            other => other,
-        });
-    }
-    String::from_utf8(bytes).ok()
+    let decoded = percent_decode_str(&name.replace('+', " ")).decode_utf8().ok()?.into_owned();
+    // The library keeps a malformed escape as text.
+    (decoded.len() + 2 * name.matches('%').count() == name.len()).then_some(decoded)
 }
 
 /// The name of the znode with a group's settings: the group's id, with what no such name can hold URL-encoded.

@@ -182,10 +182,8 @@ impl Catalog<'_> {
 
     /// The latest version whose metadata has all the properties that the parameters `key` and `value` list.
     fn with_metadata(&self, request: &Request, with_deleted: bool) -> Result<Arc<Version>> {
-        let [keys, values] = ["key", "value"].map(|it| request.parameters(it).collect::<Option<Vec<_>>>());
-        let pairs = keys.zip(values).filter(|(keys, values)| keys.len() == values.len());
-        let (keys, values) =
-            pairs.ok_or_else(|| Code::BAD_REQUEST.with("Each parameter key requires a parameter value."))?;
+        let [keys, values] = ["key", "value"].map(|it| Vec::from_iter(request.parameters(it)));
+        require!(keys.len() == values.len(), BAD_REQUEST, "Each parameter key requires a parameter value.");
         let has_all = |version: &Arc<Version>| {
             keys.iter()
                 .zip(&values)

@@ -3,6 +3,7 @@ use crate::error::require;
 use crate::records::{RETIRED_PREFIX, Setting};
 use crate::{Code, Result};
 use bytes::Bytes;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use schemas::subject::{self, DEFAULT_CONTEXT};
 use schemas::{Guid, SchemaId};
 use serde::de::DeserializeOwned;
@@ -184,12 +185,12 @@ impl Request {
         let Some((_, pattern, _)) = route.filter(|_| ![".", ".."].contains(&&*self.subject)) else {
             return Err(Code::INVALID_SUBJECT.with("A change of this subject cannot be forwarded."));
         };
-        let subject: Vec<_> = self.subject.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        let subject = utf8_percent_encode(&self.subject, NON_ALPHANUMERIC).to_string();
         let path = pattern.replace("{version}", &self.version.unwrap_or(LATEST).to_string());
         let flags = FORWARDED_FLAGS.iter().filter(|it| self.flag(it)).map(|it| format!("{it}=true"));
         let query: Vec<_> =
             flags.chain(self.wants_descriptor().then(|| "format=serialized".to_owned())).collect();
-        let target = format!("{}?{}", path.replace("{subject}", &subject.concat()), query.join("&"));
+        let target = format!("{}?{}", path.replace("{subject}", &subject), query.join("&"));
         let body = (self.method != "DELETE").then(|| self.json()).transpose()?;
         Ok((self.method, target.trim_end_matches('?').to_owned(), body))
     }
@@ -218,14 +219,13 @@ impl Request {
     }
 
     pub(crate) fn parameter(&self, name: &str) -> Option<String> {
-        self.parameters(name).next()?
+        self.parameters(name).next()
     }
 
-    /// Each value of a parameter, or `None` in place of one that is malformed.
-    pub(crate) fn parameters(&self, name: &str) -> impl Iterator<Item = Option<String>> {
+    /// Each value of a parameter.
+    pub(crate) fn parameters(&self, name: &str) -> impl Iterator<Item = String> {
         let query = self.target.split_once('?').map_or("", |it| it.1);
-        let pairs = query.split('&').map(|it| it.split_once('=').unwrap_or((it, "")));
-        pairs.filter(move |it| it.0 == name).map(|it| subject::percent_decode(&it.1.replace('+', " ")))
+        form_urlencoded::parse(query.as_bytes()).filter(move |it| it.0 == name).map(|it| it.1.into_owned())
     }
 
     pub(crate) fn flag(&self, name: &str) -> bool {

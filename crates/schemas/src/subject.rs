@@ -25,14 +25,8 @@ pub fn topic(subject: &str) -> Option<&str> {
     name.strip_suffix("-value").or_else(|| name.strip_suffix("-key")).filter(|topic| !topic.is_empty())
 }
 
-/// Decodes a subject, or any other part of a URL.
+/// Decodes a subject, or any other part of a URL. `None` if an escape is malformed, which the library would keep as text.
 pub fn percent_decode(text: &str) -> Option<String> {
-    let mut pieces = text.split('%');
-    let mut bytes = pieces.next()?.as_bytes().to_vec();
-    for piece in pieces {
-        let (hex, rest) = piece.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(hex, 16).ok()?);
-        bytes.extend(rest.bytes());
-    }
-    String::from_utf8(bytes).ok()
+    let decoded = percent_encoding::percent_decode_str(text).decode_utf8().ok()?;
+    (decoded.len() + 2 * text.matches('%').count() == text.len()).then(|| decoded.into_owned())
 }

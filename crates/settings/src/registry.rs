@@ -79,38 +79,15 @@ pub fn closest_key(unknown: &str) -> Option<&'static str> {
         .iter()
         .chain(zookeeper_configs())
         .filter(|def| !def.name.ends_with(".N"))
-        .map(|def| {
+        .filter_map(|def| {
             let given = if def.name.starts_with(ZOOKEEPER_PREFIX) { &whole } else { &name };
-            (edit_distance(given, &letters(def.name), mistakes_max), def.name)
+            let known = letters(def.name);
+            (given.len().abs_diff(known.len()) <= mistakes_max)
+                .then(|| (strsim::osa_distance(given, &known), def.name))
         })
         .filter(|(count, _)| *count <= mistakes_max)
         .min_by_key(|(count, name)| (*count, name.starts_with(ZOOKEEPER_PREFIX), *name))
         .map(|(_, name)| name)
-}
-
-/// The edit distance, counting insertions, deletions, substitutions and adjacent transpositions. Values above `max` are not
-/// exact.
-fn edit_distance(one: &str, other: &str, max: usize) -> usize {
-    let (one, other) = (one.as_bytes(), other.as_bytes());
-    if one.len().abs_diff(other.len()) > max {
-        return max + 1;
-    }
-    let mut before_last: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=other.len()).collect();
-    for (row, letter) in one.iter().enumerate() {
-        let mut current = vec![row + 1];
-        for (column, expected) in other.iter().enumerate() {
-            let replaced = last[column] + usize::from(letter != expected);
-            let mut least = replaced.min(last[column + 1] + 1).min(current[column] + 1);
-            let is_swap = row > 0 && column > 0 && one[row - 1] == *expected && *letter == other[column - 1];
-            if is_swap {
-                least = least.min(before_last[column - 1] + 1);
-            }
-            current.push(least);
-        }
-        before_last = std::mem::replace(&mut last, current);
-    }
-    last[other.len()]
 }
 
 /// The row of a topic key.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: literals are substituted as tokens, so a parameter is always one value.
 use super::types::{self, *};
-use super::value::{Value, hex, split_array};
+use super::value::{Value, split_array};
 use crate::statement::is_word;
 use anyhow::{Context as _, Result};
 use datafusion::sql::sqlparser::dialect::Dialect;
@@ -31,7 +31,7 @@ pub(super) fn literal(oid: u32, value: &Value) -> Result<String> {
         Value::Bool(it) => it.to_string(),
         Value::Int(number @ 0..) => number.to_string(),
         Value::Int(number) => format!("CAST('{number}' AS BIGINT)"),
-        Value::Bytes(bytes) => format!("X'{}'", hex(bytes)),
+        Value::Bytes(bytes) => format!("X'{}'", hex::encode(bytes)),
         Value::Array(items) => {
             let oid = types::element(oid).map_or(TEXT, |it| it.oid);
             format!(

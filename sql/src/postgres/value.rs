@@ -47,10 +47,6 @@ impl From<&str> for Value {
     }
 }
 
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().flat_map(|it| [it >> 4, it & 15]).filter_map(|it| char::from_digit(it.into(), 16)).collect()
-}
-
 /// Clients take a zero byte for the end of a text.
 fn text_value(text: &str) -> Value {
     if text.contains('\0') {
@@ -198,7 +194,7 @@ impl Value {
             Value::Bool(it) => return Ok(if *it { "t" } else { "f" }.into()),
             Value::Int(number) => number.to_string(),
             Value::Float(number) => float_text(*number, oid),
-            Value::Bytes(bytes) => format!("\\x{}", hex(bytes)),
+            Value::Bytes(bytes) => format!("\\x{}", hex::encode(bytes)),
             Value::Date(days) => date32_to_datetime(*days).context(out_of_range)?.date().to_string(),
             Value::Time(micros) => clock(*micros),
             Value::Timestamp(micros) => {
@@ -289,7 +285,9 @@ impl Value {
                 let (micros, days) = (bytes.get_i64(), bytes.get_i32());
                 Value::Interval(bytes.get_i32(), days, micros)
             }
-            UUID => Value::Text([0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex(&bytes[part])).join("-")),
+            UUID => {
+                Value::Text([0..4, 4..6, 6..8, 8..10, 10..16].map(|part| hex::encode(&bytes[part])).join("-"))
+            }
             // The first byte is a version.
             JSONB => str::from_utf8(bytes.get(1..).unwrap_or_default())?.into(),
             _ if oid == JSON || types::is_text(oid) => str::from_utf8(bytes)?.into(),
@@ -325,9 +323,7 @@ impl Value {
                     .strip_prefix("\\x")
                     .filter(|it| it.len() % 2 == 0)
                     .context("bytes must be in hex format")?;
-                let bytes =
-                    digits.as_bytes().chunks(2).map(|it| Ok(u8::from_str_radix(str::from_utf8(it)?, 16)?));
-                Value::Bytes(bytes.collect::<Result<_>>()?)
+                Value::Bytes(hex::decode(digits)?)
             }
             _ => match types::element(oid) {
                 Some(element) => {

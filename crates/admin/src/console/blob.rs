@@ -34,12 +34,8 @@ impl Blob {
             (_, Value::String(_), Value::String(_)) => return Err(invalid("both text and hex are set")),
             _ => return Err(invalid("the content is not a string")),
         };
-        let digits: Option<Vec<u32>> =
-            hex.chars().filter(|it| !it.is_whitespace()).map(|it| it.to_digit(16)).collect();
-        let digits = digits.filter(|digits| digits.len() % 2 == 0);
-        let digits = digits
-            .ok_or_else(|| Problem::bad("Invalid hex data: expected pairs of the digits 0-9 and a-f."))?;
-        Ok(digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect())
+        let bytes = hex::decode(hex.replace(char::is_whitespace, "")).map(Bytes::from);
+        bytes.map_err(|_| Problem::bad("Invalid hex data: expected pairs of the digits 0-9 and a-f."))
     }
 }
 
@@ -57,13 +53,8 @@ pub(super) fn show(bytes: Option<&[u8]>, most: usize) -> Value {
     };
     match text.filter(|text| !text.chars().any(|sign| sign.is_control() && !sign.is_ascii_whitespace())) {
         Some(text) => json!({ "size": size, "cut": cut, "text": text }),
-        None => json!({ "size": size, "cut": cut, "hex": hex(prefix) }),
+        None => json!({ "size": size, "cut": cut, "hex": hex::encode(prefix) }),
     }
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
 }
 
 #[cfg(test)]

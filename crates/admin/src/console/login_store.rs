@@ -2,7 +2,6 @@
 //!
 //! Invariants: the number of logins is bounded, and one with an unverified digest never evicts an authenticated one. A logout that
 //! succeeds has been committed.
-use super::blob::hex;
 use super::login_token::{LoginToken, SALT_BYTES, SaltedClaims};
 use super::problem::Problem;
 use base::{Mutex, World};
@@ -55,7 +54,7 @@ impl LoginStore {
             let token = least.ok_or_else(|| Problem::unavailable("Too many console sessions."))?.0.clone();
             logins.remove(&token);
         }
-        let (token, ends_ms) = (hex(&world.random.bytes16()), now_ms + login.lifetime_ms);
+        let (token, ends_ms) = (hex::encode(world.random.bytes16()), now_ms + login.lifetime_ms);
         logins.insert(token.clone(), (login, ends_ms));
         Ok(token)
     }

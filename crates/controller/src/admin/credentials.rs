@@ -14,7 +14,6 @@ use base::Random;
 use ensemble::{Chroot, Coordinator, CoordinatorError, Write};
 use security::sasl::scram::ScramCredential;
 use security::sasl::{DigestSecret, ScramMechanism};
-use std::fmt::Write as _;
 use tree::{AclList, Tree, TreeError};
 
 /// The length in bytes of the secret from which unknown users' salts are derived.
@@ -164,8 +163,5 @@ pub(crate) async fn protect_user_znodes(
 fn secret(random: &dyn Random) -> String {
     let mut bytes = [0; SECRET_BYTES];
     random.fill(&mut bytes);
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("a String takes every text");
-        text
-    })
+    hex::encode(bytes)
 }

@@ -366,11 +366,7 @@ fn session_key(id: SessionId) -> String {
 }
 
 fn session_value(timeout_ms: i32, digest: &PasswordDigest) -> String {
-    let mut text = format!("timeout={timeout_ms},password-sha256=");
-    for byte in digest {
-        write!(text, "{byte:02x}").expect("writing to a string cannot fail");
-    }
-    text
+    format!("timeout={timeout_ms},password-sha256={}", hex::encode(digest))
 }
 
 fn parse_session(text: &[u8]) -> Result<SessionId, String> {
@@ -621,14 +617,7 @@ fn cold_fault(offset: i64, what: &str) -> RecordFault {
 
 fn parse_session_value(value: &str) -> Option<(i32, PasswordDigest)> {
     let (timeout, digest) = value.strip_prefix("timeout=")?.split_once(",password-sha256=")?;
-    if digest.len() != 64 || !digest.is_ascii() {
-        return None;
-    }
-    let mut bytes = [0; 32];
-    for (index, byte) in bytes.iter_mut().enumerate() {
-        *byte = u8::from_str_radix(&digest[2 * index..2 * index + 2], 16).ok()?;
-    }
-    Some((timeout.parse().ok()?, bytes))
+    Some((timeout.parse().ok()?, hex::FromHex::from_hex(digest).ok()?))
 }
 
 #[cfg(test)]

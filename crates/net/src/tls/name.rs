@@ -1,6 +1,5 @@
 //! Formats a certificate's subject as Java does for RFC 2253. Mapping rules and ACLs match exactly that text, so its quirks are
 //! preserved.
-use std::fmt::Write as _;
 use x509_parser::asn1_rs::{Tag, ToDer as _};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
@@ -72,12 +71,8 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
             format!("{keyword}={}", escaped(&String::from_utf8_lossy(value.as_bytes())))
         }
         keyword => {
-            let mut text = format!("{}=#", keyword.map_or(number.as_str(), |(_, keyword)| keyword));
-            for byte in value.to_der_vec().unwrap_or_default() {
-                // Writing to a string can't fail.
-                let _written = write!(text, "{byte:02x}");
-            }
-            text
+            let name = keyword.map_or(number.as_str(), |(_, keyword)| keyword);
+            format!("{name}=#{}", hex::encode(value.to_der_vec().unwrap_or_default()))
         }
     }
 }

@@ -238,6 +238,7 @@ async fn store_errors_contain_no_secrets() {
          cat ca.pem lone.pem > strange.pem
          head -c 300 server.p12 > cut.p12
          head -c 300 server.jks > cut.jks
+         cat server.pem ca.pem | head -n -1 > cut.pem
          echo nothing > text",
     );
     let refused = |store: &Store| {
@@ -263,6 +264,7 @@ async fn store_errors_contain_no_secrets() {
         ("strange.pem", None, "no certificate for its private key"),
         ("cut.p12", Some("secret-1"), "corrupt"),
         ("cut.jks", Some("secret-1"), "corrupt"),
+        ("cut.pem", None, "unterminated"),
         ("text", None, "no certificate or key"),
     ] {
         let reason = refused(&dir.store(name, password, None));

@@ -65,10 +65,7 @@ impl BackupKeys {
                     invalid(format!("has no Base64 text of {KEY_BYTES} bytes in line {number}"))
                 })?;
                 let digest = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), b"zoolog backup key ID");
-                keys.push((
-                    digest.as_ref()[..KEY_ID_BYTES].iter().map(|byte| format!("{byte:02x}")).collect(),
-                    key,
-                ));
+                keys.push((hex::encode(&digest.as_ref()[..KEY_ID_BYTES]), key));
             }
         }
         if keys.is_empty() {

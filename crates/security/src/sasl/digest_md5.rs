@@ -174,12 +174,12 @@ fn proofs(
         session.push(b':');
         session.extend(id);
     }
-    let key = hex(&Md5::digest(session));
+    let key = hex::encode(Md5::digest(session));
     let response = |verb: &str| {
-        let action = hex(&Md5::digest([verb.as_bytes(), uri].concat()));
+        let action = hex::encode(Md5::digest([verb.as_bytes(), uri].concat()));
         let parts =
             [key.as_bytes(), nonce.as_bytes(), NONCE_COUNT.as_bytes(), cnonce, b"auth", action.as_bytes()];
-        hex(&Md5::digest(parts.join(&b':')))
+        hex::encode(Md5::digest(parts.join(&b':')))
     };
     (response("AUTHENTICATE:"), format!("rspauth={}", response(":")))
 }
@@ -316,10 +316,6 @@ fn value(text: &[u8]) -> Result<(Vec<u8>, &[u8]), SaslError> {
 fn hashed_form(text: &str) -> Vec<u8> {
     let latin: Result<Vec<u8>, _> = text.chars().map(|c| u8::try_from(u32::from(c))).collect();
     latin.unwrap_or_else(|_| text.as_bytes().to_vec())
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

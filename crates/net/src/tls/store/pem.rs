@@ -1,42 +1,28 @@
 //! PEM: certificates and keys as text between BEGIN and END lines. In a properties file all of it may be on one line.
 use super::{Contents, pkcs12};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use rustls::pki_types::{PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
-
-const BEGIN: &str = "-----BEGIN ";
-const DASHES: &str = "-----";
+use rustls::pki_types::PrivateKeyDer;
 
 /// Reads all certificates and keys of a text.
 pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<Contents, String> {
     let mut contents = Contents::default();
-    let mut rest = text;
-    while let Some(at) = rest.find(BEGIN) {
-        let unfinished = || "a PEM block is unterminated; replace the file".to_owned();
-        let (label, behind) = rest[at + BEGIN.len()..].split_once(DASHES).ok_or_else(unfinished)?;
-        let (body, behind) = behind.split_once(&format!("-----END {label}-----")).ok_or_else(unfinished)?;
-        rest = behind;
-        let bytes = || {
-            if body.contains(':') {
-                return Err(format!(
-                    "its {label} uses legacy OpenSSL encryption; convert it: openssl pkcs8 -topk8 -in OLD -out NEW"
-                ));
-            }
-            let packed: String = body.chars().filter(|c| !c.is_whitespace()).collect();
-            STANDARD.decode(packed).map_err(|_| format!("its {label} is corrupt; replace the file"))
-        };
+    // The library's errors can quote a key. It skips an unterminated block, which a file has while it is being replaced.
+    let blocks = pem::parse_many(text).map_err(|_| "a PEM block is corrupt; replace the file")?;
+    if blocks.len() != text.matches("-----BEGIN ").count() {
+        return Err("a PEM block is unterminated; replace the file".to_owned());
+    }
+    for block in blocks {
+        let (label, bytes) = (block.tag(), block.contents().to_vec());
+        if block.headers().get("DEK-Info").is_some() {
+            return Err(format!(
+                "its {label} uses legacy OpenSSL encryption; convert it: openssl pkcs8 -topk8 -in OLD -out NEW"
+            ));
+        }
         match label {
-            "CERTIFICATE" | "X509 CERTIFICATE" => contents.certificates.push(bytes()?.into()),
-            "PRIVATE KEY" => {
-                contents.keys.push(PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(bytes()?)));
-            }
-            "RSA PRIVATE KEY" => {
-                contents.keys.push(PrivateKeyDer::Pkcs1(PrivatePkcs1KeyDer::from(bytes()?)));
-            }
-            "EC PRIVATE KEY" => {
-                contents.keys.push(PrivateKeyDer::Sec1(PrivateSec1KeyDer::from(bytes()?)));
-            }
-            "ENCRYPTED PRIVATE KEY" => contents.add_key(pkcs12::open_key(&bytes()?, key_password)),
+            "CERTIFICATE" | "X509 CERTIFICATE" => contents.certificates.push(bytes.into()),
+            "PRIVATE KEY" => contents.keys.push(PrivateKeyDer::Pkcs8(bytes.into())),
+            "RSA PRIVATE KEY" => contents.keys.push(PrivateKeyDer::Pkcs1(bytes.into())),
+            "EC PRIVATE KEY" => contents.keys.push(PrivateKeyDer::Sec1(bytes.into())),
+            "ENCRYPTED PRIVATE KEY" => contents.add_key(pkcs12::open_key(&bytes, key_password)),
             // Parameters and certificate requests are ignored.
             _ => {}
         }
