@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka import KafkaError, Producer
 from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
@@ -115,6 +116,14 @@ def test_the_broker_rejects_ids_of_other_subjects(cluster: Cluster) -> None:
         pipelined.produce("Topic", key=b"plain" if index % 2 else None)
     assert pipelined.flush(SECONDS) == 0
     assert len(topics.read_all(cluster.kafka, "Topic")) == 2 + 20
+
+
+@pytest.mark.parametrize("subject", [".", ".."])
+def test_the_cli_reaches_a_subject_that_is_named_like_a_relative_path(cluster: Cluster, subject: str) -> None:
+    zoolog = Zoolog(ZOOLOG_KAFKA=cluster.kafka)
+    zoolog("schema", "add", subject, "-", "--type", "avro", stdin=record("Dots").encode())
+    assert zoolog.json("schema", "list", subject)[0]["subject"] == subject
+    zoolog("schema", "delete", subject, "--yes")
 
 
 def test_the_cli_manages_subjects_and_copies_framed_records(cluster: Cluster) -> None:

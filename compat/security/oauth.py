@@ -2,9 +2,11 @@
 
 import base64
 import json
+import ssl
 import threading
 import time
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
@@ -19,7 +21,8 @@ def _text(data: bytes) -> str:
 class Service:
     """Below `url`: `/keys`; `/token` for `ann`, good for `seconds`; `/expired`; and `/forged`, signed with another key."""
 
-    def __init__(self, seconds: int = 3600) -> None:
+    def __init__(self, seconds: int = 3600, pem: Path | None = None) -> None:
+        """Serves HTTPS if `pem` has a key and a certificate."""
         self.seconds = seconds
         self.given = 0
         self._key, self._other = (rsa.generate_private_key(public_exponent=65537, key_size=2048) for _ in range(2))
@@ -27,7 +30,9 @@ class Service:
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                self._respond({"keys": [service.key()]})
+                endpoints = {name: f"{service.url}/token" for name in ("authorization_endpoint", "token_endpoint", "jwks_uri")}
+                is_discovery = self.path == "/.well-known/openid-configuration"
+                self._respond({"issuer": service.url, **endpoints} if is_discovery else {"keys": [service.key()]})
 
             def do_POST(self) -> None:
                 self.rfile.read(int(self.headers["Content-Length"]))
@@ -46,7 +51,11 @@ class Service:
                 """Suppresses the request log."""
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-        self.url = f"http://127.0.0.1:{self._server.server_port}"
+        if pem:
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(pem)
+            self._server.socket = context.wrap_socket(self._server.socket, server_side=True)
+        self.url = f"{'https' if pem else 'http'}://127.0.0.1:{self._server.server_port}"
         threading.Thread(target=self._server.serve_forever, daemon=True).start()
 
     def key(self) -> dict[str, str]:

@@ -6,6 +6,7 @@ import pytest
 from confluent_kafka import KafkaError, Producer
 
 from harness import java
+from harness.command import Zoolog
 from harness.waiting import wait_until
 from security.oauth import Service
 
@@ -28,6 +29,18 @@ def service():
 def producer(node, service, kind, errors):
     settings = {"bootstrap.servers": node.kafka, "security.protocol": "SASL_PLAINTEXT", "error_cb": errors.append}
     return Producer({**settings, **service.client(kind)})
+
+
+def list_topics(node, client, directory, code=0):
+    file = directory / "client.properties"
+    file.write_text("".join(f"{key}={value}\n" for key, value in {"security.protocol": "SASL_PLAINTEXT", **client}.items()))
+    return Zoolog().run("topic", "list", "--kafka", node.kafka, "--command-config", file, code=code)
+
+
+def test_the_command_line_logs_in_or_gets_the_reason(new_node, service, tmp_path):
+    node = new_node({**SETTINGS, **service.settings()}).start()
+    assert b"warning" not in list_topics(node, service.client(), tmp_path).stderr
+    assert b"expired" in list_topics(node, service.client("expired"), tmp_path, code=1).stderr
 
 
 def test_librdkafka_continues_with_new_tokens(new_node, service, name):

@@ -4,6 +4,8 @@
 //! verifier. So any node can finish a login. Keys are fetched for each login, so a key rotation takes effect at once. Metadata is fetched
 //! on demand and cached, so startup never waits for the provider.
 //!
+//! `oauth2` implements the flow. `openidconnect` is not used, because it depends on a second cryptography library.
+//!
 //! Invariants: only the token endpoint supplies ID tokens, never the browser. The provider's tokens are neither stored nor logged.
 use crate::config::OidcConfig;
 use base::World;
@@ -150,9 +152,9 @@ struct CachedMetadata {
 impl Provider {
     /// Loads the trusted CAs.
     pub(crate) fn new(config: OidcConfig) -> io::Result<Provider> {
-        let trust_store = config.trust_store.clone().or_else(client::system_authorities).map(|path| Store {
+        let trust_store = Some(Store {
             setting: "admin.console.oidc.truststore.location".to_owned(),
-            source: StoreSource::File(path),
+            source: config.trust_store.clone().map_or(StoreSource::System, StoreSource::File),
             password: None,
             key_password: None,
         });

@@ -1,21 +1,22 @@
 //! Connection settings: TLS, credentials and timeout. The keys are those of Apache's clients.
 use crate::Error;
+use crate::oauth::ClientCredentials;
 use crate::properties::value;
 use base::properties::{FILE_BYTES_MAX, Properties, text_of};
 use base::{Disk as _, SystemDisk};
-use net::{Address, Password, Store, StoreSource, TlsClient, TlsOptions, parse_address, parse_host};
+use net::{
+    Address, NodeLogin, Password, Store, StoreSource, TlsClient, TlsOptions, TokenSource, parse_address,
+    parse_host,
+};
 use security::Secret;
 use security::jaas::{JaasFile, LoginModule};
 use security::sasl::Mechanism;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for a response, and for retrying transient failures.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
-/// The usual locations of the system's trusted CA certificates.
-const SYSTEM_AUTHORITIES: [&str; 3] =
-    ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 /// The key that names a JAAS file.
 const JAAS_FILE: &str = "java.security.auth.login.config";
 
@@ -38,12 +39,11 @@ impl<L> Default for Access<L> {
 
 /// The credentials for a Kafka listener.
 #[derive(Clone, Debug)]
-pub struct KafkaLogin {
-    /// The SASL mechanism.
-    pub mechanism: Mechanism,
-    /// The user.
-    pub name: String,
-    pub password: Secret,
+pub enum KafkaLogin {
+    /// PLAIN or SCRAM.
+    Password { mechanism: Mechanism, name: String, password: Secret },
+    /// OAUTHBEARER.
+    Token(Arc<dyn TokenSource>),
 }
 
 /// The credentials for a ZooKeeper server.
@@ -60,7 +60,14 @@ impl Access<KafkaLogin> {
     /// Reads the `client.properties` of Kafka's tools: `security.protocol`, `ssl.*`, `sasl.mechanism`, `sasl.jaas.config`.
     pub fn for_kafka(properties: &Properties) -> Result<Access<KafkaLogin>, Error> {
         let (tls, has_login) = kafka_protocol(properties)?;
-        let login = has_login.then(|| kafka_login(properties)).transpose()?;
+        let login = if !has_login {
+            None
+        } else if ClientCredentials::are_selected(properties) {
+            Some(KafkaLogin::Token(Arc::new(ClientCredentials::new(properties).map_err(Error::Settings)?)))
+        } else {
+            let NodeLogin { mechanism, name, password } = password_login(properties)?;
+            Some(KafkaLogin::Password { mechanism, name, password })
+        };
         Ok(Access { tls, login, timeout: TIMEOUT_DEFAULT })
     }
 }
@@ -108,9 +115,11 @@ pub(crate) fn kafka_protocol(properties: &Properties) -> Result<(Option<Arc<TlsC
     Ok((has_tls.then(|| tls(properties, "ssl")).transpose()?, has_login))
 }
 
-pub(crate) fn kafka_login(properties: &Properties) -> Result<KafkaLogin, Error> {
+pub(crate) fn password_login(properties: &Properties) -> Result<NodeLogin, Error> {
     let mechanism = value(properties, "sasl.mechanism").ok_or_else(|| {
-        Error::Settings("sasl.mechanism is not set; choose PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512".to_owned())
+        Error::Settings(
+            "sasl.mechanism is not set; choose PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER".to_owned(),
+        )
     })?;
     let mechanism = mechanism
         .to_ascii_uppercase()
@@ -130,7 +139,7 @@ pub(crate) fn kafka_login(properties: &Properties) -> Result<KafkaLogin, Error> 
                 .to_owned(),
         )
     })?;
-    Ok(KafkaLogin { mechanism, name, password })
+    Ok(NodeLogin { mechanism, name, password })
 }
 
 fn login_of(module: &LoginModule) -> Option<(String, Secret)> {
@@ -185,7 +194,7 @@ pub(crate) fn tls(properties: &Properties, prefix: &str) -> Result<Arc<TlsClient
     }
     let options = TlsOptions {
         key_store,
-        trust_store: store("truststore", trusted.or_else(|| system_authorities().map(StoreSource::File))),
+        trust_store: store("truststore", trusted.or(Some(StoreSource::System))),
         protocols: list("enabled.protocols"),
         cipher_suites: list("cipher.suites"),
         checks_names: !matches!(get("endpoint.identification.algorithm"), Some("" | "none"))
@@ -200,11 +209,6 @@ fn read_text(key: &str, path: &str) -> Result<String, Error> {
     content
         .and_then(|it| Ok(text_of(&it)?))
         .map_err(|error| Error::Settings(format!("{key}: {path} cannot be read: {error}")))
-}
-
-/// The file with the system's CA certificates.
-pub fn system_authorities() -> Option<PathBuf> {
-    SYSTEM_AUTHORITIES.iter().map(PathBuf::from).find(|path| SystemDisk.exists(path))
 }
 
 #[cfg(test)]
@@ -231,7 +235,8 @@ mod tests {
         let text =
             format!("security.protocol=sasl_plaintext\nsasl.mechanism=PLAIN\nsasl.jaas.config={module}");
         let login = kafka(&text).expect("it fits").login.expect("a login");
-        assert_eq!((login.mechanism, &*login.name, login.password.expose()), (Mechanism::Plain, "ann", "x"));
+        let KafkaLogin::Password { mechanism, name, password } = login else { panic!("{login:?}") };
+        assert_eq!((mechanism, &*name, password.expose()), (Mechanism::Plain, "ann", "x"));
         assert!(kafka(&format!("sasl.jaas.config={module}")).expect("it fits").login.is_none());
     }
 

@@ -3,8 +3,8 @@
 //! [`Access`] holds the connection settings: TLS, credentials and the timeout. [`kafka::Kafka`] and
 //! [`zookeeper::ZooKeeper`] are the clients. [`http`] sends single requests to schema registries and OAuth services.
 //!
-//! Invariants: only the connections of a cluster link run in the background, every wait has a timeout, every call can be cancelled, and an
-//! [`Error`] is a readable sentence.
+//! Invariants: only the connections of a cluster link and the renewal of OAuth tokens run in the background, every wait has a timeout, every
+//! call can be cancelled, and an [`Error`] is a readable sentence.
 mod access;
 pub mod admin_server;
 mod error;
@@ -18,7 +18,7 @@ pub mod properties;
 pub mod registry;
 pub mod zookeeper;
 
-pub use access::{Access, KafkaLogin, TIMEOUT_DEFAULT, ZooKeeperLogin, parse_servers, system_authorities};
+pub use access::{Access, KafkaLogin, TIMEOUT_DEFAULT, ZooKeeperLogin, parse_servers};
 pub use error::Error;
 
 /// Why Apache's servers cannot execute a request that only Zoolog has.

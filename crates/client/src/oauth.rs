@@ -1,4 +1,7 @@
-//! Gets OAuth tokens with client credentials (RFC 6749, section 4.4), for the connections of a cluster link.
+//! Gets OAuth tokens with client credentials (RFC 6749, section 4.4), for cluster links and the command line.
+//!
+//! The `oauth2` crate is not used, because it always URL-encodes the ID and the secret. Kafka's clients do that only on request, and some
+//! providers do not decode them.
 //!
 //! Invariants: one request to the token endpoint is in progress at a time, and at most one starts per second. While a token is
 //! valid, no connection waits for the endpoint. Errors contain no text from the client properties and no token.
@@ -229,12 +232,7 @@ fn lifetime_seconds(response: &Value, token: &str) -> Option<u64> {
 
 /// Encodes a value for `application/x-www-form-urlencoded`.
 fn form_encoded(text: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b' ' => "+".to_owned(),
-        _ if byte.is_ascii_alphanumeric() || b"*-._".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 #[cfg(test)]

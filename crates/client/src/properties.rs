@@ -13,11 +13,20 @@ const SYNONYMS: [(&str, &str); 7] = [
 ];
 
 /// The other connection keys that are read, or whose value is detected.
-const KNOWN: [&str; 17] = [
+const KNOWN: [&str; 26] = [
     "security.protocol",
     "sasl.jaas.config",
     "sasl.username",
     "sasl.password",
+    "sasl.oauthbearer.client.credentials.client.id",
+    "sasl.oauthbearer.client.credentials.client.secret",
+    "sasl.oauthbearer.client.id",
+    "sasl.oauthbearer.client.secret",
+    "sasl.oauthbearer.extensions",
+    "sasl.oauthbearer.header.urlencode",
+    "sasl.oauthbearer.method",
+    "sasl.oauthbearer.scope",
+    "sasl.oauthbearer.token.endpoint.url",
     "ssl.key.location",
     "ssl.key.password",
     "ssl.keystore.password",

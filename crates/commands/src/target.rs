@@ -293,7 +293,7 @@ impl<P> Context<P> {
             let mechanism = chosen.or(value(&properties, "sasl.mechanism")).unwrap_or("SCRAM-SHA-256");
             let mechanism = mechanism.trim().to_ascii_uppercase().parse();
             let mechanism = mechanism.map_err(|error| Failure::Usage(format!("--mechanism: {error}")))?;
-            access.login = Some(KafkaLogin { mechanism, name, password: password.as_str().into() });
+            access.login = Some(KafkaLogin::Password { mechanism, name, password: password.as_str().into() });
         }
         access.timeout = self.target.timeout.map_or(time_limit, Duration::from_secs);
         let servers = self.target.address(self.target.kafka.as_deref(), "--kafka")?;
@@ -387,7 +387,10 @@ impl<P> Context<P> {
         }
         let login = match Access::for_zookeeper(&self.properties("zookeeper.ssl"))?.login {
             Some(login) => Some((login.name, login.password)),
-            None => Access::for_kafka(&self.properties("ssl"))?.login.map(|it| (it.name, it.password)),
+            None => match Access::for_kafka(&self.properties("ssl"))?.login {
+                Some(KafkaLogin::Password { name, password, .. }) => Some((name, password)),
+                _ => None,
+            },
         };
         Ok(login.map(|(name, password)| (name, password.expose().to_owned())))
     }

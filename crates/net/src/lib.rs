@@ -23,6 +23,6 @@ pub use send_buffer::limit_unsent_bytes;
 pub use stream::{Reader, Stream, Writer, move_socket};
 pub use tls::{
     CertificateExpiries, ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsOptions,
-    TlsServer, TlsStream, certificate_expiries, trial_handshake,
+    TlsServer, TlsStream, certificate_expiries, describe_error, trial_handshake,
 };
 pub use tls_mode::TlsMode;

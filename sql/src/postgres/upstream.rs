@@ -133,8 +133,11 @@ impl Upstream {
                 )
             };
             let mechanism = mechanism.parse().ok().with_context(unknown)?;
-            access.login =
-                Some(KafkaLogin { mechanism, name: name.clone(), password: password.as_str().into() });
+            access.login = Some(KafkaLogin::Password {
+                mechanism,
+                name: name.clone(),
+                password: password.as_str().into(),
+            });
         }
         Ok(Kafka::new(self.brokers.clone(), access).with_own_connections(CLIENT_ID))
     }

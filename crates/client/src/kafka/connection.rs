@@ -3,17 +3,21 @@ use super::check;
 use crate::framed::Framed;
 use crate::{Access, Error, KafkaLogin};
 use base::{Random as _, SystemRandom};
+use bytes::Bytes;
 use kafka_wire::messages::api_versions::ApiVersion;
 use kafka_wire::messages::*;
 use kafka_wire::{
     ApiKey, ErrorCode, Message, Request, RequestHeader, Response, Str, decode_response, encode_request,
 };
 use net::Address;
+use security::sasl::oauthbearer;
 use security::sasl::{RANDOM_BYTES, SaslClient};
 use std::time::Duration;
 
 /// Begins the reason why a login fails if the listener lacks its mechanism.
 pub(super) const OTHER_MECHANISMS: &str = "the server offers";
+/// The client's reply to the rejection of an OAuth token (RFC 7628, section 3.2.3).
+const ERROR_ACKNOWLEDGEMENT: u8 = 1;
 
 /// A request that this client can send.
 pub trait Call: Message + Clone + Into<Request> {
@@ -173,33 +177,55 @@ impl Connection {
     }
 
     async fn log_in(&mut self, login: &KafkaLogin) -> Result<(), Error> {
-        let to = self.framed.to.clone();
-        let refused = |reason: &str| {
-            Error::incompatible(&to, format!("authentication failed for {}: {reason}", login.name))
+        let (mechanism, user) = match login {
+            KafkaLogin::Password { mechanism, name, .. } => (mechanism.name(), name.as_str()),
+            KafkaLogin::Token(_) => (oauthbearer::NAME, "the OAuth client"),
         };
-        let mechanism = Str::from_static(login.mechanism.name());
-        let handshake = self.call(&SaslHandshakeRequest { mechanism }).await?;
+        let handshake = self.call(&SaslHandshakeRequest { mechanism: Str::from_static(mechanism) }).await?;
         match handshake.error_code {
             ErrorCode::NONE => {}
-            ErrorCode::ILLEGAL_SASL_STATE => return Err(refused("this listener does not use SASL")),
+            ErrorCode::ILLEGAL_SASL_STATE => {
+                return Err(self.refused(user, "this listener does not use SASL"));
+            }
             _ => {
                 let offered = handshake.mechanisms.join(", ");
-                return Err(refused(&format!("{OTHER_MECHANISMS} {offered}, not {}", login.mechanism)));
+                return Err(self.refused(user, format!("{OTHER_MECHANISMS} {offered}, not {mechanism}")));
             }
         }
-        let mut random = [0; RANDOM_BYTES];
-        SystemRandom.fill(&mut random);
-        let (mut exchange, first) = SaslClient::new(login.mechanism, &login.name, &login.password, &random);
-        let mut next = Some(first);
-        while let Some(token) = next {
-            let response = self.call(&SaslAuthenticateRequest { auth_bytes: token.into() }).await?;
-            if response.error_code.is_error() {
-                return Err(refused(
-                    response.error_message.as_deref().unwrap_or(response.error_code.message()),
-                ));
+        match login {
+            KafkaLogin::Password { mechanism, name, password } => {
+                let mut random = [0; RANDOM_BYTES];
+                SystemRandom.fill(&mut random);
+                let (mut exchange, first) = SaslClient::new(*mechanism, name, password, &random);
+                let mut next = Some(first);
+                while let Some(message) = next {
+                    let challenge = self.authenticate(user, message).await?;
+                    next = exchange.step(&challenge).map_err(|error| self.refused(user, error))?;
+                }
             }
-            next = exchange.step(&response.auth_bytes).map_err(|error| refused(&error.to_string()))?;
+            KafkaLogin::Token(tokens) => {
+                let message = tokens.message().await.map_err(|error| self.refused(user, error))?;
+                if !self.authenticate(user, message.expose().into()).await?.is_empty() {
+                    tokens.note_rejection();
+                    // The response to the acknowledgement has the reason.
+                    self.authenticate(user, vec![ERROR_ACKNOWLEDGEMENT]).await?;
+                    return Err(self.refused(user, "the token is not accepted"));
+                }
+            }
         }
         Ok(())
+    }
+
+    async fn authenticate(&mut self, user: &str, message: Vec<u8>) -> Result<Bytes, Error> {
+        let response = self.call(&SaslAuthenticateRequest { auth_bytes: message.into() }).await?;
+        if response.error_code.is_error() {
+            return Err(self
+                .refused(user, response.error_message.as_deref().unwrap_or(response.error_code.message())));
+        }
+        Ok(response.auth_bytes)
+    }
+
+    fn refused(&self, user: &str, reason: impl std::fmt::Display) -> Error {
+        Error::incompatible(&self.framed.to, format!("authentication failed for {user}: {reason}"))
     }
 }

@@ -10,13 +10,13 @@
 use super::{Call, Kafka, check};
 use crate::oauth::ClientCredentials;
 use crate::properties::value;
-use crate::{Access, Error, KafkaLogin, access};
+use crate::{Access, Error, access};
 use base::properties::{FILE_BYTES_MAX, Properties};
 use base::{Disk, Mutex, World};
 use futures_util::future::BoxFuture;
 use kafka_wire::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
 use kafka_wire::{ApiKey, Request, Response, Str};
-use net::{Address, CallError, Lane, NodeLogin, Peers, PendingCall, Pipeline, Tcp, TcpOptions, TokenSource};
+use net::{Address, CallError, Lane, Peers, PendingCall, Pipeline, Tcp, TcpOptions, TokenSource};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -334,8 +334,7 @@ fn configure(
         let credentials = credentials.map_err(|reason| failure(format!("is invalid: {reason}")))?;
         tokens = Some(Arc::new(credentials) as Arc<dyn TokenSource>);
     } else if has_login {
-        let KafkaLogin { mechanism, name, password } = access::kafka_login(&properties).map_err(invalid)?;
-        login = Some(NodeLogin { mechanism, name, password });
+        login = Some(access::password_login(&properties).map_err(invalid)?);
     }
     let transport: Peers = Arc::new(Tcp::new(TcpOptions { tls, login, tokens, ..options }));
     *configured = Some(Configured { content, transport: transport.clone() });

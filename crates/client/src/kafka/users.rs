@@ -29,7 +29,7 @@ impl Kafka {
         password: &Secret,
     ) -> Result<Option<bool>, Error> {
         for ScramUser { name, mechanism, .. } in credentials.iter().filter(|_| self.access.login.is_some()) {
-            let login = KafkaLogin {
+            let login = KafkaLogin::Password {
                 mechanism: Mechanism::Scram(*mechanism),
                 name: name.clone(),
                 password: password.clone(),

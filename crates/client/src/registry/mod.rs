@@ -10,6 +10,7 @@ use crate::kafka::Kafka;
 use crate::{Error, TIMEOUT_DEFAULT};
 use base::properties::Properties;
 use futures_util::future::BoxFuture;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schemas::{Definition, Dependency, MemoryEstimate, ResolveError, Schema, SchemaId, subject};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -307,9 +308,8 @@ fn unavailable(reason: impl ToString) -> RegistryError {
 
 /// Percent-encodes a subject for use in a path or query.
 pub fn escape(subject: &str) -> String {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
-    subject
-        .bytes()
-        .map(|it| if is_plain(it) { char::from(it).to_string() } else { format!("%{it:02X}") })
-        .collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    // A URL cannot have these segments, even if they are encoded. With the default context, the name means the same.
+    let context = if matches!(subject, "." | "..") { "%3A.%3A" } else { "" };
+    format!("{context}{}", utf8_percent_encode(subject, RESERVED))
 }

@@ -1,8 +1,10 @@
 //! The HTTP servers of a registry: their configuration, their discovery through a cluster, and failover between them.
+//!
+//! Requests use no proxy, because a registry is usually a port of the cluster's own nodes.
 use super::RegistryError;
 use crate::http::{WebAddress, WebError};
 use crate::kafka::{Kafka, Resource};
-use crate::{Access, Error, access};
+use crate::{Access, Error, KafkaLogin, access};
 use base::properties::Properties;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use net::{Address, TlsClient};
@@ -54,18 +56,21 @@ impl Servers {
         properties: &Properties,
         are_brokers: bool,
     ) -> Servers {
-        let Access { login: Some(login), tls, .. } = &kafka.access else { return self };
+        let Access { login: Some(KafkaLogin::Password { mechanism, name, password }), tls, .. } =
+            &kafka.access
+        else {
+            return self;
+        };
         let is_protected = self.urls.iter().all(|(_, it)| it.is_encrypted() || net::is_loopback(it.host()));
-        let is_safe = are_brokers && (is_protected || (tls.is_none() && login.mechanism == Mechanism::Plain));
+        let is_safe = are_brokers && (is_protected || (tls.is_none() && *mechanism == Mechanism::Plain));
         if is_safe || property(properties, "basic.auth.credentials.source") == Some("SASL_INHERIT") {
-            self.credentials
-                .get_or_insert_with(|| format!("{}:{}", login.name, login.password.expose()).as_str().into());
+            self.credentials.get_or_insert_with(|| format!("{name}:{}", password.expose()).as_str().into());
         }
         self
     }
 
     pub(super) fn are_on(&self, hosts: &[Address]) -> bool {
-        self.urls.iter().all(|(_, url)| hosts.iter().any(|it| it.host == url.host()))
+        self.urls.iter().all(|(_, url)| hosts.iter().any(|it| it.host.eq_ignore_ascii_case(url.host())))
     }
 
     /// Returns `None` if the brokers have no registry, or do not show their settings to this client.
@@ -113,10 +118,10 @@ impl Servers {
         headers.extend(authorization.as_deref().map(|value| ("Authorization", value)));
         let (first, count, mut failures) = (self.preferred.load(Relaxed), self.urls.len(), Vec::new());
         for index in (first..count).chain(0..first) {
-            let url = &self.urls[index].0;
-            let address = WebAddress::parse(&format!("{url}{path}")).filter(|_| path.starts_with('/'));
-            let address =
-                address.ok_or_else(|| RegistryError::Unavailable(format!("invalid path {path}")))?;
+            let (url, base) = &self.urls[index];
+            let address = base
+                .direct(path)
+                .ok_or_else(|| RegistryError::Unavailable(format!("invalid path {path}")))?;
             let request = address.request(method, &headers, body, self.tls.as_deref(), RESPONSE_BYTES_MAX);
             self.preferred.store(index, Relaxed);
             let reason = match tokio::time::timeout(timeout / count as u32, request).await {

@@ -19,13 +19,6 @@ use tokio::sync::{Notify, watch};
 const KEYS_BYTES_MAX: usize = 512 << 10;
 /// The minimum interval between refreshes, regardless of the configuration.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// The system CA bundles of Debian, Red Hat, SUSE and Alpine.
-const SYSTEM_AUTHORITIES: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
 
 /// The keys and their source.
 #[derive(Debug)]
@@ -54,7 +47,7 @@ impl Keys {
         module: Option<&LoginModule>,
         disk: &dyn Disk,
     ) -> Result<Keys, String> {
-        let source = Source::of(url, module, disk)?;
+        let source = Source::of(url, module)?;
         let known = match &source {
             Source::File(path) => {
                 let keys = of_file(disk, path).map_err(|why| {
@@ -130,7 +123,7 @@ impl Keys {
 }
 
 impl Source {
-    fn of(url: &str, module: Option<&LoginModule>, disk: &dyn Disk) -> Result<Source, String> {
+    fn of(url: &str, module: Option<&LoginModule>) -> Result<Source, String> {
         if let Some(path) = url.strip_prefix("file:") {
             return Ok(Source::File(path.strip_prefix("//").unwrap_or(path).into()));
         }
@@ -143,8 +136,7 @@ impl Source {
             }
             return Ok(Source::Web(address, None));
         }
-        let tls =
-            TlsClient::open(&tls_options(module, disk)).map_err(|error| format!("{address}: {error}"))?;
+        let tls = TlsClient::open(&tls_options(module)).map_err(|error| format!("{address}: {error}"))?;
         Ok(Source::Web(address, Some(tls)))
     }
 
@@ -179,23 +171,22 @@ fn of_file(disk: &dyn Disk, path: &Path) -> Result<KeySet, String> {
 }
 
 /// The TLS options for the provider: from the login module's options, with the system CAs as the default.
-fn tls_options(module: Option<&LoginModule>, disk: &dyn Disk) -> TlsOptions {
+fn tls_options(module: Option<&LoginModule>) -> TlsOptions {
     let option = |name: &str| module.and_then(|module| module.option(name));
-    let store = |name: &str, path: Option<&str>| {
+    let store = |name: &str, default: Option<StoreSource>| {
         let setting = format!("ssl.{name}.location");
-        let path = option(&setting).map(|path| path.expose()).or(path)?;
+        let source = option(&setting).map(|path| StoreSource::File(path.expose().into())).or(default)?;
         let password = |key: &str| option(key).cloned().map(Password::Text);
         Some(Store {
-            source: StoreSource::File(path.into()),
+            source,
             password: password(&format!("ssl.{name}.password")),
             key_password: password("ssl.key.password"),
             setting,
         })
     };
-    let of_system = SYSTEM_AUTHORITIES.into_iter().find(|path| disk.exists(Path::new(path)));
     TlsOptions {
         key_store: store("keystore", None),
-        trust_store: store("truststore", of_system),
+        trust_store: store("truststore", Some(StoreSource::System)),
         checks_names: option("ssl.endpoint.identification.algorithm")
             .is_none_or(|it| !it.expose().is_empty()),
         ..TlsOptions::default()

@@ -97,6 +97,11 @@ impl TlsClient {
         self.current.load_full().look().await;
     }
 
+    /// The configuration for the next connection, for a library that connects by itself.
+    pub async fn config(&self) -> ClientConfig {
+        ClientConfig::clone(&*self.current.load_full().get().await)
+    }
+
     /// Performs the client side of the handshake on a connected socket.
     pub async fn connect(&self, socket: TcpStream, host: &str) -> io::Result<TlsStream> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
@@ -104,5 +109,13 @@ impl TlsClient {
         })?;
         let config = self.current.load_full().get().await;
         tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsStream::connect(socket, config, name)).await?
+    }
+}
+
+/// The text of an error from such a library, in the words of this module if it is a TLS error.
+pub fn describe_error(error: &(dyn std::error::Error + 'static)) -> String {
+    match error.downcast_ref::<io::Error>().and_then(io::Error::get_ref) {
+        Some(inner) => describe_error(inner),
+        None => error.downcast_ref().map_or_else(|| error.to_string(), verify::describe),
     }
 }

@@ -37,6 +37,8 @@ pub enum StoreSource {
     File(PathBuf),
     /// In the settings themselves, as PEM.
     Pem(Secret),
+    /// The system's CAs, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR` if one of them is set.
+    System,
 }
 
 /// Where a password is.

@@ -42,6 +42,7 @@ fn push_store(properties: &mut Properties, prefix: &str, store: Option<&Store>) 
     match &store.source {
         StoreSource::File(path) => properties.push(format!("{prefix}.location"), path.display().to_string()),
         StoreSource::Pem(text) => properties.push(format!("{prefix}.certificates"), text.expose()),
+        StoreSource::System => {}
     }
     for (key, password) in [("password", &store.password), ("key.password", &store.key_password)] {
         if let Some(Password::Text(text)) = password {

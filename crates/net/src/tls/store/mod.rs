@@ -46,7 +46,7 @@ impl Store {
     pub(super) fn files(&self) -> impl Iterator<Item = &Path> {
         let location = match &self.source {
             StoreSource::File(path) => Some(path),
-            StoreSource::Pem(_) => None,
+            StoreSource::Pem(_) | StoreSource::System => None,
         };
         let passwords = [&self.password, &self.key_password].into_iter().flatten();
         location
@@ -64,7 +64,7 @@ impl Store {
             StoreSource::File(path) => {
                 TlsError::new(&self.setting, format!("{} can't be used: {reason}", path.display()))
             }
-            StoreSource::Pem(_) => TlsError::new(&self.setting, reason),
+            StoreSource::Pem(_) | StoreSource::System => TlsError::new(&self.setting, reason),
         };
         // Only ZooKeeper's stores have password files.
         let in_password_file =
@@ -74,6 +74,7 @@ impl Store {
         let passwords =
             Passwords { store: password.as_deref(), key: key_password.as_deref().or(password.as_deref()) };
         let contents = match &self.source {
+            StoreSource::System => read_system(),
             StoreSource::Pem(text) => pem::read(text.expose(), passwords.key),
             StoreSource::File(path) => {
                 read_file(path).map_err(|error| error.to_string()).and_then(|bytes| read(&bytes, passwords))
@@ -86,6 +87,17 @@ impl Store {
 /// Reads a file of a store. A file above the size limit is an error.
 pub(super) fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
     SystemDisk.read_file(path, STORE_BYTES_MAX)
+}
+
+/// A directory of the system can also hold unreadable and unrelated files, which must not disable the other CAs.
+fn read_system() -> Result<Contents, String> {
+    let mut found = rustls_native_certs::load_native_certs();
+    found.certs.retain(|it| super::verify::key_of(it).is_ok());
+    if found.certs.is_empty() {
+        let cause = found.errors.first().map(|it| format!(" ({it})")).unwrap_or_default();
+        return Err(format!("the system has no CA certificate{cause}; set this key or SSL_CERT_FILE"));
+    }
+    Ok(Contents { trusted: found.certs, ..Contents::default() })
 }
 
 fn read_password(password: &Password) -> Result<String, String> {

@@ -83,7 +83,7 @@ impl Client {
         if self.user.is_none() && !self.uses_tls {
             return C::from_response(self.kafka_anonymous(node, C::VERSION_MAX, request.into()).await?);
         }
-        let login = self.user.map(|name| KafkaLogin {
+        let login = self.user.map(|name| KafkaLogin::Password {
             mechanism: Mechanism::Plain,
             name: name.to_owned(),
             password: name.into(),

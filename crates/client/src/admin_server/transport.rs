@@ -1,4 +1,5 @@
 //! Adapts a [`Stream`] to hyper's I/O traits, and limits the received bytes and the time without progress.
+use super::BODY_BYTES_MAX;
 use bytes::BufMut;
 use futures_util::future::BoxFuture;
 use hyper::rt::{Read, ReadBufCursor, Write};
@@ -15,13 +16,12 @@ use tokio::time::{Sleep, sleep};
 const READ_BYTES: usize = 64 << 10;
 
 /// The connection of one request.
-pub(crate) struct Transport {
+pub(super) struct Transport {
     reader: Direction,
     writer: Direction,
     buffer: Vec<u8>,
     received: usize,
-    received_max: usize,
-    idle_timeout: Option<Duration>,
+    idle_timeout: Duration,
     /// Runs since the last byte was sent or received.
     idle: Option<Pin<Box<Sleep>>>,
 }
@@ -57,12 +57,12 @@ impl Direction {
 }
 
 impl Transport {
-    pub(crate) fn new(stream: Stream, received_max: usize, idle_timeout: Option<Duration>) -> Transport {
+    pub(super) fn new(stream: Stream, idle_timeout: Duration) -> Transport {
         let stream = Arc::new(stream);
         let direction = |interest| Direction { stream: stream.clone(), interest, readiness: None };
         let (reader, writer) = (direction(Interest::READABLE), direction(Interest::WRITABLE));
         let buffer = Vec::with_capacity(READ_BYTES);
-        Transport { reader, writer, buffer, received: 0, received_max, idle_timeout, idle: None }
+        Transport { reader, writer, buffer, received: 0, idle_timeout, idle: None }
     }
 
     /// Fails an operation that is pending while neither direction has made progress within the timeout.
@@ -71,7 +71,7 @@ impl Transport {
         context: &mut Context<'_>,
         outcome: Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
-        let Some(timeout) = self.idle_timeout else { return outcome };
+        let timeout = self.idle_timeout;
         if outcome.is_ready() {
             self.idle = None;
         }
@@ -97,8 +97,8 @@ impl Read for Transport {
         let mut space = (&mut this.buffer).limit(target.remaining().min(READ_BYTES));
         let read = this.reader.poll(context, |stream| stream.try_read_buf(&mut space));
         this.received += ready!(this.timed(context, read))?;
-        if this.received > this.received_max {
-            let reason = format!("the response exceeds {} bytes", this.received_max);
+        if this.received > BODY_BYTES_MAX {
+            let reason = format!("the response exceeds {BODY_BYTES_MAX} bytes");
             return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, reason)));
         }
         target.put_slice(&this.buffer);

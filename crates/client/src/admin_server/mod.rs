@@ -1,16 +1,24 @@
-//! A client of a node's HTTP port and of Apache ZooKeeper's AdminServer.
+//! A client of a node's HTTP port and of Apache ZooKeeper's AdminServer. It uses no proxy.
+//!
+//! It runs hyper directly, because reqwest's timeouts do not see the progress of an upload, and because reqwest can lose the response
+//! of a server that rejects an upload early.
 //!
 //! Invariants: a truncated response is an error, and redirects are not followed. The timeout applies to each pause, not to the
 //! whole transfer of a snapshot.
-use crate::http::{Transport, exchange, io_cause};
+mod transport;
+
+use crate::http::HEADERS_MAX;
 use crate::{Access, Error, failover, framed, parse_servers};
 use bytes::Bytes;
-use http_body_util::Full;
+use http_body_util::{BodyExt as _, Full};
+use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HOST};
 use hyper::{HeaderMap, Request};
 use net::{Address, Stream};
 use security::Secret;
+use std::error::Error as _;
 use std::{fmt, io};
+use transport::Transport;
 
 /// The default of `admin.serverPort`.
 const PORT_DEFAULT: u16 = 8080;
@@ -85,18 +93,40 @@ impl AdminServer {
     }
 
     async fn send(&self, stream: Stream, request: Request<Full<Bytes>>) -> Result<Response, Error> {
-        let failure = |error: hyper::Error, otherwise: &str| match io_cause(&error) {
+        let failure = |error: hyper::Error, otherwise: &str| match error
+            .source()
+            .and_then(|it| it.downcast_ref::<io::Error>())
+        {
             Some(cause) if cause.kind() != io::ErrorKind::UnexpectedEof => {
                 Error::Lost { to: self.address.clone(), reason: cause.to_string() }
             }
             _ => Error::incompatible(&self.address, otherwise),
         };
-        let transport = Transport::new(stream, BODY_BYTES_MAX, Some(self.access.timeout));
-        let (head, body) = exchange(transport, request, |_| true).await.map_err(|error| {
-            failure(error, "invalid HTTP response; check the port, and whether it requires https://")
-        })?;
-        let body = body.map_err(|error| failure(error, "the response is truncated"))?;
-        Ok(Response { status: head.status.as_u16(), body: body.into(), headers: head.headers })
+        let invalid =
+            |error| failure(error, "invalid HTTP response; check the port, and whether it requires https://");
+        let transport = Transport::new(stream, self.access.timeout);
+        let handshake =
+            http1::Builder::new().title_case_headers(true).max_headers(HEADERS_MAX).handshake(transport);
+        let (mut sender, connection) = handshake.await.map_err(invalid)?;
+        let response = async {
+            let (head, mut frames) = sender.send_request(request).await.map_err(invalid)?.into_parts();
+            let mut body = Vec::new();
+            while let Some(frame) = frames.frame().await {
+                let frame = frame.map_err(|error| failure(error, "the response is truncated"))?;
+                body.extend_from_slice(&frame.into_data().unwrap_or_default());
+            }
+            Ok(Response { status: head.status.as_u16(), body: body.into(), headers: head.headers })
+        };
+        let connection = async {
+            // hyper also reports a failure of the connection to the request or its body.
+            let _closed = connection.await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            response = response => response,
+            never = connection => never,
+        }
     }
 }
 
