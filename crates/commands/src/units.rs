@@ -1,20 +1,21 @@
 //! Sizes and durations with units, in arguments and in the values of settings.
 //!
 //! Invariants: a plain number keeps its meaning. A setting is printed with a unit only if that is exact, so it can be typed back.
+use bytesize::{ByteSize, GB, GIB, KB, KIB, MB, MIB, TB, TIB};
 use settings::Quantity;
 pub(crate) use settings::units::parse_bytes;
-use settings::units::{BYTE_UNITS, DURATION_FORMS, SIZE_FORMS, parse_duration, parse_steps};
+use settings::units::{DURATION_FORMS, SIZE_FORMS, parse_duration, parse_steps};
 use std::ops::RangeInclusive;
 
+/// The largest first, and binary before decimal.
+const BYTE_UNITS: [(&str, u64); 8] =
+    [("TiB", TIB), ("TB", TB), ("GiB", GIB), ("GB", GB), ("MiB", MIB), ("MB", MB), ("KiB", KIB), ("kB", KB)];
 const TIME_UNITS: [(&str, u64); 5] =
     [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 /// A rounded size, as the console shows it.
 pub(crate) fn format_bytes(bytes: u64) -> String {
-    match BYTE_UNITS.iter().find(|(unit, factor)| unit.ends_with("iB") && bytes >= *factor) {
-        Some((unit, factor)) => format!("{:.1} {unit}", bytes as f64 / *factor as f64),
-        None => format!("{bytes} B"),
-    }
+    ByteSize(bytes).to_string()
 }
 
 /// A parser for a number of seconds, or a duration such as `5m`.

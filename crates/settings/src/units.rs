@@ -1,49 +1,26 @@
 //! Parses the sizes and durations with units that the command line and the console accept. Brokers accept only plain numbers.
+//!
+//! Durations have their own parser. jiff has no fractions of days, and `humantime` takes `1M` for a month and panics on some overflows.
 use crate::Quantity;
-
-/// The largest first, and binary before decimal.
-pub const BYTE_UNITS: [(&str, u64); 9] = [
-    ("TiB", 1 << 40),
-    ("TB", 1_000_000_000_000),
-    ("GiB", 1 << 30),
-    ("GB", 1_000_000_000),
-    ("MiB", 1 << 20),
-    ("MB", 1_000_000),
-    ("KiB", 1 << 10),
-    ("kB", 1_000),
-    ("B", 1),
-];
+use bytesize::{ParseOptions, UnitSystem};
 
 /// The accepted sizes, for messages.
 pub const SIZE_FORMS: &str = "a size such as 512kB, 10GB, 10G or 1.5GiB";
 /// The accepted durations, for messages.
 pub const DURATION_FORMS: &str = "a duration such as 500ms, 30s, 15m, 1.5h, 1h30m, 7d or 2w";
 
-/// The bytes in a unit. A single letter is binary, as in the options of the JVM.
-fn byte_factor(unit: &str) -> Option<u64> {
-    // These may mean minutes and bits.
-    if ["m", "Kb", "Mb", "Gb", "Tb"].contains(&unit) {
-        return None;
-    }
-    let find = |name: &str| BYTE_UNITS.iter().find(|(known, _)| known.eq_ignore_ascii_case(name));
-    let found = find(unit).or_else(|| find(&format!("{}iB", unit.strip_suffix('i').unwrap_or(unit))));
-    found.map(|(_, factor)| *factor)
-}
-
-/// Parses a size that has a unit, such as `50MB`, `10G` or `1.5 GiB`.
+/// Parses a size that has a unit, such as `50MB`, `10G` or `1.5 GiB`. A single letter is binary, as in the options of the JVM.
 pub fn parse_bytes(text: &str) -> Option<u64> {
-    let (number, unit) = text.split_at(text.trim_end_matches(|c: char| c.is_ascii_alphabetic()).len());
-    let (number, factor) = (number.trim(), byte_factor(unit)?);
-    if let Ok(whole) = number.parse::<u64>() {
-        return whole.checked_mul(factor);
-    }
-    let bytes = (number.parse::<f64>().ok()? * factor as f64).round();
-    // `1.000B` may mean a thousand.
-    (factor > 1 && (1.0..i64::MAX as f64).contains(&bytes)).then_some(bytes as u64)
+    let bytes = ParseOptions::default().short_units(UnitSystem::Iec).parse(text).ok()?.as_u64();
+    let unit = text.trim_matches(|c: char| !c.is_ascii_alphabetic());
+    // These may mean minutes and bits, and `1.000B` a thousand. The library saturates, and rounds down.
+    let is_ambiguous = ["", "m", "Kb", "Mb", "Gb", "Tb", "Pb", "Eb"].contains(&unit)
+        || (text.contains('.') && (bytes == 0 || unit.eq_ignore_ascii_case("B")));
+    (!is_ambiguous && bytes < u64::MAX).then_some(bytes)
 }
 
 /// Parses `10m`, `1h30m` or `10 minutes` as milliseconds.
-pub fn parse_whole_duration(text: &str) -> Option<i64> {
+fn parse_whole_duration(text: &str) -> Option<i64> {
     let (mut rest, mut total) = (text.trim(), None);
     while !rest.is_empty() {
         let (count, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?);

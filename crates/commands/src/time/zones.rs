@@ -1,4 +1,4 @@
-//! The UTC offsets of time zone abbreviations.
+//! The UTC offsets of time zone abbreviations. `date` prints them, and jiff does not resolve them.
 //!
 //! Invariant: an abbreviation with several common meanings is accepted only if this host's zone uses it.
 use jiff::Timestamp;
@@ -80,17 +80,4 @@ impl LocalZone {
             ),
         })
     }
-}
-
-/// Parses `+01:00`, `-0530` or `6` as minutes.
-pub(super) fn parse_offset(text: &str) -> Option<i64> {
-    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let (hours, minutes) = match digits.split_once(':') {
-        Some(parts) => parts,
-        None if digits.len() > 2 => digits.split_at_checked(digits.len() - 2)?,
-        None => (digits, "0"),
-    };
-    let (hours, minutes) = (hours.parse::<u8>().ok()?, minutes.parse::<u8>().ok()?);
-    let total = i64::from(hours) * 60 + i64::from(minutes);
-    (hours < 24 && minutes < 60).then_some(if text.starts_with('-') { -total } else { total })
 }
