@@ -3,46 +3,47 @@
 use bytes::Bytes;
 use hyper::Method;
 use object_store::path::Path;
+use quick_xml::Reader;
+use quick_xml::events::Event;
 use reqwest::Url;
 
-/// The element of an object and of its key: for S3 and Google Cloud Storage, and for Azure.
-const ELEMENTS: [[&str; 4]; 2] =
-    [["<Contents>", "</Contents>", "<Key>", "</Key>"], ["<Blob>", "</Blob>", "<Name>", "</Name>"]];
+/// An element `Contents` of S3 and Google Cloud Storage, or `Blob` of Azure.
+#[derive(serde::Deserialize)]
+struct Object {
+    #[serde(rename = "Key", alias = "Name")]
+    key: String,
+}
 
 pub(super) fn is_listing(method: &Method, url: &Url) -> bool {
     method == Method::GET
         && url.query_pairs().any(|(name, value)| name == "list-type" || (name == "comp" && value == "list"))
 }
 
+/// What cannot be parsed is kept, so that the listing fails instead of missing an object.
 pub(super) fn without_invalid_keys(page: Bytes) -> Bytes {
-    let Ok(text) = str::from_utf8(&page) else { return page };
-    let Some([open, close, key_open, key_close]) = ELEMENTS.into_iter().find(|it| text.contains(it[0]))
-    else {
-        return page;
-    };
-    let (mut kept, mut rest) = (String::with_capacity(text.len()), text);
-    while let Some((before, after)) = rest.split_once(open)
-        && let Some((object, after)) = after.split_once(close)
-    {
-        kept.push_str(before);
-        let key = object.split_once(key_open).and_then(|(_, it)| it.split_once(key_close));
-        if key.is_none_or(|(key, _)| is_valid(key)) {
-            kept.extend([open, object, close]);
-        }
-        rest = after;
-    }
-    (kept + rest).into()
+    str::from_utf8(&page).ok().and_then(filter).map_or(page, Bytes::from)
 }
 
-/// `key` is XML text, in which a control character can be a numeric reference.
-fn is_valid(key: &str) -> bool {
-    let is_control = |reference: &str| {
-        let digits = reference.split(';').next().unwrap_or_default();
-        let code =
-            digits.strip_prefix('x').map_or_else(|| digits.parse(), |hex| u32::from_str_radix(hex, 16));
-        code.ok().and_then(char::from_u32).is_some_and(|it| it.is_ascii_control())
-    };
-    Path::parse(key).is_ok() && !key.split("&#").skip(1).any(is_control)
+fn filter(page: &str) -> Option<String> {
+    // The reader's positions do not count the byte order mark that Azure sends.
+    let page = page.trim_start_matches('\u{feff}');
+    let (mut reader, mut kept) = (Reader::from_str(page), String::with_capacity(page.len()));
+    loop {
+        let start = reader.buffer_position() as usize;
+        let is_object = match reader.read_event().ok()? {
+            Event::Eof => return Some(kept),
+            Event::Start(tag) if ["Contents", "Blob"].contains(&tag.name().0) => {
+                reader.read_to_end(tag.name()).ok()?;
+                true
+            }
+            _ => false,
+        };
+        let text = page.get(start..reader.buffer_position() as usize)?;
+        if !(is_object && quick_xml::de::from_str(text).is_ok_and(|it: Object| Path::parse(it.key).is_err()))
+        {
+            kept.push_str(text);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -51,14 +52,15 @@ mod tests {
 
     #[test]
     fn only_objects_with_invalid_keys_are_removed() {
-        for [open, close, key_open, key_close] in ELEMENTS {
+        for (object, name, mark) in [("Contents", "Key", ""), ("Blob", "Name", "\u{feff}")] {
             let page = |keys: &[&str]| {
-                let objects =
-                    keys.iter().map(|key| format!("{open}{key_open}{key}{key_close}<Size>1</Size>{close}"));
-                Bytes::from(format!("<Result>{}<Next>a//b</Next></Result>", objects.collect::<String>()))
+                let objects = keys
+                    .iter()
+                    .map(|key| format!("<{object}><{name}>{key}</{name}><Size>1</Size></{object}>"));
+                format!("<Result>\n {}\n<Next>a//b&amp;</Next></Result>", objects.collect::<String>())
             };
-            let listed = page(&["a//b", "a/b", "a/../b", "a&#39;s/", "a/b&#xD;", "a/b&#10;"]);
-            assert_eq!(without_invalid_keys(listed), page(&["a/b", "a&#39;s/"]));
+            let listed = page(&["a//b", "a/b", "a/../b", "a&#39;s/", "a/b&#xD;", "a/b&#10;", "a/&#x1;"]);
+            assert_eq!(without_invalid_keys(format!("{mark}{listed}").into()), page(&["a/b", "a&#39;s/"]));
         }
     }
 }

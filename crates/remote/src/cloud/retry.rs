@@ -5,15 +5,16 @@
 use super::bandwidth::Bandwidth;
 use super::errors::{describe, is_transient};
 use crate::runner::Reporter;
-use base::Backoff;
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use object_store::Error;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const BACKOFF_FIRST: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(15);
+/// Jitter adds up to as much again, so that requests that were throttled together are not repeated together.
+const BACKOFF_FIRST: Duration = Duration::from_millis(125);
+const BACKOFF_MAX: Duration = Duration::from_millis(7_500);
 /// For how long a restore repeats one request.
 const RESTORE_RETRY_TIME: Duration = Duration::from_secs(15 * 60);
 
@@ -32,7 +33,8 @@ impl Retry {
         mut attempts: u32,
         request: impl Fn() -> F,
     ) -> Result<T, Error> {
-        let (mut backoff, mut first_failure) = (Backoff::new(BACKOFF_FIRST, BACKOFF_MAX), None);
+        let backoff = ExponentialBuilder::new().with_min_delay(BACKOFF_FIRST).with_max_delay(BACKOFF_MAX);
+        let (mut pauses, mut first_failure) = (backoff.with_jitter().without_max_times().build(), None);
         loop {
             let error = match request().await {
                 Err(error) if is_transient(&error, self.bandwidth.has_responded.load(Ordering::Relaxed)) => {
@@ -53,7 +55,7 @@ impl Retry {
             }
             // Requests that wait for a permit wait as long as this one is retried.
             self.bandwidth.progress.add(0);
-            backoff.wait().await;
+            tokio::time::sleep(pauses.next().unwrap_or(BACKOFF_MAX)).await;
         }
     }
 }
