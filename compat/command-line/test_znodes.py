@@ -54,9 +54,16 @@ def test_a_login_opens_what_an_acl_closes(zoolog, name):
     assert "ZOOLOG_PASSWORD" in zoolog.fails(2, "get", f"/{name}/closed", "--user", "ann")
     with Person(zoolog, "set", f"/{name}/closed", "--acl", "world:anyone:r", "--user", "ann") as person:
         person.sees("Password for ann: ")
-        person.types("secret\n")
+        # Ctrl-U clears the line, and DEL the last character.
+        person.types_password("wrong\x15secretä\x7f\n")
         assert "secret" not in person.sees("Changed")
     assert zoolog("get", f"/{name}/closed") == "hers\n"
+
+
+def test_the_shell_splits_words_as_a_posix_shell_does(zoolog, kazoo, name):
+    zoolog("shell", stdin=rf"""create /{name}\ b '{{"a": 1}}'"\"\n\$"a#b # rest""".encode())
+    assert kazoo.get(f"/{name} b")[0] == rb'{"a": 1}"\n$a#b'
+    assert "unterminated quote" in zoolog.fails(2, "shell", stdin=b"get '/a")
 
 
 def test_a_watch_reports_changes_below_a_chroot(zoolog, servers, kazoo, name):

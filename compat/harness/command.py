@@ -7,6 +7,7 @@ import queue
 import select
 import signal
 import subprocess
+import termios
 import threading
 from collections.abc import Mapping
 from pathlib import Path
@@ -127,6 +128,11 @@ class Person:
     def types(self, keys: str) -> None:
         """Presses keys."""
         os.write(self._master, keys.encode())
+
+    def types_password(self, keys: str) -> None:
+        """Presses keys once the terminal's echo is off."""
+        wait_until(lambda: not termios.tcgetattr(self._master)[3] & termios.ECHO, SECONDS, "the echo to be off")
+        self.types(keys)
 
     def code(self) -> int:
         """Waits for the end."""

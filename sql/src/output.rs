@@ -13,6 +13,7 @@ use rows::{Kind, Objects};
 use serde_json::{Value, json};
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::Arc;
+use unicode_width::UnicodeWidthStr as _;
 
 /// How many rows of a table are buffered for column alignment.
 const ALIGNED_MAX: usize = 1000;
@@ -186,14 +187,16 @@ impl Output {
     pub(crate) fn flush(&mut self) -> Result<()> {
         self.widths.resize(self.column_count, 0);
         for (width, place) in self.widths.iter_mut().zip(0..) {
-            let widths = self.waiting.iter().map(|row| row[place].chars().count());
+            let widths = self.waiting.iter().map(|row| row[place].as_str().width());
             *width = widths.filter(|it| *it <= WIDTH_MAX).fold(*width, usize::max);
         }
         let mut text = String::new();
         for row in self.waiting.drain(..) {
             let last = row.len().saturating_sub(1);
             for (place, (cell, width)) in row.iter().zip(&self.widths).enumerate() {
-                text += &if place == last { cell.clone() } else { format!("{cell:width$}  ") };
+                let padding = if place == last { 0 } else { width.saturating_sub(cell.as_str().width()) + 2 };
+                text += cell;
+                text.extend(std::iter::repeat_n(' ', padding));
             }
             text.push('\n');
         }

@@ -9,6 +9,7 @@ pub(crate) use health::{counted, listed};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write};
+use unicode_width::UnicodeWidthStr as _;
 
 /// The form of the output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -183,14 +184,14 @@ fn table(rows: &[Value], has_colour: bool) -> String {
 }
 
 fn aligned(lines: &[Vec<String>]) -> String {
-    let width = |column: usize| lines.iter().map(|line| line[column].chars().count()).max().unwrap_or(0);
+    let width = |column: usize| lines.iter().map(|line| line[column].width()).max().unwrap_or(0);
     let widths: Vec<usize> = (0..lines.first().map_or(0, Vec::len)).map(width).collect();
     let mut text = String::new();
     for line in lines {
         for (place, (cell, width)) in line.iter().zip(&widths).enumerate() {
             text += cell;
             if place + 1 < line.len() {
-                text.extend(std::iter::repeat_n(' ', width + 2 - cell.chars().count()));
+                text.extend(std::iter::repeat_n(' ', width + 2 - cell.width()));
             }
         }
         text.push('\n');
@@ -222,6 +223,12 @@ mod tests {
         let text = "topic   a\\nb\nis new  no\n\nID    IN-SYNC  RACK\n0     1,2      -\n1000  -        ä\n";
         assert_eq!(human_readable(&value, false), text);
         assert!(human_readable(&rows, true).starts_with("\x1b[1mID    IN-SYNC  RACK\x1b[0m\n0 "));
+    }
+
+    #[test]
+    fn columns_are_aligned_by_display_width() {
+        let rows = json!([{"name": "注文履歴", "n": 1}, {"name": "e\u{301}", "n": 2}]);
+        assert_eq!(human_readable(&rows, false), "NAME      N\n注文履歴  1\ne\u{301}         2\n");
     }
 
     #[test]

@@ -1,8 +1,7 @@
-//! Terminal support: colour, prompts and raw key input.
+//! Terminal support: colour and prompts.
 use crate::failure::Failure;
 use crate::output::{printable, warn};
-use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
-use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::io::{self, IsTerminal as _, Write as _};
 
 /// The flag that skips a confirmation prompt.
 #[derive(Clone, Copy, Debug, clap::Args)]
@@ -60,47 +59,5 @@ pub(crate) fn prompt(text: &str) {
 
 /// Prompts for a password without echo. `None` if the user cancels.
 pub(crate) fn prompt_password(label: &str) -> Option<String> {
-    let _keys = RawMode::enable_raw_mode().ok()?;
-    prompt(&format!("{label}: "));
-    let mut typed = Vec::new();
-    let is_whole = loop {
-        match next_byte() {
-            Some(b'\r' | b'\n') => break true,
-            None | Some(3 | 4) => break false,
-            Some(8 | 127) => while typed.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {},
-            Some(byte) => typed.push(byte),
-        }
-    };
-    prompt("\n");
-    String::from_utf8(typed).ok().filter(|_| is_whole)
-}
-
-/// The next byte of the standard input.
-fn next_byte() -> Option<u8> {
-    let mut byte = [0];
-    io::stdin().read_exact(&mut byte).ok().map(|()| byte[0])
-}
-
-/// While this lives, the terminal delivers each key at once, including Ctrl-C, without echo.
-struct RawMode(Termios);
-
-impl RawMode {
-    fn enable_raw_mode() -> io::Result<RawMode> {
-        let before = termios::tcgetattr(io::stdin())?;
-        let mut raw = before.clone();
-        raw.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;
-        raw.special_codes[SpecialCodeIndex::VMIN] = 1;
-        raw.special_codes[SpecialCodeIndex::VTIME] = 0;
-        set_modes(&raw).map(|()| RawMode(before))
-    }
-}
-
-impl Drop for RawMode {
-    fn drop(&mut self) {
-        let _gone = set_modes(&self.0);
-    }
-}
-
-fn set_modes(modes: &Termios) -> io::Result<()> {
-    Ok(termios::tcsetattr(io::stdin(), OptionalActions::Now, modes)?)
+    rpassword::prompt_password(format!("{label}: ")).ok()
 }

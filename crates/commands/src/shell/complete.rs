@@ -1,5 +1,5 @@
 //! Tab completion of commands, flags, and the cluster's current znodes, topics and groups.
-use super::{Line, words};
+use super::Line;
 use crate::failure::Failure;
 use crate::target::Context;
 use clap::CommandFactory as _;
@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The word being typed, and its possible completions. A complete word ends with a space.
 pub(super) async fn choices(line: &str, context: &mut Context) -> (String, Vec<String>) {
     // Append a letter, so that an empty last word is also split off.
-    let mut before = words::split(&format!("{line}x")).unwrap_or_default();
+    let mut before = shlex::split(&format!("{line}x")).unwrap_or_default();
     let mut word = before.pop().unwrap_or_default();
     word.pop();
     let found = tokio::time::timeout(TIMEOUT, candidates(&before, &word, context)).await;

@@ -4,7 +4,6 @@
 //! exit code.
 mod complete;
 mod editor;
-mod words;
 
 use crate::failure::Failure;
 use crate::lines::Lines;
@@ -74,7 +73,8 @@ fn is_end(line: &str) -> bool {
 }
 
 async fn execute_line(line: &str, context: &mut Context) -> Result<(), Failure> {
-    let words = words::split(line).map_err(|reason| Failure::Usage(reason.to_owned()))?;
+    let words =
+        shlex::split(line).ok_or_else(|| Failure::Usage("unterminated quote or escape".to_owned()))?;
     if words.is_empty() {
         return Ok(());
     }
