@@ -64,6 +64,14 @@ def test_json_copies_a_topic_losslessly(zoolog, servers, name):
     assert b"spans several lines" in zoolog.run("read", name).stderr
 
 
+def test_json_records_are_recognized_in_any_key_order_and_never_mixed_with_text(zoolog, name):
+    zoolog("write", name, "-k", "Köln", "a")
+    line = json.dumps(zoolog.json("read", name), sort_keys=True).encode() + b"\n"
+    zoolog("write", f"{name}-copy", stdin=line)
+    assert zoolog("read", f"{name}-copy") == "Köln\ta\n"
+    assert "line 2: invalid JSON" in zoolog.fails(1, "write", f"{name}-copy", stdin=line + b"text\n")
+
+
 def test_unix_seconds_do_not_rewind_a_group(zoolog, name):
     zoolog("topic", "create", name, "-p", 1)
     zoolog("write", name, "a", "b")

@@ -28,19 +28,13 @@ pub(crate) fn format(topic: &str, partition: i32, record: &RecordView<'_>) -> Va
     object
 }
 
-/// Whether a line is exactly what `read -o json` prints for a record.
+/// Whether a line has exactly the fields that `read -o json` prints for a record, in any order and with any escapes.
 pub(crate) fn is_printed_record(line: &[u8]) -> bool {
     let Ok(object) = serde_json::from_slice::<Value>(line) else { return false };
-    let Some(fields) = object.as_object() else { return false };
-    let names = fields
-        .keys()
-        .map(|name| name.trim_end_matches("_base64"))
-        .filter(|name| !DECODED_FIELDS.contains(name));
-    names.eq(["topic", "partition", "offset", "timestamp", "key", "value", "headers"])
+    DATA_FIELDS.chunks(2).all(|forms| forms.iter().any(|name| object.get(name).is_some()))
         && object["topic"].is_string()
         && ["partition", "offset", "timestamp"].iter().all(|name| object[name].is_i64())
         && object["headers"].is_array()
-        && object.to_string().as_bytes() == line
         && parse_object(&object).is_ok()
 }
 

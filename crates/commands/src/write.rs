@@ -77,10 +77,6 @@ pub(crate) struct Write {
     #[arg(skip)]
     sample: Option<String>,
 
-    /// Whether JSON input was detected and not requested. Lines that `read` did not print are then values.
-    #[arg(skip)]
-    is_detected: bool,
-
     /// Whether a warning about the input was printed.
     #[arg(skip)]
     has_warned: bool,
@@ -216,7 +212,7 @@ impl Write {
                 note(
                     "the input is from `read -o json`, so its records are copied; --input text stores the lines instead",
                 );
-                (self.input, self.is_detected) = (Some(Input::Json), true);
+                self.input = Some(Input::Json);
             } else {
                 self.sample = Some(String::new());
             }
@@ -240,9 +236,7 @@ impl Write {
 
     fn parse_line(&mut self, line: Bytes, number: u64, writer: &Destination) -> Result<Record, Failure> {
         let blank = self.blank();
-        if self.is_detected && !record_json::is_printed_record(&line) {
-            self.warn_once(number, "is not from `read -o json` and is stored as a value");
-        } else if self.input == Some(Input::Json) {
+        if self.input == Some(Input::Json) {
             let mut record = record_json::parse(&line)
                 .map_err(|reason| stopped(writer, &format!("line {number}: {reason}")))?;
             record.key = blank.key.or(record.key);
