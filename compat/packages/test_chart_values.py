@@ -164,6 +164,11 @@ def test_nodes_of_adjacent_stages_form_a_cluster(settings_of, new_node, stages, 
     Zoolog(ZOOLOG_ZK=nodes[1].zk)("create", "/forwarded")
 
 
+@pytest.mark.parametrize(("size", "seconds"), [(1, 0), (3, 20)])
+def test_restarts_are_spaced_even_where_min_ready_seconds_is_ignored(size, seconds):
+    assert pod(render(replicas=size, voters=size))["containers"][0]["readinessProbe"]["initialDelaySeconds"] == seconds
+
+
 def test_the_safe_stop_uses_no_proxy():
     assert "wget -Y off " in json.dumps(pod(render())["containers"][0]["lifecycle"])
 

@@ -96,7 +96,12 @@ spec:
           # After a crash, the node recovers its partitions before it responds.
           startupProbe: {httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}, periodSeconds: 2, failureThreshold: 1800}
           livenessProbe: {httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-          readinessProbe: {httpGet: {path: /readyz/isr, port: http, scheme: {{ $scheme }}}, periodSeconds: 2, timeoutSeconds: 2}
+          readinessProbe:
+            httpGet: {path: /readyz/isr, port: http, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            # Older versions of Kubernetes ignore minReadySeconds with Parallel. A small cluster cannot spare the pod for so long.
+            initialDelaySeconds: {{ ge (min .Values.replicas .Values.voters) 3 | ternary 20 0 }}
           {{- if $wait }}
           lifecycle:
             preStop:
