@@ -1,4 +1,6 @@
 //! Exponential backoff between the attempts of a retry loop.
+//!
+//! `backon` is not used: the simulator runs these loops, and could not repeat the jitter of its random number generator.
 use std::time::Duration;
 
 /// A sequence of pauses: the first one, then each twice as long as the previous one, up to a maximum.

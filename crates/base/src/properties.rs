@@ -4,6 +4,8 @@
 //! twice, the last value takes effect. No input makes the parser panic or use more than a small multiple of [`FILE_BYTES_MAX`].
 //! There are two differences from Java: a file in UTF-8 or UTF-16 is decoded as such and not as Latin-1, and a lone backslash at
 //! the end of the file does not create an entry with an empty key.
+//!
+//! The standard library decodes the text. `encoding_rs` would read Latin-1 as Windows-1252, unlike Java, and accept mixed encodings.
 use std::fmt::Write as _;
 use std::io::{self, Read};
 
@@ -203,8 +205,7 @@ fn from_latin1(bytes: &[u8], invalid_at: usize) -> Result<String, MixedEncoding>
 
 fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> String {
     let (pairs, _) = bytes.as_chunks::<2>();
-    let units = pairs.iter().copied().map(unit);
-    char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+    String::from_utf16_lossy(&Vec::from_iter(pairs.iter().copied().map(unit)))
 }
 
 /// One entry's text after continuation lines were joined; escapes are still in it.

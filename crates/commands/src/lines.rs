@@ -1,5 +1,7 @@
 //! Reads a stream as lines, in the encodings and with the line endings that editors and shells produce.
 //!
+//! `encoding_rs_io` is not used: it replaces invalid UTF-16, and so would change binary records that begin like a byte order mark.
+//!
 //! Invariants: a complete line never waits for the next one. Input that cannot be read as text is an error that names the cause, or
 //! is returned unchanged if the [`Mode`] allows that. Every conversion is reported.
 use bytes::{Buf as _, Bytes, BytesMut};

@@ -1,5 +1,7 @@
 //! Notifies systemd of readiness, status, watchdog heartbeats and shutdown, as in `sd_notify(3)`.
 //!
+//! The `sd-notify` crate is not used: it blocks while systemd's queue is full, and cannot reach a socket in the abstract namespace.
+//!
 //! Invariants: without `NOTIFY_SOCKET` nothing happens. Nothing ever blocks on systemd. Watchdog heartbeats are sent only while
 //! the node's tasks run and its tree is readable.
 use ensemble::{Ensemble, Mode};

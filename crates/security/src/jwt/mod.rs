@@ -1,5 +1,7 @@
 //! Validation of OAuth tokens (JSON Web Tokens, RFC 7519).
 //!
+//! `jsonwebtoken` is not used: it lacks ES512, which Kafka accepts, and reads the system clock, which this crate must not.
+//!
 //! Invariants: no claim is read before the signature is verified. If keys are configured, an unsigned token is never valid.
 //! Errors contain no part of the token.
 

@@ -1,5 +1,7 @@
 //! The JSON log format.
 //!
+//! That of `tracing-subscriber` cannot put the message beside nested fields, and leaves C1 controls and direction overrides unescaped.
+//!
 //! Invariants: an event is one line. Its fields are nested, so that they cannot replace the four fixed keys.
 use super::escape::needs_escape;
 use serde_json::{Map, Value, json};
