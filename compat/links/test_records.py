@@ -116,6 +116,9 @@ def test_a_compacted_topic_is_copied_again_if_it_may_have_missed_a_tombstone(clu
     eventually(lambda: write(source, "state", "filler") and has_key(source), False)
     assert has_key(standby)
     standby.link("resume")
+    eventually(lambda: "zoolog link release state" in (partition(standby, "state").get("stopped") or ""), True)
+    assert has_key(standby)
+    standby.link("release", "state", "--yes")
     eventually(lambda: set(transactions.committed(standby.kafka, "state")), {"kept", "filler"})
 
 

@@ -20,6 +20,10 @@ pub struct Cut {
     pub leader_epoch: i32,
     /// The records from this offset on can differ from those that earlier epochs had there.
     pub offset: i64,
+    /// Whether a cluster link may have copied the records after it. Those have the source's leader epochs, which are lower, so the log
+    /// would seem to predate the cut, and a later one would rewind groups to it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub precedes_copy: bool,
 }
 
 /// The cuts of a partition, oldest first.
@@ -43,12 +47,18 @@ impl Cuts {
         later.map(|cut| cut.offset.max(0)).min()
     }
 
+    /// Notes that a cluster link may replace the log.
+    pub(crate) fn precede_copy(&mut self) {
+        self.0.iter_mut().for_each(|cut| cut.precedes_copy = true);
+    }
+
     /// Records that `leader_epoch` begins with this log. The bucket has the records below `uploaded_end`.
     pub(crate) fn record(&mut self, leader_epoch: i32, log: &LogExtent, uploaded_end: i64) {
         let (last_epoch, end) = log.position();
         // A log that predates a cut has other records after it than those that groups have read since.
-        let offset = self.limit(last_epoch).map_or(end, |limit| limit.min(end));
-        self.0.push(Cut { leader_epoch, offset: offset.max(log.start_offset).max(uploaded_end) });
+        let later = self.0.iter().filter(|cut| cut.leader_epoch > last_epoch && !cut.precedes_copy);
+        let offset = later.map(|cut| cut.offset).fold(end, i64::min).max(log.start_offset).max(uploaded_end);
+        self.0.push(Cut { leader_epoch, offset, precedes_copy: false });
         self.0.sort_by_key(|cut| (cut.leader_epoch, std::cmp::Reverse(cut.offset)));
         // A cut has no effect if a later one is at least as low.
         let mut kept: Vec<Cut> = Vec::new();
@@ -65,15 +75,17 @@ impl Cuts {
 }
 
 impl ClusterView {
-    /// Whether a topic's partitions record cuts. A link's copy gets the same records again from its source.
+    /// Whether a topic's partitions record cuts.
     pub fn records_cuts(&self, topic: &str) -> bool {
-        self.level >= ClusterLevel::CURRENT
-            && !is_internal_topic(topic)
-            && topic != SCHEMAS_TOPIC
-            && !self.link.as_ref().is_some_and(|link| link.mirrors(topic))
+        self.level >= ClusterLevel::CURRENT && !is_internal_topic(topic) && topic != SCHEMAS_TOPIC
     }
 
-    /// Records that a leader epoch of a partition begins with this log, if its topic records cuts.
+    /// Whether an election that may lose records is a cut. A link's copy gets the same records again from its source.
+    pub fn election_records_cut(&self, topic: &str) -> bool {
+        self.records_cuts(topic) && !self.link.as_ref().is_some_and(|link| link.mirrors(topic))
+    }
+
+    /// Records that a leader epoch of a partition begins with this log.
     pub(crate) fn record_cut(
         &self,
         (topic, index): (&TopicView, i32),
@@ -81,14 +93,12 @@ impl ClusterView {
         leader_epoch: i32,
         log: &LogExtent,
     ) {
-        if self.records_cuts(&topic.name) {
-            base::mark!("controller.cut_recorded");
-            let remote = self.remote.logs.get(&PartitionId { topic_id: topic.id, index });
-            // A shorter log continues at the recorded deletion.
-            let lowest_end =
-                remote.map_or(0, |it| it.end_offset()).max(evidence.deletion.map_or(0, |it| it.offset));
-            evidence.cuts.record(leader_epoch, log, lowest_end);
-        }
+        base::mark!("controller.cut_recorded");
+        let remote = self.remote.logs.get(&PartitionId { topic_id: topic.id, index });
+        // A shorter log continues at the recorded deletion.
+        let lowest_end =
+            remote.map_or(0, |it| it.end_offset()).max(evidence.deletion.map_or(0, |it| it.offset));
+        evidence.cuts.record(leader_epoch, log, lowest_end);
     }
 }
 
@@ -117,6 +127,15 @@ mod tests {
         cuts.record(2, &log(0, 10), 0);
         cuts.record(4, &log(0, 25), 0);
         assert_eq!(cuts.limit(3), Some(10));
+    }
+
+    #[test]
+    fn records_that_a_link_has_copied_do_not_predate_a_cut() {
+        let mut cuts = Cuts::default();
+        cuts.record(1_000, &log(0, 10), 0);
+        cuts.precede_copy();
+        cuts.record(2_000, &log(3, 25), 0);
+        assert_eq!([999, 1_000].map(|epoch| cuts.limit(epoch)), [Some(10), Some(25)]);
     }
 
     #[test]

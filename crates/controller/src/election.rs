@@ -4,7 +4,6 @@
 //! incarnation, and may have lost acknowledged records with its disk. While the ISR has members that never restarted, it
 //! therefore leaves the ISR, and neither leads nor counts until it has caught up. If no such member is left, the partition has no
 //! leader until its replicas have reported their logs: see `recovery`.
-use crate::cuts::Cuts;
 use crate::evidence::{Evidence, IsrTransition};
 use crate::layout::PartitionState;
 use crate::recovery::{Choice, Obstacle, Recovery};
@@ -180,9 +179,8 @@ impl ElectionContext<'_> {
             }
             other => other,
         };
-        // A link has replaced the log, whose records have the source's epochs.
         if let Some(state) = next.as_mut().filter(|_| partition.leader_epoch < floor) {
-            state.evidence.cuts = Cuts::default();
+            state.evidence.cuts.precede_copy();
         }
         next
     }
@@ -217,6 +215,7 @@ impl ElectionContext<'_> {
     ) -> PartitionState {
         let is_fsynced = state.leader_recovery_state == 0 && !topic.defers_fsync();
         if let Some(partition) = topic.partition(index).filter(|it| it.evidence.awaits_reports())
+            && self.view.election_records_cut(&topic.name)
             && let Some(log) = Recovery::new(self.view, partition).unproven_log(state.leader, is_fsynced)
         {
             self.view.record_cut((topic, index), &mut state.evidence, state.leader_epoch, log);

@@ -1,5 +1,5 @@
 //! A broker's reports of its logs, written into the states of partitions that wait for them, and the cuts of leaders that were
-//! elected without a report.
+//! elected without a report or that belong to a cluster link.
 //!
 //! Invariant: a report is added by compare-and-set, and only to a state of the topic and leader epoch in which the replica measured its log.
 //! Tested in `crates/controller/tests/brokers/recovery.rs`.
@@ -32,7 +32,7 @@ pub struct ReplicaLog {
     pub is_corrupt: bool,
     /// The zxid of the last state under which the replica ran fsync as leader, or -1.
     pub flushed_zxid: i64,
-    /// Whether the replica was elected in `leader_epoch` without a report, and this log is to be recorded as a cut.
+    /// Whether the replica leads in `leader_epoch`, and this log is to be recorded as a cut. A link's copy begins the next epoch with it.
     pub is_cut: bool,
 }
 
@@ -77,7 +77,16 @@ impl Controller {
                     continue;
                 }
                 let place = (&**topic, replica.partition);
-                view.record_cut(place, &mut state.evidence, replica.leader_epoch, &replica.log);
+                if !view.link.as_ref().is_some_and(|link| link.mirrors(&replica.topic)) {
+                    view.record_cut(place, &mut state.evidence, replica.leader_epoch, &replica.log);
+                } else if (state.leader, state.leader_epoch) == (own, replica.leader_epoch) {
+                    // The epoch separates the positions in the replaced records from later ones.
+                    state.leader_epoch = state.leader_epoch.saturating_add(1);
+                    view.record_cut(place, &mut state.evidence, state.leader_epoch, &replica.log);
+                    state.evidence.cuts.precede_copy();
+                } else {
+                    continue;
+                }
                 writes.extend([
                     topic_check,
                     Write::Check { path: layout::BROKER_IDS.to_owned(), version: view.registrations },

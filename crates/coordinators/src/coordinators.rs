@@ -53,7 +53,7 @@ impl Coordinators {
         broker.spawn(store.run_pruning());
         broker.spawn(coordinators.groups.clone().expire_offsets());
         broker.spawn(coordinators.local_groups.clone().expire_offsets());
-        broker.spawn(coordinators.groups.clone().check_consistency());
+        broker.spawn(coordinators.groups.clone().check_consistency(coordinators.local_groups.clone()));
         broker.spawn(coordinators.transactions.clone().keep_order());
         coordinators
     }

@@ -85,6 +85,9 @@ impl Coordinators {
         let copies = Arc::new(copies);
         let is_linked = |it: &&Arc<Partition>| view.link.as_ref().is_some_and(|link| link.links(it.topic()));
         let linked: Vec<_> = led.iter().map(|(partition, _)| partition).filter(is_linked).cloned().collect();
+        if !options.is_dry_run {
+            cut_at_copied_ends(broker, &led).await?;
+        }
         self.transactions().end_copied(&linked, options, report).await?;
         for (partition, _) in &led {
             let outcome = match &**partition.topic() {
@@ -93,9 +96,6 @@ impl Coordinators {
                 _ => Ok(()),
             };
             outcome.map_err(|error| format!("{partition}: {error}"))?;
-        }
-        if !options.is_dry_run {
-            self.groups().lower_unlisted_share_offsets(report).await;
         }
         crate::share::failover::report_compacted_topics(broker, &copies, report).await;
         for (partition, epoch) in led.iter().filter(|_| !options.is_dry_run) {
@@ -110,6 +110,23 @@ impl Coordinators {
         }
         Ok(())
     }
+}
+
+/// Records a cut at the end of each copy, which lowers the positions that this cluster has stored. It precedes the failover's markers.
+async fn cut_at_copied_ends(broker: &Broker, led: &[(Arc<Partition>, i32)]) -> Result<(), String> {
+    let partitions = broker.partitions();
+    let without_cut = || {
+        let view = partitions.view();
+        led.iter().filter(move |(it, _)| {
+            let (state, floor) =
+                (view.partition(it.topic(), it.index()), view.leader_epoch_floor(it.topic()));
+            view.records_cuts(it.topic())
+                && state.is_some_and(|it| it.evidence.cuts.limit(floor - 1).is_none())
+        })
+    };
+    without_cut().for_each(|(partition, leader_epoch)| partitions.request_cut(partition, *leader_epoch));
+    partitions.await_cuts().await;
+    without_cut().next().map_or(Ok(()), |(it, _)| Err(format!("the end of {it} is not recorded yet")))
 }
 
 /// The partitions that this node has to fail over, with their leader epochs.

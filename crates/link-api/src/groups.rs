@@ -101,16 +101,6 @@ pub enum GroupsRequest {
         /// The offsets of each group.
         groups: BTreeMap<String, Vec<MovedOffset>>,
     },
-    /// Lowers the offsets that this cluster's own groups and all share groups have in a partition. The response has two lists: the
-    /// partitions of each coordinator's topic that the node serves.
-    Lower {
-        /// The topic that they read.
-        topic: String,
-        /// Its partition.
-        partition: i32,
-        /// The highest offset that stays.
-        offset: i64,
-    },
     /// Deletes the share states of deleted topics. The response has the partitions of `__share_group_state` that the node serves.
     DeleteShareStates {
         /// The IDs of the topics, base64 without padding.

@@ -2,7 +2,9 @@
 use crate::{LinkContext, local_groups};
 use bytes::Bytes;
 use controller::layout::encode;
-use controller::link::{CopyEvidence, GroupsRequest, LinkView, NodeRequest};
+use controller::link::{
+    CopyEvidence, GroupsRequest, LinkView, NodeRequest, SharePartitions, StartedShareStates,
+};
 use controller::view::SHARE_STATE_TOPIC;
 use std::collections::BTreeSet;
 
@@ -19,9 +21,6 @@ pub(crate) async fn serve(
         GroupsRequest::Export { to_local } => encode(&local_groups::export(context, link, to_local).await?),
         GroupsRequest::Import { to_local, groups } => {
             encode(&local_groups::import(context, to_local, groups).await?)
-        }
-        GroupsRequest::Lower { topic, partition, offset } => {
-            encode(&local_groups::lower_here(context, link, &topic, partition, offset).await?)
         }
         GroupsRequest::DeleteShareStates { topic_ids } => {
             let served = context.coordinators.groups().delete_states_of_topics(&topic_ids).await;
@@ -68,6 +67,26 @@ pub(crate) async fn delete_share_states(
          a copy of one of them, reset its share groups after a switch"
     );
     Ok(())
+}
+
+/// The partitions in which share groups have a start offset, from all nodes.
+pub(crate) async fn started_share_states(
+    context: &LinkContext,
+    link: &LinkView,
+) -> Result<SharePartitions, String> {
+    let count = context.controller.view().topic(SHARE_STATE_TOPIC).map_or(0, |it| it.partitions.len());
+    let request = NodeRequest::Groups(GroupsRequest::ShareStates {});
+    let (mut served, mut groups) = (BTreeSet::<i32>::new(), SharePartitions::new());
+    for states in context.call_nodes::<StartedShareStates>(link, request).await?.into_values() {
+        served.extend(states.partitions);
+        for (group, partitions) in states.groups {
+            groups.entry(group).or_default().extend(partitions);
+        }
+    }
+    if served.len() < count {
+        return Err(format!("a partition of {SHARE_STATE_TOPIC} has no leader"));
+    }
+    Ok(groups)
 }
 
 /// The evidence about every linked partition, with the markers since `since_ms`.

@@ -9,7 +9,7 @@ use controller::link::{
     ExportedGroups, FailoverReport, GroupsRequest, LinkState, LinkView, LoweredOffset, MovedOffset,
     NodeRequest,
 };
-use controller::view::{LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC, SHARE_STATE_TOPIC, is_internal_topic};
+use controller::view::{LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC};
 use coordinators::groups::Groups;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,8 +20,6 @@ use tokio::time::Instant;
 const MOVE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// The partitions that a node serves: those of the topic with the committed offsets, and those of `__share_group_state`.
-type Served = [Vec<i32>; 2];
 /// The committed offsets by group ID.
 pub(crate) type GroupOffsets = BTreeMap<String, Vec<MovedOffset>>;
 
@@ -81,8 +79,8 @@ pub(crate) async fn own_offsets(context: &LinkContext, link: &LinkView) -> Resul
     read_groups(context, link, false).await
 }
 
-/// Lowers the offsets that are beyond the end of the copy, and lists them. A failover can interrupt a partition that is being
-/// copied again. Its groups would then skip the new records up to their offsets.
+/// Lowers the offsets that are beyond the end of the copy, as the failover's cuts will, and lists them. A failover can interrupt a
+/// partition that is being copied again.
 pub(crate) fn lower_to_copy(groups: &mut GroupOffsets, report: &FailoverReport) -> Vec<LoweredOffset> {
     let mut lowered = Vec::new();
     for (group, offsets) in groups {
@@ -129,11 +127,10 @@ async fn move_offsets(context: &LinkContext, link: &LinkView, to_local: bool) ->
             groups.entry(id).or_default();
         }
     }
-    if let Some(report) = link.failover.as_ref().filter(|_| !to_local) {
-        for LoweredOffset { group, topic, partition, from, to } in lower_to_copy(&mut groups, report) {
-            base::mark!("link.local_offset_beyond_copy");
-            tracing::warn!(group, topic, partition, from, to, "the failover changes a committed offset");
-        }
+    // The export has applied the cuts, unless the upgrade is unfinished.
+    let lacks_cuts = context.controller.view().level < controller::ClusterLevel::CURRENT;
+    if let Some(report) = link.failover.as_ref().filter(|_| !to_local && lacks_cuts) {
+        lower_to_copy(&mut groups, report);
     }
     let Some(first) = groups.keys().next() else { return Ok(()) };
     // This creates the topic.
@@ -170,51 +167,6 @@ pub(crate) async fn import(
         return Err("the local groups are not being moved".to_owned());
     }
     coordinator(context, to_local).import_local(groups).await.map_err(|error| error.to_string())
-}
-
-/// Lowers the offsets that this cluster's own groups have in a partition, before its records from `offset` on are replaced. The
-/// groups would otherwise skip the new ones. If offsets are polled, that applies to all groups. It always applies to share
-/// groups, because polling replaces only the start offsets that the source has.
-pub(crate) async fn lower(
-    context: &LinkContext,
-    link: &LinkView,
-    topic: &str,
-    partition: i32,
-    offset: i64,
-) -> Result<(), String> {
-    let view = context.controller.view();
-    let offsets_topic = if link.copies_coordinators { LOCAL_GROUPS_TOPIC } else { OFFSETS_TOPIC };
-    let counts =
-        [offsets_topic, SHARE_STATE_TOPIC].map(|name| view.topic(name).map_or(0, |it| it.partitions.len()));
-    if counts == [0, 0] || is_internal_topic(topic) {
-        return Ok(());
-    }
-    let failed = |reason: String| format!("cannot lower the offsets of this cluster's groups: {reason}");
-    let request = NodeRequest::Groups(GroupsRequest::Lower { topic: topic.to_owned(), partition, offset });
-    let served = context.call_nodes::<Served>(link, request).await.map_err(failed)?;
-    let served_count = |index: usize| BTreeSet::from_iter(served.values().flat_map(|it| &it[index])).len();
-    match served_count(0) < counts[0] || served_count(1) < counts[1] {
-        true => Err(failed("a partition with their offsets has no leader".to_owned())),
-        false => Ok(()),
-    }
-}
-
-/// This node's part of [`lower`]. A delayed request has no effect once the partition is no longer a copy.
-pub(crate) async fn lower_here(
-    context: &LinkContext,
-    link: &LinkView,
-    topic: &str,
-    partition: i32,
-    offset: i64,
-) -> Result<Served, String> {
-    if !link.mirrors(topic) {
-        return Err(format!("the topic {topic} is not being copied"));
-    }
-    let groups = coordinator(context, link.copies_coordinators);
-    let committed =
-        groups.lower_offsets(topic, partition, offset).await.map_err(|error| error.to_string())?;
-    let shared = context.coordinators.groups().lower_share_offsets(topic, partition, offset).await;
-    Ok([committed, shared.map_err(|error| error.to_string())?])
 }
 
 fn coordinator(context: &LinkContext, is_local: bool) -> &Arc<Groups> {

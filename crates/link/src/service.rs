@@ -221,9 +221,6 @@ impl LinkRuntime {
             }
             NodeRequest::Confirm => {
                 self.front_end.confirm(&link).await;
-                if let Some(data) = self.data().ok().filter(|_| link.state == LinkState::Detaching) {
-                    data.finish_truncations().await;
-                }
                 if matches!(link.state, LinkState::Switching | LinkState::Detaching) {
                     let ids = self.context.broker.partitions().highest_copied_producer_ids();
                     self.context.controller.skip_source_producer_ids(&ids).await?;

@@ -1,10 +1,11 @@
 //! This broker's part in elections by evidence (KIP-966): it reports its logs to partitions that wait for them, and as leader it runs fsync
 //! after a replica has left the ISR, so that an election after a crash need not wait for that replica. A leader that was elected without
-//! a report, as the only replica or uncleanly, records its own cut.
+//! a report, as the only replica or uncleanly, records its own cut, and so does the leader of a cluster link's copy.
 //!
 //! Invariants: a log is measured after its replica has applied the state without a leader. The zxid of an fsync is written to disk only after
 //! the recovery point that it rests on. Tested in `crates/broker/src/tests/evidence.rs`.
 use super::Partitions;
+use crate::LinkMode;
 use crate::partition::Partition;
 use crate::replication::InSyncReplicas;
 use crate::znodes::ZNODES_TOPIC;
@@ -92,11 +93,21 @@ impl Partitions {
         let may_lack_records = state.leader_epoch > 0
             && state.isr.len() == 1
             && (partition.is_damaged() || (has_crashed && defers_fsync()));
-        let is_due = (state.recovering || may_lack_records) && view.records_cuts(partition.topic());
+        let is_due = (state.recovering || may_lack_records) && view.election_records_cut(partition.topic());
+        let delays_appends = || !view.has_one_broker() && LinkMode::of(view, partition.topic()).is_writable();
         let is_new =
-            (is_recorded || is_due) && partition.begin_after_cut(state.leader_epoch, !view.has_one_broker());
+            (is_recorded || is_due) && partition.begin_after_cut(state.leader_epoch, delays_appends());
         if is_new && !is_recorded {
             base::mark!("broker.leader_records_cut");
+            self.due_cuts.put(partition, ReplicaLog { is_cut: true, ..replica_log(partition, state) });
+        }
+    }
+
+    /// Records the end of a linked partition's log as a cut, in the background. The log must not grow until the view has it.
+    pub fn request_cut(&self, partition: &Partition, leader_epoch: i32) {
+        let view = self.view();
+        let state = view.partition(partition.topic(), partition.index());
+        if let Some(state) = state.filter(|it| it.leader_epoch == leader_epoch) {
             self.due_cuts.put(partition, ReplicaLog { is_cut: true, ..replica_log(partition, state) });
         }
     }

@@ -277,9 +277,6 @@ impl LoadedPartition {
         {
             self.inner.lock().loaded = None;
         }
-        if self.inner.lock().loaded.is_none() {
-            self.store.rewind_without_epoch(&self.key, &self.partition, self.epoch).await?;
-        }
         let mut found = self.store.read_as_leader(&self.key, &self.partition, self.epoch).await?;
         let is_same = |(share, state_epoch): &(SharePartition, i32)| {
             *state_epoch == found.state_epoch && share.written_start() <= found.progress.start

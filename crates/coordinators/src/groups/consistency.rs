@@ -44,8 +44,9 @@ impl Groups {
         self.share_store.inconsistent.count()
     }
 
-    /// Runs the checks after every leader change and every added partition, until the future is dropped.
-    pub(crate) async fn check_consistency(self: Arc<Groups>) {
+    /// Runs the checks after every leader change and every added partition, until the future is dropped. The `local` groups of a
+    /// cluster link only need their cuts stored.
+    pub(crate) async fn check_consistency(self: Arc<Groups>, local: Arc<Groups>) {
         let mut views = self.partitions.applied();
         views.mark_changed();
         let (mut checked, mut reported) = (None::<Arc<ClusterView>>, BTreeSet::new());
@@ -61,7 +62,7 @@ impl Groups {
                 true => self.check_share_states().await,
                 false => Ok(()),
             };
-            let outcome = self.check_offsets(&view, changed, &mut reported).await.and(shares);
+            let outcome = self.check_offsets(&local, &view, changed, &mut reported).await.and(shares);
             attempts = if outcome.is_ok() { 0 } else { (attempts + 1) % ATTEMPTS_MAX };
             if attempts == 0 {
                 if let Err(error) = outcome {
@@ -74,6 +75,7 @@ impl Groups {
 
     async fn check_offsets(
         self: &Arc<Self>,
+        local: &Arc<Groups>,
         view: &Arc<ClusterView>,
         changed: BTreeSet<Arc<str>>,
         reported: &mut BTreeSet<Commit>,
@@ -81,12 +83,13 @@ impl Groups {
         if changed.is_empty() || view.topic(OFFSETS_TOPIC).is_none() {
             return Ok(());
         }
-        let (groups, view) = (self.clone(), view.clone());
+        let (groups, local, view) = (self.clone(), local.clone(), view.clone());
         let collected = self.world.workers.blocking(move || {
             let mut partitions =
                 changed.iter().filter_map(|name| view.topic(name)).flat_map(|it| &it.partitions);
             if partitions.any(|it| !it.evidence.cuts.is_empty()) {
                 groups.shards.sweep(groups.storing_cuts());
+                local.shards.sweep(local.storing_cuts());
             }
             groups.epoch_queries(&view, &changed)
         });

@@ -12,15 +12,17 @@ use controller::view::ClusterView;
 use std::borrow::Cow;
 
 impl OffsetValue {
+    /// The lowest cut that has followed the commit.
+    pub(super) fn cut(&self, view: &ClusterView, topic: &str, partition: i32) -> Option<i64> {
+        let topic = view.topic(topic)?;
+        let cuts = Some(&topic.partition(partition)?.evidence.cuts).filter(|it| !it.is_empty())?;
+        // The coordinator's view can have lagged. The client's epoch alone is not enough, because some clients never update it.
+        cuts.limit(self.identity.as_ref()?.epoch_in(view, topic)?.max(self.leader_epoch))
+    }
+
     /// The commit as it applies to the partition's current log. It is borrowed unless a cut has lowered it.
     pub(super) fn after_cuts(&self, view: &ClusterView, topic: &str, partition: i32) -> Cow<'_, OffsetValue> {
-        let limit = || {
-            let topic = view.topic(topic)?;
-            let cuts = Some(&topic.partition(partition)?.evidence.cuts).filter(|it| !it.is_empty())?;
-            // The coordinator's view can have lagged. The client's epoch alone is not enough, because some clients never update it.
-            cuts.limit(self.identity.as_ref()?.epoch_in(view, topic)?.max(self.leader_epoch))
-        };
-        match limit().filter(|limit| *limit < self.offset) {
+        match self.cut(view, topic, partition).filter(|limit| *limit < self.offset) {
             None => Cow::Borrowed(self),
             Some(offset) => {
                 let identity = TopicIdentity::current(view, topic, partition);

@@ -134,6 +134,9 @@ impl Groups {
                 ends.get(&(topic.clone(), index)).copied().unwrap_or(0),
                 current.as_ref().map(|it| it.offset),
             );
+            // A rewritten commit would escape the cuts that have followed a polled one.
+            let end =
+                current.as_ref().and_then(|it| it.cut(&view, &topic, index)).map_or(end, |cut| cut.min(end));
             // Below the log start offset, a consumer would reset its position, by default to the end.
             let start = copies.start_offset(&topic, index);
             let target = |safe: &SafeOffset| safe.offset.unwrap_or(start).max(start).min(end);
@@ -219,7 +222,7 @@ impl Groups {
     }
 
     /// Lets share groups read from the beginning those partitions for which no start offset was polled. They would otherwise
-    /// begin at the end. Also lowers the start offsets that a fail-back has left beyond the end of the copy.
+    /// begin at the end.
     async fn start_share_groups(
         &self,
         partition: &Arc<Partition>,
@@ -239,11 +242,7 @@ impl Groups {
             partitions.retain(|id| linked(id).is_some());
             let mut starts = BTreeMap::new();
             for (id, offset) in self.share_store.offsets(&group, partitions).await {
-                let offset = offset.map_err(failed)?;
-                if offset.lag == 0 {
-                    // `copy_share_offsets` lowers it to the high watermark.
-                    starts.insert(id, offset.start);
-                } else if let (..0, Some(topic)) = (offset.start, linked(&id)) {
+                if let (..0, Some(topic)) = (offset.map_err(failed)?.start, linked(&id)) {
                     let to = copies.start_offset(&topic, id.1);
                     starts.insert(id, to);
                     report.group_offsets.push(GroupOffset {
@@ -264,16 +263,6 @@ impl Groups {
             }
         }
         Ok(())
-    }
-
-    /// An interrupted fail-back can also leave a share state beyond the end of a copy that its group does not list.
-    pub(crate) async fn lower_unlisted_share_offsets(&self, report: &mut FailoverReport) {
-        if let Err(error) = self.share_store.lower_to_copies().await {
-            report.warnings.push(format!(
-                "a share group can skip new records if its start offset is beyond the end of a partition; cannot check all start \
-                 offsets: {error}"
-            ));
-        }
     }
 
     /// Sets the start offsets of a share group of a cluster link's source, but not beyond the end of the copy.

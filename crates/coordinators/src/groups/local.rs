@@ -1,11 +1,9 @@
-//! Moves the offsets of a cluster link's local groups between `__consumer_offsets` and their own topic, and lowers them
-//! when the link replaces records.
+//! Moves the offsets of a cluster link's local groups between `__consumer_offsets` and their own topic.
 //!
 //! Invariant: clients cannot reach these groups during a move, so it can be repeated.
 //! Tested in `compat/links/test_standby_groups.py` and `crates/coordinators/src/tests/recreated_topics.rs`.
 use super::coordinator::Groups;
 use super::entry::Entry;
-use super::failover::moved;
 use super::kind::Kind;
 use super::offsets::tombstone;
 use super::records::{GroupRecord, OffsetValue};
@@ -69,52 +67,6 @@ impl Groups {
             exported.partitions.push(index);
         }
         Ok(exported)
-    }
-
-    /// Lowers to `offset` the committed offsets in a partition. Returns the partitions of the coordinator's topic that this node serves.
-    pub async fn lower_offsets(
-        &self,
-        topic: &str,
-        partition: i32,
-        offset: i64,
-    ) -> Result<Vec<i32>, ErrorCode> {
-        let count = self.partitions.view().topic(self.shards.topic()).map_or(0, |it| it.partitions.len());
-        let served = (0..).take(count).filter(|index| self.shards.shard(*index).is_ok()).collect();
-        let higher =
-            |entry: &Entry| entry.offsets.get(topic, partition).filter(|it| it.offset > offset).cloned();
-        let mut ids = Vec::new();
-        self.shards.visit(|entry| ids.extend(higher(entry).map(|_| entry.id.clone())))?;
-        for id in ids {
-            base::mark!("coordinators.local_offset_lowered");
-            tracing::warn!(
-                group = &*id,
-                topic,
-                partition,
-                offset,
-                "lowering a committed offset, because the link replaces the records from there on"
-            );
-            let step = self.shards.step(&id, |entry, context, effects| {
-                effects.records.extend(higher(entry).map(|current| GroupRecord::Offset {
-                    group_id: id.clone(),
-                    topic: topic.into(),
-                    partition,
-                    value: Some(moved(Some(current), offset, context.now.wall)),
-                }));
-            });
-            step?.committed().await?;
-        }
-        Ok(served)
-    }
-
-    /// Like [`Groups::lower_offsets`], for the start offsets and delivery states of all share groups.
-    pub async fn lower_share_offsets(
-        &self,
-        topic: &str,
-        partition: i32,
-        offset: i64,
-    ) -> Result<Vec<i32>, ErrorCode> {
-        let id = self.partitions.view().topic(topic).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?.id;
-        self.share_store.lower((id, partition), offset).await
     }
 
     /// Deletes the share states of the deleted topics with these IDs. Returns the partitions of `__share_group_state` that this node

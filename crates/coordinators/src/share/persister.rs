@@ -293,7 +293,7 @@ impl Persister {
     }
 
     /// The high watermarks of the partitions whose leaders respond.
-    pub(super) async fn log_ends(&self, partitions: Vec<PartitionId>) -> BTreeMap<PartitionId, i64> {
+    async fn log_ends(&self, partitions: Vec<PartitionId>) -> BTreeMap<PartitionId, i64> {
         let (view, mut ends) = (self.partitions.view(), BTreeMap::new());
         let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
         for id @ (topic, partition_index) in partitions {

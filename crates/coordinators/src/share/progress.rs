@@ -98,20 +98,9 @@ impl Progress {
         }
     }
 
-    /// The offset after the last record that the group has passed or received.
-    pub(crate) fn end(&self) -> i64 {
-        let delivered = self.deliveries.iter().next_back().map(|span| span.last.saturating_add(1));
-        delivered.map_or(self.start, |end| end.max(self.start))
-    }
-
     /// Whether the group has passed or received a record from `offset` on.
     pub(crate) fn is_beyond(&self, offset: i64) -> bool {
-        self.end() > offset
-    }
-
-    /// Whether a record from `offset` on has a delivery state.
-    pub(crate) fn is_delivered_from(&self, offset: i64) -> bool {
-        self.deliveries.iter().next_back().is_some_and(|span| span.last >= offset)
+        self.start > offset || self.deliveries.iter().next_back().is_some_and(|span| span.last >= offset)
     }
 
     /// The number of finished records after the start offset; -1 without a start offset.

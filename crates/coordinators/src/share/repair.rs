@@ -19,8 +19,8 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 impl Persister {
-    /// Reads a state for the node that has led since `epoch`, and fences earlier leaders. Rewinds the state if it is beyond the end
-    /// of the leader epoch in which its offsets were valid, as consumers do (KIP-320).
+    /// Reads a state for the node that has led since `epoch`, and fences earlier leaders. Rewinds the state if it is beyond a cut,
+    /// or beyond the end of the leader epoch in which its offsets were valid, which a consumer checks for itself (KIP-320).
     pub(crate) async fn read_as_leader(
         self: &Arc<Self>,
         key: &ShareKey,
@@ -28,10 +28,12 @@ impl Persister {
         epoch: i32,
     ) -> Outcome {
         let mut found = self.execute_one(key, StateOperation::Read { leader_epoch: epoch }).await?;
-        if (0..partition.check_leader(-1)?).contains(&found.offsets_epoch) {
-            // Cuts do not cover a link's copies, or a loss that precedes them.
-            let epoch_end =
-                Some(partition.epoch_end(found.offsets_epoch, -1)?.end_offset).filter(|end| *end >= 0);
+        if found.offsets_epoch < partition.check_leader(-1)? {
+            // The epoch's end covers a cut that is not recorded yet, or no longer.
+            let epoch_end = match found.offsets_epoch {
+                NO_EPOCH => None,
+                known => Some(partition.epoch_end(known, -1)?.end_offset).filter(|end| *end >= 0),
+            };
             let cut = cut_after(&self.partitions.view(), key.partition, found.offsets_epoch);
             if let Some(end) =
                 cut.into_iter().chain(epoch_end).min().filter(|end| found.progress.is_beyond(*end))
@@ -81,42 +83,6 @@ impl Persister {
         Ok(rewinds)
     }
 
-    /// Checks a state that has no offsets epoch, before the leader since `epoch` first reads it. Such a state can be compared only
-    /// with the log end offset at the last leader change.
-    pub(crate) async fn rewind_without_epoch(
-        self: &Arc<Self>,
-        key: &ShareKey,
-        partition: &Partition,
-        epoch: i32,
-    ) -> Result<(), ErrorCode> {
-        // Where the log ended when this leader took over; -1 for the first leader.
-        let (_, inherited_end) = partition.log().end_offset_for_epoch(epoch - 1);
-        if inherited_end < 0 {
-            return Ok(());
-        }
-        let found = self.execute_one(key, StateOperation::Read { leader_epoch: ANY_EPOCH }).await?;
-        if found.offsets_epoch != NO_EPOCH || !found.progress.is_beyond(inherited_end) {
-            return Ok(());
-        }
-        // Queried second, so that the progress above is known to come from a former leader.
-        if !(0..epoch).contains(&self.execute_one(key, StateOperation::Summarize).await?.leader_epoch) {
-            return Ok(());
-        }
-        let (group, start) = (&*key.group, found.progress.start);
-        if !found.progress.is_delivered_from(inherited_end) && start <= partition.log().log_end_offset() {
-            // An administrator may have chosen this offset after the leader change, which must not be undone.
-            tracing::warn!(
-                group, %partition, start, log_end = inherited_end,
-                "a share group's start offset is beyond the log end offset at the last leader change, \
-                 so the group may skip records; unless this is intended, reset it to log_end with \
-                 kafka-share-groups.sh --reset-offsets"
-            );
-            self.inconsistent.add(1);
-            return Ok(());
-        }
-        self.rewind(key, partition, &found, inherited_end).await.map(drop)
-    }
-
     /// Makes a state forget the records from `end` on. Returns its new progress.
     async fn rewind(
         self: &Arc<Self>,
@@ -136,52 +102,6 @@ impl Persister {
             "the partition lost records that a share group had received; rewinding the group so that it does not skip new records"
         );
         Ok(Progress::at(new_start))
-    }
-
-    /// Makes the states that this node coordinates forget the records of a partition from `offset` on. Returns the partitions of
-    /// the state topic that this node serves.
-    pub(crate) async fn lower(&self, partition: PartitionId, offset: i64) -> Result<Vec<i32>, ErrorCode> {
-        let (served, mut found) = (self.served_partitions(), Vec::new());
-        self.shards.visit(|state| found.extend(state.beyond(partition, offset)))?;
-        for (key, StateResult { offsets_epoch, progress: Progress { start, .. }, .. }) in found {
-            base::mark!("coordinators.share_state_lowered");
-            let new_start = start.min(offset);
-            let topic = self.partitions.view().topic_by_id(partition.0).map(|topic| topic.name.clone());
-            tracing::warn!(
-                group = &*key.group,
-                topic = topic.as_deref(),
-                partition = partition.1,
-                start,
-                new_start,
-                "rewinding a share group, because the link replaces records that it has received"
-            );
-            let orders = [(
-                partition,
-                StateOperation::Initialize { state_epoch: ANY_EPOCH, start: new_start, offsets_epoch },
-            )];
-            for outcome in self.serve(&key.group, &orders).await {
-                outcome?;
-            }
-        }
-        Ok(served)
-    }
-
-    /// Lowers the states that this node coordinates in linked topics to the high watermarks.
-    pub(crate) async fn lower_to_copies(&self) -> Result<(), ErrorCode> {
-        let (view, mut highest) = (self.partitions.view(), BTreeMap::new());
-        self.shards.visit(|state| {
-            let Some((key, end)) = state.key().zip(state.end_offset()) else { return };
-            highest.entry(key.partition).and_modify(|it| *it = end.max(*it)).or_insert(end);
-        })?;
-        highest.retain(|(id, index), end| {
-            let topic = view.topic_by_id(*id).filter(|it| *end > 0 && it.partition(*index).is_some());
-            topic.zip(view.link.as_ref()).is_some_and(|(topic, link)| link.links(&topic.name))
-        });
-        let ends = self.log_ends(highest.keys().copied().collect()).await;
-        for (partition, end) in ends.iter().filter(|(partition, end)| highest[partition] > **end) {
-            self.lower(*partition, *end).await?;
-        }
-        if ends.len() < highest.len() { Err(ErrorCode::LEADER_NOT_AVAILABLE) } else { Ok(()) }
     }
 
     /// Deletes the states that this node coordinates in these deleted topics, without waiting for the periodic pruning. Returns the

@@ -31,10 +31,9 @@ pub(crate) const UNREAD: i32 = -1;
 /// The offsets epoch of a state without a start offset, or of one that was stored without this epoch.
 pub(crate) const NO_EPOCH: i32 = -1;
 
-/// The lowest cut of a partition after the leader epoch in which a state's offsets were valid.
+/// The lowest cut of a partition after the leader epoch in which a state's offsets were valid. [`NO_EPOCH`] precedes all cuts.
 pub(super) fn cut_after(view: &ClusterView, (topic, index): PartitionId, offsets_epoch: i32) -> Option<i64> {
-    let partition = view.topic_by_id(topic)?.partition(index).filter(|_| offsets_epoch != NO_EPOCH)?;
-    partition.evidence.cuts.limit(offsets_epoch)
+    view.topic_by_id(topic)?.partition(index)?.evidence.cuts.limit(offsets_epoch)
 }
 
 /// An operation on the state.
@@ -246,13 +245,6 @@ impl ShareState {
         Ok(StateResult::default())
     }
 
-    /// The key and the content, if this is a state of `partition` that has passed or delivered a record from `offset` on.
-    pub(crate) fn beyond(&self, partition: PartitionId, offset: i64) -> Option<(ShareKey, StateResult)> {
-        let kept = self.0.as_ref().filter(|kept| kept.key.partition == partition)?;
-        let progress = &kept.now.progress;
-        progress.is_beyond(offset).then(|| (kept.key.clone(), kept.found(Progress::at(progress.start))))
-    }
-
     /// The key, once the state is initialized.
     pub(crate) fn key(&self) -> Option<&ShareKey> {
         self.0.as_ref().map(|kept| &kept.key)
@@ -261,11 +253,6 @@ impl ShareState {
     /// The group's start offset or [`NO_START`], once the state is initialized.
     pub(crate) fn start_offset(&self) -> Option<i64> {
         self.0.as_ref().map(|kept| kept.now.progress.start)
-    }
-
-    /// See [`Progress::end`].
-    pub(crate) fn end_offset(&self) -> Option<i64> {
-        self.0.as_ref().map(|kept| kept.now.progress.end())
     }
 
     /// The earliest log offset that this state needs.

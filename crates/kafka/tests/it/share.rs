@@ -752,9 +752,9 @@ async fn stored_start(node: &Node) -> Option<i64> {
 }
 
 /// Fails over after the source has deleted the group or only its offsets, and returns what the group then receives. With
-/// `updates_link`, the link is updated between the deletion and the next poll.
+/// `updates_link`, the link is updated and its node restarts between the deletion and the next poll.
 async fn received_after_deletion(deletes_group: bool, updates_link: bool) -> Acquired {
-    let ((source, topic_id), target) =
+    let ((source, topic_id), mut target) =
         (prepared_node(SMALL).await, Node::with(&[SETTINGS, SMALL].concat()).await);
     let (mut admin, mut session) = (source.client().await, Session::new(&source, "a", topic_id).await);
     session.take(4).await;
@@ -782,7 +782,8 @@ async fn received_after_deletion(deletes_group: bool, updates_link: bool) -> Acq
     if updates_link {
         let update = UpdateOptions { delete_delay_ms: Some(60_000), ..UpdateOptions::default() };
         alter(&target, LinkRequest::Update(update)).await.unwrap();
-        alter(&target, LinkRequest::Resume).await.unwrap();
+        target = target.restart(&[SETTINGS, SMALL].concat()).await;
+        until(|| async { alter(&target, LinkRequest::Resume).await.is_ok() }).await;
     }
     until(|| async { stored_start(&target).await == Some(-1) }).await;
     source.stop().await;
@@ -801,6 +802,6 @@ async fn a_link_copies_the_deletion_of_start_offsets_and_of_the_group() {
 }
 
 #[tokio::test]
-async fn a_link_copies_a_deletion_that_precedes_an_update() {
+async fn a_link_copies_a_deletion_that_precedes_an_update_and_a_restart() {
     assert_eq!(received_after_deletion(true, true).await, [(0, 9, 1)]);
 }

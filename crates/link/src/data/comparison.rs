@@ -28,6 +28,13 @@ const CLOCK_MARGIN_MS: i64 = 300_000;
 /// The result of one comparison of a partition.
 type Examined = Result<Evidence, Problem>;
 
+/// What became of a decision.
+enum Executed {
+    Done,
+    /// The partition is compared again once it has a cut.
+    NeedsCut,
+}
+
 impl DataLink {
     /// Compares the partitions with the source in two round trips, or more before records may be removed. Those that may be fetched
     /// become compared.
@@ -57,6 +64,7 @@ impl DataLink {
             }
         }
         let topic_ids = read_topic_ids(connection, &names).await?;
+        let mut without_cut = Vec::new();
         for ((assigned, evidence), prefix) in all.iter().zip(results).zip(prefixes) {
             if evidence.as_ref().is_ok_and(|it| needs_topic_id(assigned, it))
                 && !topic_ids.contains(&assigned.conditions.source_id)
@@ -68,7 +76,16 @@ impl DataLink {
             }
             let expired_end = expired_ends.remove(&assigned.key()).unwrap_or(Ok(None));
             let outcome = async { self.execute(assigned, link, evidence?, &prefix?, expired_end?).await };
-            outcome.await.unwrap_or_else(|problem| self.back_off(assigned, problem));
+            match outcome.await {
+                Ok(Executed::Done) => {}
+                Ok(Executed::NeedsCut) => without_cut.push(assigned),
+                Err(problem) => self.back_off(assigned, problem),
+            }
+        }
+        // A cut begins a leader epoch, which restarts this worker.
+        for assigned in without_cut {
+            self.broker.partitions().request_cut(&assigned.partition, assigned.conditions.leader_epoch);
+            assigned.back_off(Problem::Transient("its cut is not recorded yet".to_owned()), self.now_ms());
         }
         Ok(())
     }
@@ -162,7 +179,7 @@ impl DataLink {
         mut evidence: Evidence,
         prefix: &Evidence,
         expired_end: Option<i64>,
-    ) -> Result<(), Problem> {
+    ) -> Result<Executed, Problem> {
         let release = release(assigned, link, evidence.source.end.min(prefix.source.end));
         let is_first_match = assigned.progress.lock().released_match != Some(assigned.conditions);
         evidence.is_suspect = is_first_match
@@ -179,7 +196,8 @@ impl DataLink {
         if !matches!(action, Action::SetAside { .. }) {
             assigned.progress.lock().downloaded = 0..0;
         }
-        match action {
+        let done = match action {
+            Action::Fetch { .. } if self.lacks_cut(assigned, link) => return Ok(Executed::NeedsCut),
             Action::Stop { from } => {
                 base::mark!("link.partition_diverged");
                 Err(Problem::Stopped(format!(
@@ -200,22 +218,19 @@ impl DataLink {
             Action::SetAside { from } => {
                 base::mark!("link.records_set_aside");
                 debug_assert!(assigned.conditions.is_released);
+                self.require_cuts(assigned, link)?;
                 if let Action::Fetch { save } = prefix.decide(release) {
                     // The truncation can discard the remote log.
                     let only_uploaded = save.start..save.end.min(partition.log().log_start_offset());
                     self.save(assigned, at, only_uploaded).await?;
                 }
-                // Groups may have passed records that compaction had removed, and that are now copied again.
-                let keeps_none = from <= copy.start || self.invalidates_compaction(assigned, from).await?;
-                // The logs can already have differed among the records that the copy has deleted.
-                let replaced_from = if keeps_none { from.min(copy.start).min(source.start) } else { from };
-                self.set_aside(assigned, at, from, replaced_from).await
+                self.set_aside(assigned, at, from).await
             }
             Action::AwaitDeletion => {
                 base::mark!("link.copy_overtaken");
                 self.follow_start(assigned, link).await?;
                 if partition.log_start_offset() >= copy.end {
-                    return Ok(());
+                    return Ok(Executed::Done);
                 }
                 let cause = if source.start > copy.end {
                     format!(
@@ -239,14 +254,8 @@ impl DataLink {
             }
             Action::Restart => {
                 debug_assert!(copy.is_empty() || assigned.conditions.is_released);
-                // An empty log does not show whether groups have read records that the source lacks.
-                let may_differ = copy.is_empty() && source.start < copy.start;
-                if assigned.conditions.is_released && may_differ {
-                    let (topic, index) = (partition.topic(), partition.index());
-                    let lowered = crate::local_groups::lower(&self.context, link, topic, index, source.start);
-                    lowered.await.map_err(Problem::Transient)?;
-                }
                 if source.start < copy.start {
+                    self.require_cuts(assigned, link)?;
                     base::mark!("link.copied_again_from_start");
                 }
                 tracing::info!(%partition, ?copy, source.start, "the copy continues at the source's log start offset");
@@ -270,7 +279,7 @@ impl DataLink {
                 }
                 partition.set_matches_source();
                 let mut progress = assigned.progress.lock();
-                (progress.compared, progress.is_truncated) = (Some(assigned.conditions), false);
+                (progress.compared, progress.truncated_in) = (Some(assigned.conditions), None);
                 progress.released_match = Some(assigned.conditions).filter(|it| it.is_released);
                 progress.matched_epoch = Some(assigned.conditions.source_epoch);
                 if evidence.high_watermark <= copy.end {
@@ -278,7 +287,8 @@ impl DataLink {
                 }
                 Ok(())
             }
-        }
+        };
+        done.map(|()| Executed::Done)
     }
 
     /// When the link has stored that the copy was complete, in monotonic milliseconds.
@@ -313,7 +323,7 @@ impl DataLink {
             progress.source_end = Some(evidence.high_watermark);
             progress.limit_deletions(evidence.source.start);
             progress.note_source_start(evidence.source.start, seen_ms, delay_ms);
-            progress.is_truncated || assigned.conditions.is_released
+            progress.truncated_in.is_some() || assigned.conditions.is_released
         };
         // A follower that missed a truncation could keep other records with the same offsets and epoch.
         if must_wait && !assigned.partition.is_fully_replicated() {
@@ -371,7 +381,8 @@ impl DataLink {
         let start = assigned.partition.log().log_start_offset();
         {
             let mut progress = assigned.progress.lock();
-            (progress.compared, progress.is_truncated, progress.has_reached_end) = (None, true, false);
+            (progress.compared, progress.has_reached_end) = (None, false);
+            progress.truncated_in = Some(at.leader_epoch);
         }
         self.broker.partitions().restart_mirror(&assigned.partition, at, offset, reason).await?;
         if !is_coordinator_topic(assigned.partition.topic()) {

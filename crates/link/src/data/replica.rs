@@ -56,7 +56,7 @@ pub(super) struct Replicas {
 pub(super) struct Replica {
     pub(super) partition: Arc<Partition>,
     pub(super) progress: Mutex<Progress>,
-    /// Held by the task that lowers group offsets and then truncates the log.
+    /// Held by the task that truncates the log.
     pub(super) truncation: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -192,8 +192,8 @@ pub(super) struct Progress {
     pub(super) saved_end: i64,
     /// The uploaded offsets that are already in `.set-aside` files, while their truncation is retried.
     pub(super) downloaded: std::ops::Range<i64>,
-    /// Whether followers may still have records that the leader has removed.
-    pub(super) is_truncated: bool,
+    /// The leader epoch in which records were removed that followers may still have, and groups may have read.
+    pub(super) truncated_in: Option<i32>,
     pub(super) set_aside: Option<String>,
     pub(super) set_aside_offsets: std::ops::Range<i64>,
     /// During a write-back, the offset below which both logs have the same records.

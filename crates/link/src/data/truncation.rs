@@ -1,7 +1,7 @@
-//! Sets the diverging records of a copy aside, and lowers the offsets of this cluster's groups to match.
+//! Sets the diverging records of a copy aside, and records the cut that lowers the positions of this cluster's groups.
 //!
-//! Invariants: the offsets are lowered before the log is truncated, so no group skips a record. A pause or a failover does not come
-//! between the two, which would make the groups repeat records that remain.
+//! Invariant: a released partition grows only after a cut at its end, so no group skips the records that replace others. That does not
+//! depend on who has truncated the log, or on whether a crash has interrupted it.
 //! Tested in `testing/sim/regressions/local-offset-in-a-fail-back-of-a-tiered-topic.steps` and
 //! `testing/sim/regressions/local-retention-during-a-fail-back.steps`.
 use super::DataLink;
@@ -9,21 +9,21 @@ use super::comparison::note_set_aside;
 use super::replica::{Assigned, Problem};
 use crate::LinkContext;
 use broker::MirrorPosition;
+use controller::link::LinkView;
+use controller::view::{
+    LOCAL_GROUPS_TOPIC, OFFSETS_TOPIC, SCHEMAS_TOPIC, SHARE_STATE_TOPIC, is_internal_topic,
+};
 use std::ops::Range;
-use std::time::Duration;
 
 const REASON: &str = "the source of the cluster link may not have these records";
-/// How long a failover waits for the truncations that have begun.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl DataLink {
-    /// Sets aside the records from `from` on. Groups return to `replaced_from`.
+    /// Sets aside the records from `from` on.
     pub(super) async fn set_aside(
         &self,
         assigned: &Assigned,
         at: MirrorPosition,
         from: i64,
-        replaced_from: i64,
     ) -> Result<(), Problem> {
         // The download can take long, so it precedes every change.
         download(&self.context, assigned, at, from).await?;
@@ -31,35 +31,39 @@ impl DataLink {
         let (context, assigned) = (self.context.clone(), assigned.clone());
         // It has its own task, because a worker is cancelled whenever its assignment changes.
         let task = base::spawn(async move {
-            let result = lower_and_truncate(&context, &assigned, at, from, replaced_from).await;
+            let result = truncate(&context, &assigned, at, from).await;
             drop(guard);
             result
         });
         task.await.map_err(|error| Problem::Transient(error.to_string()))?
     }
 
-    /// Whether a truncation at `from` removes the whole log. See [`log::Log::truncation_invalidates_compaction`].
-    pub(super) async fn invalidates_compaction(
-        &self,
-        assigned: &Assigned,
-        from: i64,
-    ) -> Result<bool, Problem> {
-        let log = assigned.partition.log().clone();
-        let check = self.broker.world().workers.blocking(move || log.truncation_invalidates_compaction(from));
-        check.await.map_err(|error| Problem::Transient(error.to_string()))
+    /// Whether this cluster may have stored positions in a released partition.
+    fn may_have_positions(&self, assigned: &Assigned, link: &LinkView) -> bool {
+        let (view, topic) = (self.view(), &**assigned.partition.topic());
+        let offsets_topic = if link.copies_coordinators { LOCAL_GROUPS_TOPIC } else { OFFSETS_TOPIC };
+        assigned.conditions.is_released
+            && !is_internal_topic(topic)
+            && topic != SCHEMAS_TOPIC
+            && [offsets_topic, SHARE_STATE_TOPIC].iter().any(|name| view.topic(name).is_some())
     }
 
-    /// Waits for the truncations that have begun, while the partitions are still mirrors.
-    pub(crate) async fn finish_truncations(&self) {
-        let (_, replicas) = self.led_replicas();
-        let finished = async {
-            for replica in replicas.iter() {
-                drop(replica.truncation.lock().await);
-            }
-        };
-        if tokio::time::timeout(FINISH_TIMEOUT, finished).await.is_err() {
-            tracing::warn!("the failover interrupts a truncation, so groups can read records again");
+    /// Fails if the records of a partition cannot be replaced safely, because the cluster records no cuts yet.
+    pub(super) fn require_cuts(&self, assigned: &Assigned, link: &LinkView) -> Result<(), Problem> {
+        if self.may_have_positions(assigned, link) && !self.view().records_cuts(assigned.partition.topic()) {
+            let reason = "replacing records that groups may have read needs every node at this release; finish the upgrade";
+            return Err(Problem::Stopped(reason.to_owned()));
         }
+        Ok(())
+    }
+
+    /// Whether the partition needs a cut before it is fetched.
+    pub(super) fn lacks_cut(&self, assigned: &Assigned, link: &LinkView) -> bool {
+        let (view, partition, epoch) = (self.view(), &assigned.partition, assigned.conditions.leader_epoch);
+        let state = view.partition(partition.topic(), partition.index());
+        let is_recorded = state.is_some_and(|it| it.evidence.cuts.has_epoch(epoch))
+            && assigned.progress.lock().truncated_in != Some(epoch);
+        !is_recorded && self.may_have_positions(assigned, link) && view.records_cuts(partition.topic())
     }
 }
 
@@ -84,24 +88,21 @@ fn remaining(wanted: &Range<i64>, downloaded: &Range<i64>) -> Range<i64> {
     start..wanted.end
 }
 
-async fn lower_and_truncate(
+async fn truncate(
     context: &LinkContext,
     assigned: &Assigned,
     at: MirrorPosition,
     from: i64,
-    replaced_from: i64,
 ) -> Result<(), Problem> {
     let (partition, partitions) = (&assigned.partition, context.broker.partitions());
-    let link = partitions.view().link.clone().filter(|link| link.state.copies());
-    let link = link.ok_or_else(|| Problem::Transient("the link has stopped copying".to_owned()))?;
-    let lowered =
-        crate::local_groups::lower(context, &link, partition.topic(), partition.index(), replaced_from);
-    lowered.await.map_err(Problem::Transient)?;
+    if partitions.view().link.as_ref().is_none_or(|link| !link.state.copies()) {
+        return Err(Problem::Transient("the link has stopped copying".to_owned()));
+    }
     // Local retention pauses in a released topic, but the bucket may have replaced a corrupt segment since the download began.
     download(context, assigned, at, from).await?;
     {
         let mut progress = assigned.progress.lock();
-        (progress.is_truncated, progress.has_reached_end) = (true, false);
+        (progress.truncated_in, progress.has_reached_end) = (Some(at.leader_epoch), false);
     }
     let removed = from.max(partition.log_start_offset())..at.end_offset;
     let (replica, first) = (partition.clone(), removed.start);

@@ -208,7 +208,8 @@ impl Driver {
         self.context.controller.store_failover_epoch(run.link.failover_epoch()).await?;
         let resolved = self.resolve(&run.link, false).await?;
         let local_offsets = local_groups::own_offsets(&self.context, &run.link).await;
-        let report = with_local_offsets(merged(std::mem::take(&mut run.report), resolved), local_offsets);
+        // The cuts have lowered the offsets of the local groups by now, so their entries are those of the plan.
+        let report = merged(std::mem::take(&mut run.report), with_local_offsets(resolved, local_offsets));
         let json = controller::layout::encode(&report);
         tracing::warn!(report = %String::from_utf8_lossy(&json), "this cluster has failed over");
         run.set_report(report);

@@ -7,9 +7,7 @@
 use super::Driver;
 use super::verification::with_retries;
 use crate::LinkContext;
-use controller::link::{
-    GroupsRequest, LinkState, LinkView, NodeRequest, SharePartitions, StartedShareStates,
-};
+use controller::link::{GroupsRequest, LinkState, LinkView, NodeRequest};
 use controller::view::SHARE_STATE_TOPIC;
 use std::collections::BTreeSet;
 
@@ -54,7 +52,7 @@ fn describe(reason: String) -> String {
 }
 
 async fn add_partitions(context: &LinkContext, link: &LinkView) -> Result<(), String> {
-    let groups = read_states(context, link).await?;
+    let groups = crate::groups::started_share_states(context, link).await?;
     let Some(first) = groups.keys().next() else { return Ok(()) };
     // This creates `__consumer_offsets` if the link has polled no committed offset.
     context.coordinators.groups().find(first).await.map_err(|error| error.to_string())?;
@@ -64,21 +62,4 @@ async fn add_partitions(context: &LinkContext, link: &LinkView) -> Result<(), St
         waiting.remove(served);
     }
     waiting.first().map_or(Ok(()), |group| Err(format!("the group {group} has no coordinator")))
-}
-
-/// The partitions with a start offset, from all nodes.
-async fn read_states(context: &LinkContext, link: &LinkView) -> Result<SharePartitions, String> {
-    let count = context.controller.view().topic(SHARE_STATE_TOPIC).map_or(0, |it| it.partitions.len());
-    let request = NodeRequest::Groups(GroupsRequest::ShareStates {});
-    let (mut served, mut groups) = (BTreeSet::<i32>::new(), SharePartitions::new());
-    for states in context.call_nodes::<StartedShareStates>(link, request).await?.into_values() {
-        served.extend(states.partitions);
-        for (group, partitions) in states.groups {
-            groups.entry(group).or_default().extend(partitions);
-        }
-    }
-    if served.len() < count {
-        return Err(format!("a partition of {SHARE_STATE_TOPIC} has no leader"));
-    }
-    Ok(groups)
 }

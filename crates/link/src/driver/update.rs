@@ -60,10 +60,7 @@ impl Driver {
         // The reset forgets the last check. With an earlier one, a failover would restore offsets that were deleted since.
         planned.record.topic_check = self.sync.last_topic_check(&link);
         let link = self.change(&link, |it| *it = planned.record).await?;
-        // The source cannot tell which start offsets it has deleted since the last poll.
-        let share_deletions = std::mem::take(&mut self.sync.share_deletions);
         self.reset();
-        self.sync.share_deletions = share_deletions;
         let applied = async {
             self.confirm(&link).await.map_err(|error| error.to_string())?;
             if changes_topics && link.state.copies() && !link.is_paused {

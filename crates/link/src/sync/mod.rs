@@ -72,16 +72,13 @@ impl SyncError {
 
 type Result<T, E = SyncError> = std::result::Result<T, E>;
 
-/// The state that the link's driver keeps between rounds. Losing it causes more work or a longer delay, and can leave
-/// a share group with a start offset that the source has deleted.
+/// The state that the link's driver keeps between rounds. Losing it causes more work or a longer delay.
 pub struct MetadataSync {
     context: LinkContext,
     configs: configs::TopicConfigs,
     written_configs: reverse::WrittenConfigs,
     uncopied: uncopied::Uncopied,
     delays: recreated::Delays,
-    /// Kept when the link is updated.
-    pub(crate) share_deletions: share_deletions::ShareDeletions,
     /// The users and groups in which the source differed before the last demotion paused writes.
     before_pause: Vec<String>,
     /// The warnings of the last round that say where acknowledged records would be less durable here than at the source.
@@ -170,14 +167,13 @@ pub(crate) async fn poll_missing_topics(
 impl MetadataSync {
     /// The state before the first round.
     pub fn new(context: LinkContext) -> MetadataSync {
-        let (configs, uncopied, delays, share_deletions, before_pause) = Default::default();
+        let (configs, uncopied, delays, before_pause) = Default::default();
         MetadataSync {
             context,
             configs,
             written_configs: Default::default(),
             uncopied,
             delays,
-            share_deletions,
             before_pause,
             weaker_guarantees: Vec::new(),
             topic_check: None,
@@ -227,7 +223,7 @@ impl MetadataSync {
         let outcome = self.configs.copy(&round, &metadata, &mut report).await;
         report.add("topic configuration", outcome);
         let share_groups = round.copy_offsets(&metadata, &mut report).await;
-        if let Err(error) = Box::pin(self.share_deletions.copy(&round, share_groups)).await {
+        if let Err(error) = Box::pin(round.copy_share_deletions(share_groups)).await {
             report.warn_of_share_offsets(
                 "cannot check which start offsets of share groups the source has deleted",
                 error,

@@ -3,9 +3,10 @@
 //! It applies only if the coordinators' topics are copied. Only then does a failover know the source's groups, so that it can rewind
 //! one that has started again and has no polled start offset yet.
 //!
-//! Invariant: a state is deleted only if an earlier poll has listed its partition, the last one has not, and the source confirms that
+//! Invariant: a state is deleted only if the last poll has not listed its partition, and the source confirms that
 //! it has the same topic but no start offset. Tested in `crates/kafka/tests/it/share.rs`.
 use super::{Result, Round, SyncError};
+use controller::view::SHARE_STATE_TOPIC;
 use coordinators::share::PartitionId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,47 +15,32 @@ use uuid::Uuid;
 /// The partitions of each share group, with this cluster's topic IDs.
 pub(super) type GroupPartitions = BTreeMap<Arc<str>, BTreeSet<PartitionId>>;
 
-/// The partitions that polls have listed, and whose states have not been deleted since.
-#[derive(Default)]
-pub(crate) struct ShareDeletions {
-    known: GroupPartitions,
-}
-
-impl ShareDeletions {
-    /// Compares the partitions that a poll has listed with those of the earlier polls.
-    pub(super) async fn copy(&mut self, round: &Round<'_>, listed: GroupPartitions) -> Result<()> {
-        if !round.link.copies_coordinators {
+impl Round<'_> {
+    /// Compares this cluster's start offsets with the partitions that a poll has listed.
+    pub(super) async fn copy_share_deletions(&self, listed: GroupPartitions) -> Result<()> {
+        if !self.link.copies_coordinators || self.context.controller.view().topic(SHARE_STATE_TOPIC).is_none()
+        {
             return Ok(());
         }
-        for (group, partitions) in &listed {
-            self.known.entry(group.clone()).or_default().extend(partitions.iter().copied());
+        let stored = crate::groups::started_share_states(self.context, self.link).await;
+        let mut outcome = Ok(());
+        for (group, partitions) in stored.map_err(SyncError::Refused)? {
+            let group = Arc::<str>::from(group);
+            let stored = partitions.iter().filter_map(|(id, index)| Some((log::id::parse_id(id)?, *index)));
+            let unlisted = stored.filter(|id| listed.get(&group).is_none_or(|it| !it.contains(id))).collect();
+            // A group that the link may no longer describe must not block the others.
+            let deleted = self.delete_share_states(&group, unlisted).await;
+            outcome =
+                outcome.and(deleted.or_else(|error| if error.is_limitation() { Ok(()) } else { Err(error) }));
         }
-        self.known.retain(|_, partitions| !partitions.is_empty());
-        for (group, known) in &mut self.known {
-            let is_unlisted = |id: &PartitionId| listed.get(group).is_none_or(|it| !it.contains(id));
-            let unlisted: Vec<PartitionId> = known.iter().copied().filter(is_unlisted).collect();
-            if !unlisted.is_empty() {
-                round.delete_share_states(group, unlisted, known).await?;
-            }
-        }
-        Ok(())
+        outcome
     }
-}
 
-impl Round<'_> {
-    /// Deletes those states that the source lacks. Removes from `known` the partitions that need no further check.
-    async fn delete_share_states(
-        &self,
-        group: &Arc<str>,
-        unlisted: Vec<PartitionId>,
-        known: &mut BTreeSet<PartitionId>,
-    ) -> Result<()> {
+    /// Deletes those states that the source lacks.
+    async fn delete_share_states(&self, group: &Arc<str>, unlisted: Vec<PartitionId>) -> Result<()> {
         let (mut queried, mut candidates) = (BTreeMap::<String, Vec<i32>>::new(), Vec::new());
         for id in unlisted {
-            let Some((topic, source_id)) = self.source_topic(id.0) else {
-                known.remove(&id);
-                continue;
-            };
+            let Some((topic, source_id)) = self.source_topic(id.0) else { continue };
             queried.entry(topic.to_string()).or_default().push(id.1);
             candidates.push((id, topic, source_id));
         }
@@ -62,22 +48,12 @@ impl Round<'_> {
             return Ok(());
         }
         // A poll also omits the groups that have no coordinator, and the partitions that are being reset.
-        let absent = match self.source.partitions_without_share_offset(group, queried).await {
-            Ok(absent) => absent,
-            Err(error) => {
-                // A group that the link may no longer describe must not block the others.
-                if !error.is_retriable() {
-                    known.clear();
-                }
-                return Err(error.into());
-            }
-        };
+        let absent = self.source.partitions_without_share_offset(group, queried).await?;
         candidates.retain(|(id, _, source_id)| absent.contains(&(*source_id, id.1)));
         let ids: Vec<PartitionId> = candidates.iter().map(|(id, ..)| *id).collect();
         let outcome = self.context.coordinators.groups().delete_copied_share_offsets(group, ids).await;
         outcome.map_err(|error| SyncError::Refused(format!("{group}: {error}")))?;
         for (id, topic, _) in candidates {
-            known.remove(&id);
             tracing::info!(
                 group = &**group,
                 topic = &*topic,
