@@ -498,9 +498,6 @@ impl Serving {
             self.sent_last_request = call.ends_connection();
             if call.info.op != Some(OpCode::Ping) {
                 self.connection.note_busy();
-                if now_ms >= self.next_sample_ms {
-                    self.next_sample_ms = self.connection.sample_paths(&call.action, now_ms);
-                }
             }
             self.calls.push_back(call);
             if !self.has_room_for_calls()
@@ -509,7 +506,21 @@ impl Serving {
                 break;
             }
         }
+        if now_ms >= self.next_sample_ms {
+            self.sample_paths(calls, now_ms);
+        }
         Ok(())
+    }
+
+    /// Samples the paths of the calls from `first` on, until the sample needs a pause.
+    #[cold]
+    fn sample_paths(&mut self, first: usize, now_ms: u64) {
+        for call in self.calls.range(first..).filter(|call| call.info.op != Some(OpCode::Ping)) {
+            self.next_sample_ms = self.connection.sample_paths(&call.action, now_ms);
+            if now_ms < self.next_sample_ms {
+                break;
+            }
+        }
     }
 
     /// Starts the requests that may run now.
