@@ -28,7 +28,7 @@ const FORMATS: [&str; 14] = [
 /// The 12-hour clock is first, because `PM` would otherwise be the name of a zone.
 const TIMES: [&str; 5] = ["%I:%M:%S%.f %p", "%I:%M %p", "%T%.f", "%T,%f", "%R"];
 /// `%Q` is a name or `+0100`, and `%:::z` is `+01` or `+01:00`. Go repeats the zone after its offset.
-const ZONES: [&str; 5] = ["", "%Q", "%:::z", "%z %Q", "%z %:::z"];
+const ZONES: [&str; 4] = ["", "%Q", "%:::z", "%z %Q"];
 const EXPECTED: &str = "expected a time such as 2026-03-01T08:30Z, '2026-03-01 09:30:00 +0100' or '10m ago', or the output of `date`";
 const EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 
@@ -56,11 +56,14 @@ pub(super) fn parse(text: &str, now_ms: i64, local: &LocalZone) -> Result<(i64, 
 }
 
 fn in_any_format(text: &str) -> Option<BrokenDownTime> {
+    // `date` prints a zone without a name as `+04`, which jiff accepts only at the end.
+    let minutes = |word: &str| if word.len() == 3 && word.starts_with(['+', '-']) { "00" } else { "" };
+    let text = Vec::from_iter(text.split_whitespace().map(|word| word.to_owned() + minutes(word))).join(" ");
     let formats = FORMATS.iter().flat_map(|format| TIMES.map(|time| format.replace("%X", time)));
     let formats = formats.flat_map(|format| ZONES.map(|zone| format.replace("%Z", zone)));
     // `%Y` also accepts the first number of `26/12/28`, which may be a day.
     formats
-        .filter_map(|format| strtime::parse(format, text).ok())
+        .filter_map(|format| strtime::parse(format, &text).ok())
         .find(|it| it.year().is_none_or(|year| year >= 1000))
 }
 
