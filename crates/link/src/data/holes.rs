@@ -32,7 +32,13 @@ impl DataLink {
         if is_incomplete || log.corrupt_offset().is_some_and(|_| remote.end_offset() < log.log_end_offset()) {
             return Ok(true);
         }
-        if self.invalidates_compaction(assigned, local_start).await? {
+        let checked = log.clone();
+        let check = self
+            .broker
+            .world()
+            .workers
+            .blocking(move || checked.truncation_invalidates_compaction(local_start));
+        if check.await.map_err(|error| Problem::Transient(error.to_string()))? {
             // Gaps are expected only if the cluster that orders the writes compacts the topic.
             let source = self.source.kafka().with_timeout(REQUEST_TIMEOUT);
             let settings = optional(compaction_settings(&source, partition.topic()).await)?;
