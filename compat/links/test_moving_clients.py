@@ -104,7 +104,7 @@ def test_open_transactions_continue_without_write_back(cluster, owned, kind):
     with applications.undisturbed():
         assert "spanning" in target.cli.fails(1, "link", "promote", "--yes", "--quiet-period", "0s", "--pause-timeout", "3s")
         assert target.status()["state"] == "forwarding"
-        promote(target, "--no-write-back")
+        promote(target, "--no-write-back", "--no-fence")
         source.kill_all()
         producer.produce("spanning", "after", partition=0)
         producer.commit_transaction(SECONDS)

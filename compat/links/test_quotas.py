@@ -6,6 +6,7 @@ import pytest
 from confluent_kafka import Producer
 
 from harness import topics
+from harness.waiting import wait_until
 from links import logs
 from links.clusters import SECONDS
 from links.steps import cli, write
@@ -25,7 +26,7 @@ def test_a_write_back_under_a_quota_sends_each_record_once(cluster, kind, megaby
     cli(source)("quota", "set", "--client-id", "zoolog-link-1", "producer_byte_rate=200000")
     records = [(str(number), "x" * 1000) for number in range(megabytes * 1000)]
     topics.produce(target.kafka, "orders", records, partition=-1, enable_idempotence=False)
-    target.link("status", "--wait", "600")
+    wait_until(lambda: target.cli.run("link", "status", "--wait", "30", code=None).returncode == 0, 600, "the write-back")
     assert not any(it["write_back_lost"] for it in target.status()["partitions"])
     logs.wait_equal(target.kafka, source.kafka, "orders", epochs=False)
     target.link("demote", "--yes")

@@ -187,13 +187,13 @@ def test_a_fail_back_replaces_diverging_records_that_were_uploaded(cluster, tmp_
         return min((int(it.stem) for it in (old.data / "tiered-0").glob("*.log")), default=0)
 
     write(old, "tiered", "common")
-    follow(new, old)
+    new.link("start", "--from", old.kafka, "--no-tree")
     logs.wait_equal(old.kafka, new.kafka, "tiered")
     new.link("failover", "--yes")
     for one, value in ((old, "diverging"), (new, "new")):
         topics.produce(one.kafka, "tiered", [("k", value)] * 10, batch_num_messages=1)
     eventually(lambda: local_start() > 4, True)
-    follow(old, new, "--failback", "--yes")
+    old.link("start", "--from", new.kafka, "--no-tree", "--failback", "--yes")
     logs.wait_equal(new.kafka, old.kafka, "tiered")
     assert set_aside(old, "tiered").count(b"diverging") == 10
     old.link(*PROMOTE, "--no-write-back")
