@@ -10,8 +10,8 @@ use bytes::Bytes;
 use std::ops::Range;
 use uuid::Uuid;
 
-/// Above this size, an fsync of the segment costs less than the copy.
-const BYTES_MAX: usize = 64 << 10;
+/// Above this size, an fsync of the segment costs less than the copy. A default producer has five batches of 16 KiB in flight.
+const BYTES_MAX: usize = 128 << 10;
 /// The size of an encoded [`Predecessor`].
 const PREDECESSOR_BYTES: usize = 16 + HEADER_SIZE;
 

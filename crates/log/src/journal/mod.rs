@@ -1,8 +1,11 @@
 //! The journal of a log directory, in which one fsync makes small appends to many logs durable.
 //!
-//! Each partition is a file, and an fsync costs about as much as copying 64 KiB. Smaller appends are therefore also written to the
+//! Each partition is a file, and an fsync costs about as much as copying 128 KiB. Smaller appends are therefore also written to the
 //! journal, as one record batch for each group commit, and their segments are flushed later by a checkpoint. `entry` has the
 //! format. After a crash, `replay` writes back what the segments lack. A clean shutdown leaves no journal.
+//!
+//! A full file is reused after its checkpoint, because overwriting allocates neither blocks nor pages. Each batch has the number of its
+//! file as its timestamp, which the CRC covers, so that a replay ends where the earlier content begins.
 //!
 //! Invariants: a file is removed only after the segments of its entries are fsynced, and after all older files. A log cancels its
 //! entries before it changes or replaces bytes of a segment. If the journal is full or fails, it makes nothing durable, and the
@@ -29,8 +32,10 @@ use uuid::Uuid;
 
 /// The name of a file, before its number.
 const PREFIX: &str = ".zoolog_journal_";
+/// The name of a file that waits to be reused. Its content has no meaning.
+const SPARE: &str = ".zoolog_journal_spare";
 /// The size at which a file is closed, unless the disk is small.
-const FILE_BYTES_MAX: u64 = 64 << 20;
+const FILE_BYTES_MAX: u64 = 32 << 20;
 /// A file is also closed when it has this fraction of its file system.
 const DISK_SHARE: u64 = 512;
 /// While this many closed files wait for a checkpoint, the journal is full.
@@ -62,12 +67,16 @@ struct Files {
     logs: Vec<Vec<Weak<Log>>>,
     /// The newest file, unless it is closed.
     open: Option<OpenFile>,
+    /// The last file that was closed because it was full, unless the journal is to be emptied.
+    reusable: Option<u64>,
+    has_spare: bool,
 }
 
 struct OpenFile {
     file: Arc<dyn File>,
     size: u64,
-    zeroed: u64,
+    /// The length of the file, which has zeros or earlier content beyond `size`.
+    allocated: u64,
 }
 
 /// A log's part of the journal.
@@ -88,6 +97,11 @@ struct MemberState {
 impl Files {
     fn closed_count(&self) -> usize {
         self.logs.len() - usize::from(self.open.is_some())
+    }
+
+    /// Closes the newest file, and gives up the spare one.
+    fn close(&mut self) {
+        (self.open, self.reusable) = (None, None);
     }
 
     /// The number of the file that gets the next write.
@@ -127,7 +141,7 @@ impl Journal {
         }
         if self.reserve.as_ref().is_some_and(|reserve| reserve.is_stopped(Priority::Low)) {
             // The remaining space is for the segments.
-            files.open = None;
+            files.close();
         } else if let Err(error) = self.write_entries(&mut files, &entries) {
             base::mark!("log.journal_write_fails");
             tracing::warn!(%error, "flushing the partitions separately, because the journal cannot be written");
@@ -164,46 +178,56 @@ impl Journal {
         files: &mut Files,
         records: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
     ) -> Result<(), LogError> {
-        let path = self.path(files.current());
-        let open = files.open.take();
+        let number = files.current();
+        let (path, open) = (self.path(number), files.open.take());
         if open.is_none() {
             files.logs.push(Vec::new());
         }
         let write = || {
-            let batch = batch_of(records).map_err(io::Error::other)?;
-            let mut open = open.map_or_else(|| self.create(&path), Ok)?;
+            let batch = batch_of(number, records).map_err(io::Error::other)?;
+            let mut open = open.map_or_else(|| self.create(&path, &mut files.has_spare), Ok)?;
             self.write(&mut open, &batch).map(|()| open)
         };
         let open = write().map_err(|error| LogError::io("writing", &path, error))?;
-        files.open = (open.size < self.file_bytes_max).then_some(open);
+        if open.size < self.file_bytes_max {
+            files.open = Some(open);
+        } else {
+            files.reusable = Some(number);
+        }
         Ok(())
     }
 
-    fn create(&self, path: &Path) -> io::Result<OpenFile> {
-        let file = self.world.disk.open(path, OpenMode::Truncate)?;
+    fn create(&self, path: &Path, has_spare: &mut bool) -> io::Result<OpenFile> {
+        let mode = if std::mem::take(has_spare) {
+            self.world.disk.rename(&self.dir.join(SPARE), path)?;
+            OpenMode::ReadWrite
+        } else {
+            OpenMode::Truncate
+        };
+        let file = self.world.disk.open(path, mode)?;
         self.world.disk.sync_dir(&self.dir)?;
-        Ok(OpenFile { file, size: 0, zeroed: 0 })
+        Ok(OpenFile { allocated: file.length()?, file, size: 0 })
     }
 
     fn write(&self, open: &mut OpenFile, batch: &Batch) -> io::Result<()> {
         let (size, fill) = (batch.size() as u64, self.file_bytes_max.min(ZEROS.len() as u64));
         let end = open.size + size;
         let zeros =
-            if end > open.zeroed && size <= fill / ZEROS_SHARE { &ZEROS[..fill as usize] } else { &[] };
-        let zeroed = open.zeroed.max(end + zeros.len() as u64);
-        let admit = |reserve| Reserve::admit(reserve, Priority::High, zeroed - open.zeroed);
+            if end > open.allocated && size <= fill / ZEROS_SHARE { &ZEROS[..fill as usize] } else { &[] };
+        let allocated = open.allocated.max(end + zeros.len() as u64);
+        let admit = |reserve| Reserve::admit(reserve, Priority::High, allocated - open.allocated);
         let _admission =
             self.reserve.as_deref().map(|it| admit(it).ok_or(io::ErrorKind::StorageFull)).transpose()?;
         open.file
             .write_all_vectored_at(&[batch.head(), &batch.body()[..], zeros].map(IoSlice::new), open.size)?;
         open.file.sync_data()?;
-        (open.size, open.zeroed) = (end, zeroed);
+        (open.size, open.allocated) = (end, allocated);
         Ok(())
     }
 
     /// Closes the newest file, so that the next checkpoint removes all files.
     pub fn close_file(&self) {
-        self.files.lock().open = None;
+        self.files.lock().close();
     }
 
     /// Removes the closed files, if `sync` reports that [`Log::sync_records`] has succeeded for all their logs. Otherwise the files
@@ -218,17 +242,44 @@ impl Journal {
         };
         logs.sort_by(|one, other| one.partition.cmp(&other.partition));
         logs.dedup_by(|one, other| Arc::ptr_eq(one, other));
+        self.remove_unwanted_spare()?;
         if numbers.is_empty() || !sync(logs) {
             return Ok(());
         }
         for number in numbers {
-            remove(&self.world, &self.dir, &self.path(number))?;
+            let is_spare = self.retire(number)?;
             let mut files = self.files.lock();
+            files.has_spare |= is_spare;
             debug_assert!(files.first == number, "journal files are removed out of order");
             files.logs.remove(0);
             files.first += 1;
         }
         Ok(())
+    }
+
+    fn remove_unwanted_spare(&self) -> Result<(), LogError> {
+        let is_unwanted = {
+            let mut files = self.files.lock();
+            files.reusable.is_none() && std::mem::take(&mut files.has_spare)
+        };
+        if is_unwanted { remove_file(&self.world, &self.dir.join(SPARE)) } else { Ok(()) }
+    }
+
+    /// Removes a file durably, or renames it. Returns whether it has become the spare one.
+    fn retire(&self, number: u64) -> Result<bool, LogError> {
+        let path = self.path(number);
+        let is_wanted = {
+            let files = self.files.lock();
+            files.reusable == Some(number) && !files.has_spare
+        };
+        if is_wanted && self.world.disk.rename(&path, &self.dir.join(SPARE)).is_ok() {
+            self.world
+                .disk
+                .sync_dir(&self.dir)
+                .map_err(|error| LogError::io("flushing", &self.dir, error))?;
+            return Ok(true);
+        }
+        remove(&self.world, &self.dir, &path).map(|()| false)
     }
 
     fn path(&self, number: u64) -> PathBuf {
@@ -237,6 +288,7 @@ impl Journal {
 }
 
 fn batch_of<'a>(
+    number: u64,
     mut records: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
 ) -> Result<Batch, crate::builder::BuildError> {
     /// More than the lengths and deltas of a record need.
@@ -245,7 +297,7 @@ fn batch_of<'a>(
     let size =
         |(key, value): (&[u8], Option<&[u8]>)| RECORD_OVERHEAD + key.len() + value.map_or(0, <[u8]>::len);
     builder.reserve(records.clone().map(size).sum());
-    records.try_for_each(|(key, value)| builder.append(0, Some(key), value, &[]))?;
+    records.try_for_each(|(key, value)| builder.append(number.cast_signed(), Some(key), value, &[]))?;
     builder.build()
 }
 

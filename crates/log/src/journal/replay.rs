@@ -4,7 +4,7 @@
 //! an intact batch. A directory that an operator has replaced is therefore continued with its own records or not at all. A replay can
 //! be interrupted and repeated. Tested in `crates/log/tests/suite/journal.rs`.
 use super::entry::{StoredEntry, parse_key};
-use super::{PREFIX, remove};
+use super::{PREFIX, SPARE, remove};
 use crate::batch::Batch;
 use crate::checked::CheckedBatches;
 use crate::error::LogError;
@@ -18,8 +18,8 @@ use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 
-/// The largest file that is read. A file is closed at an eighth of this.
-const FILE_BYTES_MAX: u64 = 8 * super::FILE_BYTES_MAX;
+/// The largest file that is read. A file is closed at a sixteenth of this.
+const FILE_BYTES_MAX: u64 = 16 * super::FILE_BYTES_MAX;
 
 /// The entries that are not cancelled, by key.
 type Entries = BTreeMap<Vec<u8>, Vec<StoredEntry>>;
@@ -27,11 +27,15 @@ type Entries = BTreeMap<Vec<u8>, Vec<StoredEntry>>;
 /// Replays and removes the journal of a log directory, if it has one.
 pub(crate) fn replay(world: &World, dir: &Path) -> Result<(), LogError> {
     let listed = world.disk.read_dir(dir).map_err(|error| LogError::io("listing", dir, error))?;
+    if let Some(spare) = listed.iter().find(|entry| entry.path.ends_with(SPARE)) {
+        // The numbers of the files begin again.
+        remove(world, dir, &spare.path)?;
+    }
     let numbered =
         |path: PathBuf| Some((path.file_name()?.to_str()?.strip_prefix(PREFIX)?.parse().ok()?, path));
     let files: BTreeMap<u64, PathBuf> = listed.into_iter().filter_map(|entry| numbered(entry.path)).collect();
     let mut entries = Entries::new();
-    files.values().try_for_each(|path| read(world, path, &mut entries))?;
+    files.iter().try_for_each(|(number, path)| read(world, *number, path, &mut entries))?;
     let mut restored = 0;
     for ((topic_id, partition), entries) in entries.iter().filter_map(|(key, it)| Some((parse_key(key)?, it)))
     {
@@ -55,12 +59,13 @@ pub(crate) fn replay(world: &World, dir: &Path) -> Result<(), LogError> {
     files.values().try_for_each(|path| remove(world, dir, path))
 }
 
-/// Reads a file up to its zeros or a torn write.
-fn read(world: &World, path: &Path, entries: &mut Entries) -> Result<(), LogError> {
+/// Reads a file up to its zeros, a torn write, or the content that it had under an earlier number.
+fn read(world: &World, number: u64, path: &Path, entries: &mut Entries) -> Result<(), LogError> {
     let content =
         world.disk.read_file(path, FILE_BYTES_MAX).map_err(|error| LogError::io("reading", path, error))?;
     let mut scratch = Scratch::default();
-    for batch in CheckedBatches::new(content.into()).map_while(Result::ok) {
+    let batches = CheckedBatches::new(content.into()).map_while(Result::ok);
+    for batch in batches.take_while(|batch| batch.header().max_timestamp == number.cast_signed()) {
         for record in batch.records(&mut scratch).map_err(|fault| LogError::bad_file(path, fault))? {
             let record = record.map_err(|fault| LogError::bad_file(path, fault))?;
             let of_log = entries.entry(record.key.unwrap_or_default().to_vec()).or_default();

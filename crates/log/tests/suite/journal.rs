@@ -122,7 +122,7 @@ fn a_large_append_and_those_after_it_need_an_fsync_of_the_segment() {
     let bench = Bench::new();
     let journal = start(&bench);
     let log = begun(&bench, &journal, 0);
-    append(&log, &"x".repeat(100_000));
+    append(&log, &"x".repeat(200_000));
     append(&log, "small");
     assert!(!log.fits_journal());
     journal.commit([&log]);
@@ -232,6 +232,51 @@ fn a_journal_without_checkpoints_stops_growing() {
     }
     assert!(log.durable_offset() < log.log_end_offset());
     assert_eq!(journal_files(&bench).len(), 2);
+}
+
+/// Fills a journal file with records of one size, and runs its checkpoint.
+fn fill_file(journal: &Journal, log: &Arc<Log>) {
+    loop {
+        append(log, &"x".repeat(50_000));
+        if journal.commit([log]) {
+            return journal.checkpoint(|logs| logs.iter().all(|log| log.sync_records().is_ok())).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_reused_file_replays_only_its_new_entries() {
+    let bench = Bench::new();
+    let journal = start(&bench);
+    let [kept, truncated] = [0, 1].map(|index| begun(&bench, &journal, index));
+    commit(&journal, &kept, "before");
+    commit(&journal, &truncated, "diverged");
+    fill_file(&journal, &kept);
+    truncated.truncate_to(1).unwrap();
+    let (flushed, count) = (kept.size(), contents(&kept, 0).len());
+    // It has the size of the first entry, so the entry of the truncated record follows it.
+    commit(&journal, &kept, "reused");
+    let sizes = Vec::from_iter(journal_files(&bench).iter().map(|path| fs::metadata(path).unwrap().len()));
+    assert!(matches!(sizes[..], [size] if size > flushed), "{sizes:?}");
+    cut_off(&kept, flushed);
+    assert_eq!(values_after_restart(&bench, 1), ["first"]);
+    assert_eq!(values_after_restart(&bench, 0)[count..], ["reused"]);
+}
+
+#[test]
+fn a_spare_file_is_removed_with_the_journal_and_by_a_start() {
+    for is_crash in [false, true] {
+        let bench = Bench::new();
+        let journal = start(&bench);
+        fill_file(&journal, &begun(&bench, &journal, 0));
+        assert_eq!(journal_files(&bench).len(), 1);
+        if is_crash {
+            drop(start(&bench))
+        } else {
+            checkpoint(&journal)
+        }
+        assert_eq!(journal_files(&bench).len(), 0);
+    }
 }
 
 #[test]
