@@ -269,7 +269,7 @@ fn first_link_status(trace: &str) -> Value {
 fn a_local_group_returns_to_the_beginning_of_a_compacted_partition_that_is_copied_again() {
     let trace = trace_of("local-group-in-a-fail-back-of-a-compacted-topic");
     let lowered = trace.lines().find(|line| line.contains("lowering a committed offset"));
-    let expected = r#"group="local-east" topic="compacted" partition=0 offset=0"#;
+    let expected = r#"group="local-east" topic="compacted" partition=0 from=26 to=0"#;
     assert!(lowered.is_some_and(|line| line.ends_with(expected)), "{trace}");
 }
 
