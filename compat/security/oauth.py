@@ -30,7 +30,7 @@ class Service:
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                endpoints = {name: f"{service.url}/token" for name in ("authorization_endpoint", "token_endpoint", "jwks_uri")}
+                endpoints = dict.fromkeys(("authorization_endpoint", "token_endpoint", "jwks_uri"), f"{service.url}/token")
                 is_discovery = self.path == "/.well-known/openid-configuration"
                 self._respond({"issuer": service.url, **endpoints} if is_discovery else {"keys": [service.key()]})
 

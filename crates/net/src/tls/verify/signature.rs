@@ -52,7 +52,7 @@ pub(super) fn verify(
     let (message, signature, id) =
         (x509.tbs_certificate.as_ref(), &*x509.signature_value.data, &x509.signature.algorithm);
     let unsupported = || {
-        certificate.reject(format!("has an unsupported signature algorithm ({id}) or issuer key; use RSA, ECDSA on a NIST curve or Ed25519, with SHA-256 or stronger"))
+        certificate.reject(format!("is not signed by a trusted CA, or has an unsupported signature algorithm ({id}) or issuer key; use RSA, ECDSA on a NIST curve or Ed25519, with SHA-256 or stronger"))
     };
     let is_valid = if let Some((hash, salt_bytes)) = pss_parameters(certificate) {
         // webpki supports only salts as long as the hash, and OpenSSL 3.0 uses the longest possible salt.
