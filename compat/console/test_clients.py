@@ -12,6 +12,8 @@ def test_clients_are_sorted_filtered_and_searched(console, cluster):
     page = console("clients?sort=client_id")
     rows = page.locator("main tbody tr")
     expect(rows.first).to_contain_text(MARKUP)
+    # The client may have closed its first connection, which was the one that named the topic.
+    producer.list_topics("orders", timeout=30)
     expect(rows.first.get_by_role("link", name="orders")).to_be_visible()
     page.get_by_label("Protocol").select_option("zookeeper")
     expect(rows.filter(has_text="Kafka")).to_have_count(0)
